@@ -1,7 +1,6 @@
 """The real machine under the balancer: its files, its clocks and its limits.  The simulation leaves this file out."""
 
 import os
-import resource
 import ssl
 import sys
 import time
@@ -12,6 +11,7 @@ from random import Random
 from ratelimit.watched_file import read_text, signature
 from serving.clock import SystemClock
 from serving.listener import ListenError, tls_context
+from serving.open_files import allow_many_files
 
 from .config.configuration import ConfigError, Files
 from .server import Machine
@@ -70,6 +70,4 @@ def _writer(path: str) -> Callable[[bytes], None] | None:
 
 def clients_possible() -> int:
     """Raise the limit of open files as far as is allowed, and return how many clients fit: each needs two files."""
-    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
-    return max(1, (hard - SPARE_FILES) // 2)
+    return max(1, (allow_many_files() - SPARE_FILES) // 2)

@@ -12,6 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from serving.clock import SystemClock, steady_ms
+from serving.open_files import allow_many_files as allow_many_files
 
 CONTAINER_LIMITS = ("/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes")
 """Where Linux says how much memory a container may use: control groups of version 2 and of version 1."""
@@ -56,10 +57,3 @@ def resident_octets() -> int:
 def open_files_max() -> int:
     """How many files and sockets the process may have open."""
     return resource.getrlimit(resource.RLIMIT_NOFILE)[0]
-
-
-def allow_many_files() -> None:
-    """Each client is an open file: take as many as the system allows."""
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    if soft < hard:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
