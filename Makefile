@@ -8,7 +8,7 @@ ROOT   := $(if $(filter 0,$(shell id -u)),,sudo)
 
 .DEFAULT_GOAL := help
 .PHONY: help setup up test check test-java test-page bench simulate format peers plots real-kafka record-kafka bench-kafka \
-        real-rabbit record-rabbit bench-rabbit bench-lb clean
+        real-rabbit record-rabbit bench-rabbit bench-kv bench-lb clean
 
 help:           ## list what can be made
 	@grep -hE '^[a-z-]+: .*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 16
@@ -30,7 +30,11 @@ peers:
 up: setup       ## start every server there is, and print where to connect; Ctrl-C stops them
 	@$(BIN)/mini up
 
-test: setup peers  ## all tests, the comparison with the real servers included
+# Riak's Python client depends on an old fork of protobuf, so it gets a folder of its own.
+$(VENV)/riak: | $(VENV)/.installed
+	$(BIN)/pip install --quiet --disable-pip-version-check --target $@ riak==2.7.0
+
+test: setup peers $(VENV)/riak  ## all tests, the comparison with the real servers included
 	$(BIN)/pytest -q -n 2 --dist loadfile
 
 # Not a part of `make test`: dozens of JVMs, one after the other.  The JDK compiles the program of ours among them.
@@ -75,6 +79,9 @@ bench-kafka: setup peers real-kafka  ## one broker and three, beside Apache Kafk
 bench-rabbit: setup peers real-rabbit  ## minirabbit beside RabbitMQ and a bare floor; ten minutes
 	$(BIN)/mini bench rabbit
 
+bench-kv: setup peers  ## the key-value store beside miniredis and a bare floor; three minutes
+	$(BIN)/mini bench kv
+
 bench-lb: setup peers  ## the load balancer beside haproxy, nginx and a bare floor; five minutes
 	$(BIN)/mini bench lb
 
@@ -83,6 +90,7 @@ simulate: setup  ## SEEDS=1000 seeds of crashes and power failures under virtual
 	$(BIN)/mini simulate raft --seeds $(SEEDS) --resume .raft.seeds
 	$(BIN)/mini simulate kafka --seeds $(SEEDS) --resume .kafka.seeds
 	$(BIN)/mini simulate rabbit --seeds $(SEEDS) --resume .rabbit.seeds
+	$(BIN)/mini simulate kv --seeds $(SEEDS) --resume .kv.seeds
 	$(BIN)/mini simulate lb --seeds $(SEEDS) --resume .lb.seeds
 	$(BIN)/mini simulate ratelimit --seeds $(SEEDS) --resume .ratelimit.seeds
 	$(BIN)/mini simulate idempotency --seeds $(SEEDS) --resume .idempotency.seeds

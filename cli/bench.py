@@ -144,6 +144,24 @@ def lb(rounds: int, seconds: int, rows: str) -> None:
         raise click.ClickException(str(error)) from None
 
 
+@bench.command(context_settings={"show_default": True})
+@click.option("--rounds", default=5, type=click.IntRange(min=1), help="How often each has its turn.")
+@click.option("--seconds", default=2.0, type=click.FloatRange(0.1, 600), help="The length of one turn.")
+@click.option(
+    "--keys", default=1_000_000, type=click.IntRange(min=1), help="The keys of the node whose start is timed."
+)
+def kv(rounds: int, seconds: float, keys: int) -> None:
+    """The key-value store beside miniredis and a bare floor; with a frozen node; and its start."""
+    from lab.benchmarks import kv as benchmark
+    from lab.child import ChildError
+    from lab.peers import PeerMissing
+
+    try:
+        click.echo("\n".join(benchmark.run(rounds, seconds, keys, note=lambda text: click.echo(text, err=True))))
+    except (ChildError, PeerMissing) as error:
+        raise click.ClickException(str(error)) from None
+
+
 Named = TypeVar("Named")
 
 

@@ -11,7 +11,7 @@ from typing import Any
 import click
 
 from lab import chaos as redis_chaos
-from lab import kafka_chaos, lb_chaos, rabbit_chaos
+from lab import kafka_chaos, kv_chaos, lb_chaos, rabbit_chaos
 from lab.child import ChildError
 from lab.peers import PeerMissing
 
@@ -19,6 +19,7 @@ SERVERS: dict[ModuleType, tuple[str, ...]] = {
     redis_chaos: ("rounds", "real"),
     kafka_chaos: ("seconds", "outage"),
     rabbit_chaos: ("rounds", "real"),
+    kv_chaos: ("rounds",),
     lb_chaos: ("rounds",),
 }
 DRILLS = {name: (lab, drill) for lab in SERVERS for name, drill in lab.DRILLS.items()}
@@ -30,6 +31,7 @@ Examples:
   mini chaos run kafka-kill-leader                two minutes, three brokers, leaders and controllers killed and frozen
   mini chaos run kafka-rolling-restart --seconds 30
   mini chaos run rabbit-kill9 --rounds 5
+  mini chaos run kv-kill-two                      two of five nodes of the key-value store at once
   mini chaos run lb-kill-backend                  kill -9 behind the load balancer, at 500 requests a second
 """
 
@@ -51,7 +53,7 @@ def list_drills() -> None:
 @click.option(
     "--rounds",
     type=click.IntRange(min=1),
-    help="How many faults (redis, rabbit, lb); the drill's own number without it.",
+    help="How many faults (redis, rabbit, kv, lb); the drill's own number without it.",
 )
 @click.option("--seconds", type=click.FloatRange(min=1), help="For how long faults begin (kafka); 120 without it.")
 @click.option("--outage", type=float, help="Seconds that a partition may take nothing (kafka); 5 without it.")

@@ -1,5 +1,5 @@
 """`mini learn raft`: an election and the repair of a log, played in the terminal.  `mini learn kafka`: a failover.
-`mini learn balancing`: the algorithms of the load balancer, side by side.
+`mini learn balancing`: the algorithms of the load balancer, side by side.  `hashing`, `quorums`, `siblings`: Dynamo.
 
 Raft has four scenes, with the sections of the paper that tell of them.  The servers are those of raft/; which of them
 leads, and how long each message takes, follows from the seed, and so do the lines: one of these performances is a test.
@@ -177,3 +177,28 @@ def balancing(algorithms: tuple[str, ...], seed: int, svg: Path | None) -> None:
         click.echo(f"\n{name}: {ALGORITHMS[name].__doc__}\n{balancing_plot.as_text(outcomes)}")
         if svg is not None:
             (svg / f"{name}.svg").write_text(balancing_plot.as_svg(name, outcomes), encoding="utf-8")
+
+
+@learn.command()
+def hashing() -> None:
+    """How many keys move when a node joins, by modulo and on a ring, and what virtual nodes are for."""
+    from cli import hashing_stage
+
+    for line in hashing_stage.perform():
+        click.echo(line)
+
+
+@learn.command()
+def quorums() -> None:
+    """R + W > N against stale reads, by five nodes of kvstore; and why a sloppy quorum promises less."""
+    from cli import kv_stage
+
+    click.echo("\n".join(kv_stage.perform(kv_stage.quorums)))
+
+
+@learn.command()
+def siblings() -> None:
+    """A shopping cart is changed on both sides of a partition, by five nodes of kvstore."""
+    from cli import kv_stage
+
+    click.echo("\n".join(kv_stage.perform(kv_stage.siblings)))

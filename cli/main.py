@@ -18,6 +18,7 @@ Try it:
   mini kafka cluster            three Kafka brokers alone, on ports 9092, 9094 and 9096
   mini kafka topics create greetings --partitions 3
   mini rabbit start             minirabbit alone, on port 5672, as RabbitMQ
+  mini kv cluster               five nodes of the Dynamo-style store, from port 8098
   mini lb start --listen 8080 --backend 8001 --backend 8002
   mini ratelimit start rules.toml    a rate limiter that answers 200 and 429; `mini ratelimit example` prints rules
   mini kill redis               from a second terminal: kill -9, then `mini start redis`
@@ -33,6 +34,7 @@ WORDS = {
     "redis": Word("cli.redis", "redis", "miniredis: `mini redis start`"),
     "kafka": Word("cli.kafka", "kafka", "minikafka: `mini kafka start`, `mini kafka topics`, ..."),
     "rabbit": Word("cli.rabbit", "rabbit", "minirabbit: `mini rabbit start`, `mini rabbit publish`, ..."),
+    "kv": Word("cli.kv", "kv", "the Dynamo-style store: `mini kv cluster`, `put`, `get`, `ring`"),
     "lb": Word("cli.lb", "lb", "the load balancer: `mini lb start`, `check`, `status`, `drain`"),
     "ratelimit": Word("cli.ratelimit", "ratelimit", "rate limits: `mini ratelimit start`, `check`, `watch`, `plot`"),
     "up": Word("cli.up", "up", "start every server there is; Ctrl-C stops them"),

@@ -22,6 +22,7 @@ from cli import campaign
 from cli.campaign import seed_options
 from cli.simulate_idempotency import idempotency
 from cli.simulate_kafka import kafka
+from cli.simulate_kv import kv
 from cli.simulate_lb import lb
 from cli.simulate_rabbit import rabbit
 from cli.simulate_raft import raft
@@ -219,6 +220,7 @@ simulate.add_command(raft)
 simulate.add_command(kafka)
 simulate.add_command(rabbit)
 simulate.add_command(lb)
+simulate.add_command(kv)
 simulate.add_command(idempotency)
 simulate.add_command(ratelimit)
 

@@ -14,6 +14,7 @@ from pathlib import Path
 from lab import kafka_nodes
 from lab.child import our_program
 from lab.kafka_peers import kafka_answers
+from lab.kv_peers import Ports, is_member, node_command
 from lab.lb_peers import accepts, http_status
 from lab.peers import mini_redis_command, redis_answers
 from lab.rabbit_peers import rabbit_answers
@@ -111,6 +112,25 @@ def lb_command(port: int, directory: Path, *demo_ports: int, admin: int) -> list
     return our_program("cli.main", "lb", "start", str(file), "--admin-port", str(admin))
 
 
+def kv_server(nodes: int, http: int, resp: int, peer: int, options: Sequence[str] = ()) -> Server:
+    """Return the entry of a cluster of the key-value store.  The ports are those of its first node."""
+
+    def command(port: int, directory: Path, number: int = 1, *, resp: int, peer: int) -> list[str]:
+        ports = Ports(*(first + number - 1 for first in (port, resp, peer)))
+        return node_command(directory.name, directory, ports, range(peer, peer + nodes), options)
+
+    return Server(
+        name="kv" if nodes > 1 else "kv-1",
+        doc="keys on a ring, each on three nodes; Dynamo",
+        port=http,
+        further=(("resp", resp), ("peer", peer)),
+        command=command,
+        answers=is_member,
+        connect="mini kv ring --node {port}   or: redis-cli -p {resp}",
+        nodes=nodes,
+    )
+
+
 SERVERS = (
     Server(
         name="redis",
@@ -140,6 +160,7 @@ SERVERS = (
         connect="mini rabbit publish --declare --key greetings hello --url amqp://127.0.0.1:{port}"
         "   page for guest, guest: http://127.0.0.1:{management}",
     ),
+    kv_server(nodes=5, http=8098, resp=7001, peer=7101),
     Server(
         name="ratelimit",
         doc="200 or 429: limits by rules, counted in redis",

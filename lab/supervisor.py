@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import Any
 
 from lab import control
-from lab.child import POLL_S, PORT_TAKEN, Child, ChildError, free_port, free_ports
+from lab.child import POLL_S, PORT_TAKEN, Child, ChildError, free_ports
 from lab.servers import SERVERS, Server
 
 STOP_DEADLINE_S = 10.0
@@ -99,9 +99,10 @@ class Supervisor:
             loop.add_signal_handler(number, self.end)
 
     def _farewell(self) -> str:
+        where = "" if self.data == Path("data") else f", each with --data {self.data}"
         return (
             f"Data and logs are kept under {self.data}.  Ctrl-C stops everything.\n"
-            "From a second terminal: mini ps, and mini stop|start|kill|pause|resume NAME"
+            f"From a second terminal: mini ps, and mini stop|start|kill|pause|resume NAME{where}"
         )
 
     # Starting and stopping
@@ -129,7 +130,7 @@ class Supervisor:
             port = free_ports(wanted, server.nodes * server.ports_each)
             if wanted and port != wanted:
                 self.say(f"{server.name}: port {wanted} is taken, using {port}")
-            further = {name: free_port(preferred if wanted else 0) for name, preferred in server.further}
+            further = {name: free_ports(first if wanted else 0, server.nodes) for name, first in server.further}
             members = []
             for number, name in enumerate(server.names(), 1):
                 folder = self.data.absolute() / name
@@ -138,7 +139,8 @@ class Supervisor:
                     each.port for other in server.beside for each in self.members.values() if each.server.name == other
                 ]
                 child = Child(name, server.command_of(number, port, folder, beside, further), self._log(name))
-                member = Member(name, server, port + (number - 1) * server.ports_each, child, further)
+                its_own = {purpose: first + number - 1 for purpose, first in further.items()}
+                member = Member(name, server, port + (number - 1) * server.ports_each, child, its_own)
                 self.members[name] = member
                 members.append(member)
                 child.start()

@@ -94,7 +94,9 @@ print(ratelimit.whose, [limiter.hit("somebody").allowed for _ in range(2)])
 def test_mini_up_starts_our_servers_in_a_project_with_packages_of_the_same_names(environment, project):
     log, port = project / "up.log", free_port()
     ports = [
-        word for server in (f"redis={port}", "kafka=0", "ratelimit=0", "demo=0", "lb=0") for word in ("--port", server)
+        word
+        for server in (f"redis={port}", "kafka=0", "kv=0", "ratelimit=0", "demo=0", "lb=0")
+        for word in ("--port", server)
     ]
     with log.open("w") as output:
         lab = subprocess.Popen([environment / "bin" / "mini", "up", *ports], cwd=project, env=clean(), stdout=output)

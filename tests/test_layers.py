@@ -17,6 +17,7 @@ PACKAGES = (
     "cli",
     "durable",
     "hashring",
+    "kvstore",
     "lab",
     "lb",
     "mini_infra",
@@ -41,11 +42,14 @@ MAY_IMPORT = {
     "minikafka": {"durable", "raft", "serving"},
     "ratelimit": {"serving"},
     "hashring": set(),
+    "kvstore": {"durable", "hashring", "serving"},
     "lb": {"hashring", "ratelimit", "serving"},
     "lab": {"scenarios", "serving"},
     "mini_infra": {"cli"},
     "cli": {
         "durable",
+        "hashring",
+        "kvstore",
         "lab",
         "lb",
         "minikafka",
@@ -74,6 +78,7 @@ SERVING_SEEN_BY = {
 """Files of a server that may use all of `serving`; the others only its clock and its settings, which are handed down."""
 SERVING_SEEN_IN_LB = {"lb/leg.py", "lb/frontend.py", "lb/admin/site.py"}
 """The balancer's connections, and what they are handed."""
+SERVING_SEEN_IN_KVSTORE = {"kvstore/network/peers.py", "kvstore/api/redis_connection.py"}
 HANDED_DOWN = {"serving.clock", "serving.config", "serving.background", "serving.encodings", "serving.kinds"}
 
 MEETS_THE_MACHINE = {
@@ -166,10 +171,12 @@ def test_rabbits_codec_knows_nothing_but_the_spec(path):
 
 
 @pytest.mark.parametrize(
-    "path", sources("miniredis", "minikafka", "minirabbit", "raft", "ratelimit", "lb", "hashring"), ids=name_of
+    "path",
+    sources("miniredis", "minikafka", "minirabbit", "raft", "ratelimit", "lb", "hashring", "kvstore"),
+    ids=name_of,
 )
 def test_the_engine_is_handed_what_it_needs_of_the_machine(path):
-    if path.name in SERVING_SEEN_BY or name_of(path) in SERVING_SEEN_IN_LB:
+    if path.name in SERVING_SEEN_BY or name_of(path) in SERVING_SEEN_IN_LB | SERVING_SEEN_IN_KVSTORE:
         return
     wrong = {module for module, for_types in imports(path) if module.startswith("serving") and not for_types}
     assert wrong <= HANDED_DOWN
@@ -195,6 +202,18 @@ def test_the_balancers_codecs_and_choices_know_no_socket_and_no_clock(path):
     assert not {module for module, _ in imports(path)} & {"asyncio", "socket", "selectors", "threading", "time"}
 
 
+KVSTORE_WITHOUT_IO = ("versions", "replica", "repair/merkle", "cluster/ring", "cluster/membership", "cluster/buckets")
+
+
+@pytest.mark.parametrize(
+    "path",
+    [*sources("kvstore/wire", "kvstore/requests"), *(ROOT / f"kvstore/{name}.py" for name in KVSTORE_WITHOUT_IO)],
+    ids=name_of,
+)
+def test_the_stores_codecs_and_algorithms_know_no_socket_and_no_clock(path):
+    assert not {module for module, _ in imports(path)} & {"asyncio", "socket", "selectors", "threading", "time"}
+
+
 def calls(path: Path) -> Iterator[str]:
     """Dotted names of what a file calls, as they are written."""
     for node in ast.walk(ast.parse(path.read_text())):
@@ -204,7 +223,9 @@ def calls(path: Path) -> Iterator[str]:
 
 @pytest.mark.parametrize(
     "path",
-    sources("miniredis", "minikafka", "minirabbit", "raft", "ratelimit", "lb", "hashring", "durable", "serving"),
+    sources(
+        "miniredis", "minikafka", "minirabbit", "raft", "ratelimit", "lb", "hashring", "kvstore", "durable", "serving"
+    ),
     ids=name_of,
 )
 def test_server_code_can_be_simulated(path):

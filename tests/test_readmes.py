@@ -95,7 +95,19 @@ TEST_NAME = re.compile(r"^(?:async )?def (test_\w+)", re.M)
 
 @pytest.mark.parametrize(
     "package",
-    ["durable", "hashring", "lb", "minikafka", "minirabbit", "miniredis", "raft", "ratelimit", "serving", "simulation"],
+    [
+        "durable",
+        "hashring",
+        "kvstore",
+        "lb",
+        "minikafka",
+        "minirabbit",
+        "miniredis",
+        "raft",
+        "ratelimit",
+        "serving",
+        "simulation",
+    ],
 )
 def test_every_chapter_stands_in_the_reading_order(package):
     folder = ROOT / package
@@ -141,7 +153,7 @@ def test_a_program_prints_what_is_shown(code, printed, tmp_path):
 @pytest.fixture
 def stack(tmp_path) -> Iterator[int]:
     """`mini up` in a folder of its own; the port of its Redis."""
-    command = [sys.executable, "-m", "cli.main", "up", "--port", "redis=0", "--port", "demo=0", "--port", "lb=0"]
+    command = [sys.executable, "-m", "cli.main", "up", *(f"--port={name}=0" for name in ("redis", "kv", "demo", "lb"))]
     up = subprocess.Popen(
         command, cwd=tmp_path, env=environment(), stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
     )

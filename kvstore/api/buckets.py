@@ -1,0 +1,88 @@
+"""Riak's HTTP API for buckets and bucket types: their properties, and the lists of their names.
+
+Riak creates a bucket type with `riak-admin`.  Here the first PUT of its properties creates it.
+"""
+
+import json
+from collections.abc import AsyncIterator
+from contextlib import suppress
+from typing import Any
+
+from aiohttp import web
+
+from ..cluster.buckets import UNTYPED
+from ..errors import BadRequest, KvError, NotFound
+from .call import Call
+
+
+def _text(name: bytes) -> str:
+    """Return a name for JSON.  Bytes that are not UTF-8 become the escapes \\udc80 to \\udcff."""
+    return name.decode(errors="surrogateescape")
+
+
+def _shown_properties(call: Call) -> dict[str, Any]:
+    """Return the properties with those that Riak always shows.  If `rw` and `dw` are not set, `w` counts for them."""
+    shown = {"precommit": [], "postcommit": [], "rw": call.properties["w"], **call.properties}
+    shown["dw"] = shown["dw"] or shown["w"]
+    if "bucket" in call.names:
+        shown["name"] = _text(call.names["bucket"])
+    return shown
+
+
+async def get_properties(call: Call) -> web.Response:
+    return web.json_response({"props": _shown_properties(call)})
+
+
+async def set_properties(call: Call) -> web.Response:
+    """Change the properties that the body names, and leave the others."""
+    changes = {name: value for name, value in (await call.json_field("props", dict)).items() if name != "name"}
+    if call.prefix == UNTYPED:
+        raise BadRequest("the default bucket type has the options of the node, and cannot be changed")
+    try:
+        n = call.properties["n_val"]
+    except NotFound:
+        if "bucket" in call.names:
+            raise
+        n, changes["active"] = call.node.view.ring.n_val, True
+    await call.node.set_properties(call.prefix, changes, n)
+    return web.Response(status=204)
+
+
+async def reset_properties(call: Call) -> web.Response:
+    """Give a bucket the properties of its type again."""
+    own = call.node.view.catalog.own(call.prefix)
+    await call.node.set_properties(call.prefix, dict.fromkeys(own), call.properties["n_val"])
+    return web.Response(status=204)
+
+
+async def list_names(call: Call) -> web.StreamResponse:
+    """Answer `?keys=` for a bucket, or `?buckets=` for a type: `true` with one JSON object, `stream` with many."""
+    field = "keys" if "bucket" in call.names else "buckets"
+    properties, pages = _shown_properties(call), call.node.listing.pages(call.prefix, call.switch("local"))
+    if call.request.query.get(field) == "stream":
+        if call.request.method == "HEAD":
+            return web.Response(content_type="application/json")
+        return await _streamed(call, field, pages)
+    document: dict[str, Any] = {"props": properties} if call.switch("props") else {}
+    if call.switch(field) or call.switch("local"):
+        async with call.deadline():
+            document[field] = [_text(name) async for page in pages for name in page]
+    return web.json_response(document)
+
+
+async def _streamed(call: Call, field: str, pages: AsyncIterator[list[bytes]]) -> web.StreamResponse:
+    """Write one JSON object for each page.  A failure comes after the status, so it is an object with "error"."""
+    response = web.StreamResponse(headers={"Content-Type": "application/json"})
+    with suppress(ConnectionError):
+        await response.prepare(call.request)
+        last: dict[str, Any] = {field: []}
+        try:
+            async with call.deadline():
+                async for page in pages:
+                    # Riak's Python client cuts the stream at every "}", so none may stand in a name.
+                    names = json.dumps(list(map(_text, page))).replace("}", "\\u007d")
+                    await response.write(f'{{"{field}":{names}}}'.encode())
+        except KvError as error:
+            last = {"error": str(error)}
+        await response.write(json.dumps(last).encode())
+    return response

@@ -1,0 +1,102 @@
+"""One HTTP request, with the names in its path decoded."""
+
+import asyncio
+import json
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager
+from functools import cached_property
+from typing import Any
+from urllib.parse import unquote_to_bytes
+
+from aiohttp import web
+
+from ..cluster.buckets import Quorum, count_of, quorum_of, switch_of
+from ..errors import BadRequest, NoAnswer, TooLarge
+from ..keys import DEFAULT_TYPE, key_of, prefix_of
+from ..node import Node
+
+TIMEOUT_MS_MAX = 86_400_000
+BODY_SILENCE_S = 60.0
+JSON_BYTES_MAX = 64 * 1024
+JSON_NESTING_MAX = 200
+"""The most lists and objects in a JSON body.  It bounds their depth, so that every node can read them again."""
+
+
+class Call:
+    """What a handler gets.  `names` has the still quoted "type", "bucket" and "key" of the path, where it has them.
+
+    prefix    the prefix of the bucket in the path, or of the bucket type if there is no bucket
+    """
+
+    def __init__(self, node: Node, request: web.BaseRequest, names: Mapping[str, str | None]) -> None:
+        self.node, self.request = node, request
+        self.names = {part: _unquoted(name) for part, name in names.items() if name}
+        bucket = [self.names["bucket"]] if "bucket" in self.names else []
+        self.prefix = prefix_of(self.names.get("type", DEFAULT_TYPE), *bucket)
+
+    @property
+    def key(self) -> bytes:
+        return key_of(self.prefix, self.names["key"])
+
+    @cached_property
+    def properties(self) -> dict[str, Any]:
+        return self.node.view.properties(self.prefix)
+
+    @cached_property
+    def quorum(self) -> Quorum:
+        """The quorum of the request.  For a DELETE, `rw` stands for both `r` and `w`."""
+        query, properties = self.request.query, self.properties
+        if self.request.method != "DELETE":
+            return quorum_of(properties, query)
+        return quorum_of({**properties, **_spread_rw(properties)}, {**_spread_rw(query), **query})
+
+    def switch(self, name: str) -> bool:
+        """Return whether the query has `name=true`.  Raises BadRequest."""
+        return switch_of(name, self.request.query.get(name, "false"))
+
+    @asynccontextmanager
+    async def deadline(self) -> AsyncIterator[None]:
+        """Raise NoAnswer if the block takes longer than the milliseconds of `?timeout=`.  Raises BadRequest too."""
+        given = self.request.query.get("timeout")
+        try:
+            async with asyncio.timeout(None if given is None else count_of("timeout", given, TIMEOUT_MS_MAX) / 1000):
+                yield
+        except TimeoutError:
+            raise NoAnswer("request timed out") from None
+
+    async def body(self, size_max: int) -> bytes:
+        """Return the request's body.  Raises TooLarge or BadRequest."""
+        request, body = self.request, bytearray()
+        if (request.content_length or 0) <= size_max:
+            if request.headers.get("Expect", "").lower() == "100-continue" and request.transport:
+                request.transport.write(b"HTTP/1.1 100 Continue\r\n\r\n")
+            while len(body) <= size_max:
+                if request.content.at_eof():
+                    return bytes(body)
+                try:
+                    async with asyncio.timeout(BODY_SILENCE_S):
+                        body += await request.content.readany()
+                except (OSError, web.RequestPayloadError):
+                    raise BadRequest("the body is incomplete") from None
+        raise TooLarge(f"the body may have at most {size_max} bytes")
+
+    async def json_field(self, name: str, kind: type) -> Any:
+        """Return one field of the JSON object in the body.  Raises BadRequest if it is missing or of another kind."""
+        body = await self.body(JSON_BYTES_MAX)
+        try:
+            document = json.loads(body) if body.count(b"[") + body.count(b"{") <= JSON_NESTING_MAX else None
+            json.dumps(document, allow_nan=False)
+        except ValueError:
+            document = None
+        if not isinstance(document, dict) or not isinstance(document.get(name), kind):
+            raise BadRequest(f"the body must be JSON of the form {json.dumps({name: kind()})}")
+        return document[name]
+
+
+def _unquoted(name: str) -> bytes:
+    """Return the bytes of a name in a path.  Riak's clients write a space as "+"."""
+    return unquote_to_bytes(name.replace("+", " ").encode(errors="surrogateescape"))
+
+
+def _spread_rw(given: Mapping[str, Any]) -> dict[str, Any]:
+    return {"r": given["rw"], "w": given["rw"]} if "rw" in given else {}

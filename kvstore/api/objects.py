@@ -1,0 +1,129 @@
+"""Riak's HTTP API for one key: fetch, store, delete, and the preference list.
+
+A conditional write reads the key first and writes afterwards.  As in Riak, two clients can both pass the condition.
+"""
+
+from functools import partial
+
+from aiohttp import web
+
+from ..cluster.buckets import keeps_siblings
+from ..errors import BadRequest, KvError, NotFound
+from ..keys import partition_of
+from ..network.peers import result_of
+from ..replica import VALUE_BYTES_MAX, Change
+from ..versions import Headers, Vector, Versions, decode
+from ..wire.context import decode_context, encode_context
+from ..wire.riak_http import answer_for, headers_to_keep, matches, modified_s, vtag_of
+from .call import Call
+
+INERT: Headers = (("Content-Security-Policy", "sandbox"), ("X-Content-Type-Options", "nosniff"), ("Vary", "Accept"))
+"""A stored page must not run scripts with the rights of this port."""
+
+
+class PreconditionFailed(KvError):
+    """The key is not as a conditional header of the request expects, and nothing was written."""
+
+    status = 412
+
+
+async def fetch(call: Call) -> web.Response:
+    """Answer with the value or the siblings of a key.  `?vtag=` picks one sibling, and `?local=true` asks no other node."""
+    request = call.request
+    versions = _visible(call, decode(call.node.replica.read(call.key))) if call.switch("local") else await _read(call)
+    if vtag := request.query.get("vtag"):
+        versions = Versions(versions.context(), tuple(each for each in versions.siblings if vtag_of(each) == vtag))
+    _check_unchanged(request, versions)
+    if "If-None-Match" in request.headers:
+        is_known = matches(request.headers["If-None-Match"], versions)
+    else:
+        since = request.if_modified_since
+        is_known = since is not None and versions.exists and modified_s(versions.siblings) <= since.timestamp()
+    response = _showing(call, versions)
+    return web.Response(status=304, headers=response.headers) if is_known else response
+
+
+async def store(call: Call) -> web.Response:
+    """Write the body.  It replaces the siblings that X-Riak-Vclock has seen, or all if the bucket keeps none."""
+    headers, wants_body = headers_to_keep(call.request.headers.items()), call.switch("returnbody")
+    overwrite, context = not keeps_siblings(call.properties), _context(call)
+    value = await call.body(VALUE_BYTES_MAX)
+    await _check_conditions(call)
+    copy = await _write(call, Change(value, context, overwrite, headers), wants_body)
+    return _showing(call, _visible(call, decode(copy))) if wants_body else web.Response(status=204)
+
+
+async def create(call: Call) -> web.Response:
+    """Write the body under a new random key, and tell it in Location."""
+    name = call.node.random.randbytes(16).hex()
+    call.names["key"] = name.encode()
+    response = await store(call)
+    response.set_status(201)
+    response.headers["Location"] = f"{call.request.rel_url.raw_path.rstrip('/')}/{name}"
+    return response
+
+
+async def delete(call: Call) -> web.Response:
+    """Write a tombstone.  Without X-Riak-Vclock, the key is read first, and what that finds is deleted."""
+    overwrite, context = not keeps_siblings(call.properties), _context(call)
+    await _check_conditions(call)
+    if not context:
+        if not (read := await _read(call)).exists:
+            raise NotFound("not found")
+        context = read.context()
+    await _write(call, Change(None, context, overwrite), wants_copy=False)
+    return web.Response(status=204)
+
+
+async def preflist(call: Call) -> web.Response:
+    """Answer with the nodes that a request would go to: the owners that are up, and a fallback for each other one."""
+    node, partition = call.node, partition_of(call.key)
+    owners, _, _, fallbacks = node.coordinator.preference(call.key, call.quorum)
+    names = [name for name in owners + fallbacks if node.view.membership.is_up(name)][: len(owners)]
+    return web.json_response({"preflist": [{"partition": partition, "node": n, "primary": n in owners} for n in names]})
+
+
+async def _read(call: Call) -> Versions:
+    async with call.deadline():
+        return _visible(call, await result_of(partial(call.node.coordinator.get, call.key, call.quorum)))
+
+
+async def _write(call: Call, change: Change, wants_copy: bool) -> bytes:
+    if call.switch("local"):
+        raise BadRequest("local=true is for reading")
+    async with call.deadline():
+        copy: bytes = await result_of(partial(call.node.coordinator.put, call.key, change, call.quorum, wants_copy))
+    return copy
+
+
+def _visible(call: Call, versions: Versions) -> Versions:
+    return versions if keeps_siblings(call.properties) else versions.last_write()
+
+
+def _context(call: Call) -> Vector:
+    return decode_context(call.request.headers.get("X-Riak-Vclock", "").strip(), call.key, call.node.view.ring.cluster)
+
+
+def _showing(call: Call, versions: Versions) -> web.Response:
+    status, headers, body = answer_for(versions, call.request.headers.get("Accept", ""))
+    if context := encode_context(versions.context(), call.key, call.node.view.ring.cluster):
+        headers = (("X-Riak-Vclock", context.decode()), *headers)
+    return web.Response(status=status, headers=headers + INERT, body=body)
+
+
+async def _check_conditions(call: Call) -> None:
+    """Raise PreconditionFailed unless the conditional headers of a write hold."""
+    headers = call.request.headers
+    if any(name in headers for name in ("If-Match", "If-None-Match", "If-Unmodified-Since")):
+        versions = await _read(call)
+        _check_unchanged(call.request, versions)
+        if matches(headers.get("If-None-Match", ""), versions):
+            raise PreconditionFailed("the key exists")
+
+
+def _check_unchanged(request: web.BaseRequest, versions: Versions) -> None:
+    if "If-Match" in request.headers:
+        if not matches(request.headers["If-Match"], versions):
+            raise PreconditionFailed("the key does not have that ETag")
+    elif (since := request.if_unmodified_since) and modified_s(versions.siblings) > since.timestamp():
+        raise PreconditionFailed("the key was modified")

@@ -1,0 +1,88 @@
+"""The connection of one Redis client.
+
+Its commands run one after the other, also in a pipeline.  If they ran at once, a GET could overtake the SET before it.
+"""
+
+from typing import Any
+
+from serving.connection import Connection, Limits
+from serving.open_connections import OpenConnections
+
+from ..errors import KvError
+from ..wire.resp import ProtocolError, RequestReader, encode, encode_error, single_request
+from .redis_commands import Keyspace, Session
+
+COMMANDS_PER_TURN = 200
+READ_AHEAD_BYTES = 256 * 1024
+LIMITS = Limits(slow_reader_bytes=0, crowded_bytes=64 * 1024 * 1024)
+"""No further command runs while this many bytes of replies are unread."""
+
+
+class RedisConnection(Connection):
+    """Reads requests, hands them to a Session, and writes its replies."""
+
+    half_closable = True  # `printf ... | nc` ends its direction before the replicas have answered
+
+    def __init__(self, connections: OpenConnections, keyspace: Keyspace) -> None:
+        super().__init__(connections, LIMITS)
+        self._reader, self._session = RequestReader(), Session(keyspace, self._on_result)
+        self._is_waiting = self._is_working = False
+        self._has_work = False  # whether `_work` must go on after the current command
+        self._unread = 0  # the bytes that have come since the reader last had no whole request
+
+    def data_received(self, data: bytes) -> None:
+        if not (self._has_work or self._is_waiting or self.is_crowded) and (request := single_request(data)):
+            self._is_waiting = True
+            self._session.execute(request)
+            return
+        self._reader.receive(data)
+        self._unread += len(data)
+        self._work()
+        if self._unread > READ_AHEAD_BYTES:
+            self.hold("read ahead", deaf=True)
+
+    def half_closed(self) -> None:
+        self._work()
+
+    def relieved(self) -> None:
+        self._work()
+
+    def drain(self) -> None:
+        self._session.is_ending = True
+        self._work()
+
+    def _work(self) -> None:
+        """Run commands until one must wait for other nodes, none is left, or the client does not read its replies."""
+        self._is_working = self._has_work = True
+        try:
+            for _ in range(COMMANDS_PER_TURN):
+                if self._is_waiting or self.is_crowded or self.closing:
+                    return
+                request = None if self._session.is_ending else self._reader.next_request()
+                if request is None:
+                    self._on_no_request()
+                    return
+                self._is_waiting = True
+                self._session.execute(request)
+            self.loop.call_soon(self._work)
+        except ProtocolError as error:
+            self.write(encode_error("ERR", f"Protocol error: {error}"))
+            self.close("protocol error")
+        finally:
+            self._is_working = False
+
+    def _on_no_request(self) -> None:
+        self._unread, self._has_work = 0, not self._reader.is_empty
+        if self.peer_ended or self._session.is_ending:
+            self.close()
+        elif self.held:
+            self.resume("read ahead")
+
+    def _on_result(self, result: Any) -> None:
+        if isinstance(result, KvError):
+            self.post(encode_error(result.word, str(result)))
+        else:
+            self.post(encode(result, self._session.protocol))
+        self._is_waiting = False
+        if (self._has_work or self._session.is_ending) and not self._is_working:
+            self._work()

@@ -1,0 +1,109 @@
+"""The table of the HTTP API, and the small handlers that are about the node and not about data."""
+
+import re
+from collections.abc import Awaitable, Callable
+
+from aiohttp import web
+
+from ..errors import BadRequest, KvError, NotFound
+from ..node import Node
+from ..stats import ring_of, stats_of
+from . import buckets, objects
+from .call import Call
+
+Handler = Callable[[Call], Awaitable[web.StreamResponse]]
+
+RESOURCES = {
+    "riak_kv_wm_buckets": "/buckets",
+    "riak_kv_wm_bucket_type": "/types",
+    "riak_kv_wm_keylist": "/buckets",
+    "riak_kv_wm_object": "/buckets",
+    "riak_kv_wm_props": "/buckets",
+    "riak_kv_wm_preflist": "/buckets",
+    "riak_kv_wm_ping": "/ping",
+    "riak_kv_wm_stats": "/stats",
+}
+"""Riak's clients ask for this list first, to learn which paths the server has."""
+
+
+async def resources(call: Call) -> web.Response:
+    return web.json_response(RESOURCES)
+
+
+async def ping(call: Call) -> web.Response:
+    return web.Response(text="OK")
+
+
+async def stats(call: Call) -> web.Response:
+    return web.json_response(stats_of(call.node))
+
+
+async def ring(call: Call) -> web.Response:
+    return web.json_response(ring_of(call.node))
+
+
+async def leave(call: Call) -> web.Response:
+    """Make this node hand over its keys and stop.  The answer comes before that is done."""
+    call.node.changes.leave()
+    return web.json_response({"leaving": call.node.view.name}, status=202)
+
+
+async def remove(call: Call) -> web.Response:
+    """Take the dead members in `{"nodes": [...]}` out of the ring."""
+    names = await call.json_field("nodes", list)
+    if not names or not all(isinstance(name, str) and name.isascii() for name in names):
+        raise BadRequest("nodes must be a list of names")
+    await call.node.changes.remove(tuple(names))
+    return web.json_response({"removed": names})
+
+
+async def repair(call: Call) -> web.Response:
+    """Make every member deliver its hints and compare its trees now.  The answer says how many keys each one mended."""
+    return web.json_response({"repaired": await call.node.repairs.everywhere()})
+
+
+async def not_supported(call: Call) -> web.Response:
+    return web.Response(status=501, text="secondary indexes, MapReduce, search and data types are not supported\n")
+
+
+TYPE = "(?:/types/(?P<type>[^/]+))?"
+BUCKET = TYPE + "/buckets/(?P<bucket>[^/]+)"
+KEY = BUCKET + "/keys/(?P<key>[^/]+)"
+PROPERTIES: dict[str, Handler] = {"GET": buckets.get_properties, "PUT": buckets.set_properties}
+LACKING: dict[str, Handler] = dict.fromkeys(("GET", "PUT", "POST"), not_supported)
+
+ROUTES: dict[str, dict[str, Handler]] = {
+    KEY: {"GET": objects.fetch, "PUT": objects.store, "POST": objects.store, "DELETE": objects.delete},
+    KEY + "/preflist": {"GET": objects.preflist},
+    BUCKET + "/keys": {"GET": buckets.list_names, "POST": objects.create},
+    BUCKET + "/props": {**PROPERTIES, "DELETE": buckets.reset_properties},
+    TYPE + "/buckets": {"GET": buckets.list_names},
+    "/types/(?P<type>[^/]+)/props": PROPERTIES,
+    "": {"GET": resources},
+    "/ping": {"GET": ping},
+    "/stats": {"GET": stats},
+    "/admin/ring": {"GET": ring},
+    "/admin/leave": {"POST": leave},
+    "/admin/remove": {"POST": remove},
+    "/admin/repair": {"POST": repair},
+    BUCKET + "/(?:index|counters|datatypes)(?:/.*)?": LACKING,
+    "/(?:mapred|search)(?:/.*)?": LACKING,
+}
+"""Patterns of the path as it was sent.  A router that decodes first could not tell `a+b` from `a%2Bb`."""
+_COMPILED = [(re.compile(pattern + "/?"), handlers) for pattern, handlers in ROUTES.items()]
+
+
+async def answer(node: Node, request: web.BaseRequest) -> web.StreamResponse:
+    """Pass a request to its handler, and turn a KvError into its status and one line of text."""
+    method = "GET" if request.method == "HEAD" else request.method
+    if method != "GET" and "Origin" in request.headers:  # a browser lets any web page POST to this machine
+        return web.Response(status=403, text="requests from web pages may only read\n")
+    try:
+        for pattern, handlers in _COMPILED:
+            if match := pattern.fullmatch(request.rel_url.raw_path):
+                if method not in handlers:
+                    return web.Response(status=405, headers={"Allow": ", ".join(handlers)}, text="method not allowed\n")
+                return await handlers[method](Call(node, request, match.groupdict()))
+        raise NotFound("no such path; a key is at /buckets/BUCKET/keys/KEY")
+    except KvError as error:
+        return web.Response(status=error.status, text=f"{error}\n", headers={"X-Content-Type-Options": "nosniff"})

@@ -1,0 +1,166 @@
+"""Joining, leaving and removing: one change at a time, and no read misses a write because of it.
+
+    1  A node asks the claimant, which makes a ring in which ranges are moving.
+    2  A node that knows this ring refuses requests of the old one.  So every write from now on reaches the new owners.
+    3  Each new owner gets the earlier writes by anti-entropy, from most of the old owners.
+    4  The claimant makes the ring in which the new owners answer alone.
+    5  The old owners' copies are hints now.  A leaving node is gone when it has delivered all of them.
+
+Every node works out its part from the ring alone, so a change goes on after any crash.  While the claimant is down,
+changes wait; reads and writes do not.  Sources: Dynamo §4.9; Riak's riak_core_claimant.
+"""
+
+import asyncio
+from contextlib import suppress
+from typing import Any
+
+from ..errors import Conflict, KvError, NotFound, Unavailable
+from ..keys import PARTITIONS
+from ..network.peers import Peers
+from ..repair.anti_entropy import AntiEntropy
+from ..repair.hints import Hints
+from ..wire.peer import CHANGE, PROGRESS, REFILLING
+from .gossip import Gossip
+from .ring import REMOVAL_STEP, Names, Ring
+
+PAUSE_MIN_S, PAUSE_MAX_S = 0.02, 0.5
+
+
+class Changes:
+    """One node's part in the changes of the ring."""
+
+    def __init__(self, peers: Peers, gossip: Gossip, anti_entropy: AntiEntropy, hints: Hints) -> None:
+        self._peers, self._view = peers, peers.view
+        self._gossip, self._anti_entropy, self._hints = gossip, anti_entropy, hints
+        self._received: Ring | None = None  # the ring whose new ranges this node has received
+        self._woken = asyncio.Event()
+        self._view.listeners.append(self._woken.set)
+        peers.serve_in_task(CHANGE, self._on_change)
+        peers.serve(PROGRESS, self._has_done_its_part)
+        peers.serve(REFILLING, lambda: self._view.refilling)
+
+    # What an operator asks for
+
+    def leave(self) -> None:
+        """Begin to leave.  The node stops when it has handed everything over.  Raises Conflict."""
+        view = self._view
+        if view.name not in view.ring.members:
+            raise Conflict(f"{view.name} is not a member yet")
+        if view.ring.after == (view.name,):
+            raise Conflict(f"{view.name} is the last member, so nobody could take its keys")
+        view.leaving = True
+        view.save()
+        self._woken.set()
+
+    async def remove(self, names: Names) -> None:
+        """Take dead members out of the ring.  Their ranges are filled from the other replicas.  Raises KvError."""
+        ring = self._view.ring
+        for name in names:
+            if name not in ring.members:
+                raise NotFound(f"{name} is not a member")
+            if await self._gossip.ping(name):
+                raise Conflict(f"{name} is up: let it leave, so that it hands over its keys")
+        if set(names) >= set(ring.members):
+            raise Conflict("the last member cannot be removed")
+        claimant = ring.without(names).claimant
+        try:
+            self._view.learn(await self._peers.ask(claimant, CHANGE, "remove", names, {}))
+        except Unavailable as error:
+            raise Unavailable(f"{error}; start {claimant}, or remove it in the same command") from None
+
+    # Every node
+
+    async def run(self) -> None:
+        """Do this node's part whenever the ring has changed, and again and again while a change is under way."""
+        view, pause, owners = self._view, PAUSE_MIN_S, self._view.ring.before
+        while True:
+            self._woken.clear()
+            if view.ring.before != owners:
+                owners = view.ring.before
+                self._peers.background.start(self._hints.round(), "handoff")
+            if view.ring.version and not view.is_dismissed:
+                with suppress(KvError):
+                    await self._step(view.ring)
+            is_busy = not view.ring.is_stable or view.leaving or view.name not in view.ring.members
+            with suppress(TimeoutError):
+                async with asyncio.timeout(pause if is_busy else None):
+                    await self._woken.wait()
+            pause = PAUSE_MIN_S if self._woken.is_set() else min(1.5 * pause, PAUSE_MAX_S)
+
+    async def _step(self, ring: Ring) -> None:
+        view, me = self._view, self._view.name
+        if view.leaving and ring.members == (me,):  # all members were asked to leave, and the last one must stay
+            view.leaving = False
+            view.save()
+        elif me not in ring.members or (view.leaving and ring.is_stable):
+            wish = "leave" if view.leaving else "join"
+            view.learn(await self._peers.ask(ring.claimant, CHANGE, wish, (me,), view.membership.table))
+        elif me in ring.receivers and self._received != ring:
+            await self._receive(ring)
+        elif me not in ring.before and me not in ring.after:
+            await self._hints.round()
+        if me == ring.claimant and not ring.is_stable:
+            await self._finish_step(ring)
+
+    async def _receive(self, ring: Ring) -> None:
+        """Get this node's new ranges from all members that are up, and note whether those were enough."""
+        me, asked, complete = self._view.name, set(), set()
+        for name in filter(self._view.membership.is_up, self._view.others):
+            with suppress(KvError):
+                was_refilling = await self._peers.ask(name, REFILLING)
+                await self._anti_entropy.exchange(name, ring.version)
+                asked.add(name)
+                if not was_refilling and not await self._peers.ask(name, REFILLING):
+                    complete.add(name)
+
+        # An acknowledged write is on most of the old owners, so any majority that has lost nothing has it.
+        if not asked.issuperset(self._view.others):
+            ranges = (ring.preference(part, n) for n in set(self._view.n_values.values()) for part in range(PARTITIONS))
+            for owners in {each.owners for each in ranges if me in each.holders and me not in each.owners}:
+                all_were_asked = asked.issuperset(name for name in owners if name in ring.members)
+                if not all_were_asked and len(complete.intersection(owners)) <= len(owners) // 2:
+                    return
+        await self._anti_entropy.until_durable()
+        self._received = ring
+
+    def _has_done_its_part(self) -> bool:
+        ring = self._view.ring
+        return self._received == ring if ring.is_moving else not self._hints.count()
+
+    # The claimant
+
+    async def _on_change(self, wish: str, names: Names, rumours: dict[str, Any]) -> Any:
+        """Begin a change if this node may, and return the news.  A node whose wish is not in it asks again."""
+        view, name = self._view, names[0]
+        if wish == "remove":
+            await self._gossip.spread([other for other in view.others if other not in names])
+            if view.ring.without(names).claimant != view.name:
+                raise Conflict("the ring has changed: try again")
+            view.change(view.ring.without(names, REMOVAL_STEP))
+            self._peers.background.start(self._gossip.spread(), "tell the ring")
+        elif (ring := view.ring).is_stable and ring.claimant == view.name:
+            if wish == "join" and name not in ring.members:
+                await self._publish(ring, ring.joined_by(name), rumours)
+            elif wish == "leave" and name in ring.members and len(ring.members) > 1:
+                await self._publish(ring, ring.left_by(name), rumours)
+        return view.news()
+
+    async def _finish_step(self, ring: Ring) -> None:
+        """Make the next ring if all nodes that had something to do under this one have done it."""
+        working = ring.receivers if ring.is_moving else tuple(name for name in ring.members if name not in ring.after)
+        answers = await self._peers.ask_all(working, PROGRESS, version=ring.version)
+        if all(answers.get(name) for name in working):
+            await self._publish(ring, ring.moved() if ring.is_moving else ring.without(working), {})
+
+    async def _publish(self, ring: Ring, following: Ring, rumours: dict[str, Any]) -> None:
+        """Replace `ring` by `following`, if most members confirm that there is no newer one.
+
+        A claimant that has lost its disk may have forgotten a ring that it made, so it asks all members.
+        """
+        view = self._view
+        confirmed = 1 + len(await self._gossip.spread())
+        needed = len(ring.members) if view.refilling else len(ring.members) // 2 + 1
+        if view.ring == ring and confirmed >= needed:
+            view.membership.hear(rumours, following.members)
+            view.change(following)
+            self._peers.background.start(self._gossip.spread(), "tell the ring")

@@ -1,0 +1,73 @@
+"""Gossip and failure detection: in each round a node pings one member, and the two exchange what they know.
+
+    a ── ping ──▶ b                      no answer
+    a ── ping-req ──▶ c ── ping ──▶ b    if b answers c, only the link from a to b is broken, and b stays alive
+
+Sources: SWIM §3.1 and §4.1; Dynamo §4.8.  SWIM sends only recent rumours.  The table is small here, so all of it is sent.
+"""
+
+import asyncio
+from collections.abc import Sequence
+from typing import Any
+
+from ..errors import KvError
+from ..network.peers import PATIENCE_S, Peers
+from ..wire.peer import PING, PING_REQ
+from .view import News
+
+
+class Gossip:
+    """Sends this node's pings, and answers those of others."""
+
+    def __init__(self, peers: Peers) -> None:
+        self._peers, self._view, self._membership = peers, peers.view, peers.view.membership
+        peers.serve(PING, self._on_ping)
+        peers.serve_in_task(PING_REQ, self.ping)
+
+    def round(self) -> None:
+        """Begin one protocol period."""
+        if target := self._membership.next_round():
+            self._peers.background.start(self._probe(target, self._membership.table[target].incarnation), "probe")
+
+    async def ping(self, name: str, seconds: float = PATIENCE_S) -> bool:
+        """Exchange news with a member, and return whether it has answered within `seconds`."""
+        answered = asyncio.get_running_loop().create_future()
+
+        def on_answer(_: str, result: Any) -> None:
+            if not isinstance(result, KvError):  # a late answer is news too
+                rumours, news = result
+                if news:
+                    self._view.learn(news)
+                self._membership.hear(rumours, self._view.ring.members)
+            answered.set_result(not isinstance(result, KvError))
+
+        self._peers.call(name, PING, 0, (self._membership.table, self._view.fingerprint), on_answer)
+        await asyncio.wait([answered], timeout=seconds)
+        return answered.done() and bool(answered.result())
+
+    async def spread(self, names: Sequence[str] | None = None, seconds: float = 4 * PATIENCE_S) -> list[str]:
+        """Exchange news at once with `names`, by default with all others that are up.  Return those that have answered."""
+        if names is None:
+            names = [name for name in self._view.others if self._membership.is_up(name)]
+        answers = await asyncio.gather(*(self.ping(name, seconds) for name in names))
+        return [name for name, has_answered in zip(names, answers, strict=True) if has_answered]
+
+    async def _probe(self, target: str, incarnation: int) -> None:
+        """Ping a member, then through others, and suspect it if nobody gets an answer."""
+        if await self.ping(target) or not self._membership.is_up(target):
+            return
+        helpers, answers = self._membership.helpers_for(target), asyncio.Queue[Any]()
+        for helper in helpers:
+            self._peers.call(helper, PING_REQ, 0, (target,), lambda _, result: answers.put_nowait(result))
+        try:
+            async with asyncio.timeout(2 * PATIENCE_S):
+                for _ in helpers:
+                    if await answers.get() is True:
+                        return
+        except TimeoutError:
+            pass
+        self._membership.suspect(target, incarnation)
+
+    def _on_ping(self, rumours: dict[str, Any], fingerprint: int) -> tuple[dict[str, Any], News | None]:
+        self._membership.hear(rumours, self._view.ring.members)
+        return self._membership.table, self._view.news() if fingerprint != self._view.fingerprint else None

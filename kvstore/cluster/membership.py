@@ -1,0 +1,97 @@
+"""SWIM's table of members: who is believed to be up, and where it listens.  It has no clock and sends nothing.
+
+    alive ── no answer, direct or through others ──▶ suspect ── no denial in time ──▶ dead
+      ▲─────────────── the member hears of it, and raises its incarnation ──────────────┘
+
+Only a member itself raises its incarnation.  A rumour with a higher incarnation wins; at the same incarnation the worse
+news wins.  Time is counted in rounds of gossip, so a node that was frozen does not declare the others dead when it wakes.
+
+Source: Das, Gupta and Motivala, "SWIM" (2002), §4.2 and §4.3.  Next: gossip.py sends the pings.
+"""
+
+from collections.abc import Callable, Mapping, Sequence
+from random import Random
+from typing import NamedTuple
+
+ALIVE, SUSPECT, DEAD = 0, 1, 2
+STATUS_NAMES = ("alive", "suspect", "dead")
+HELPERS = 3
+"""How many members are asked to ping one that has not answered.  SWIM calls it k."""
+
+Address = tuple[str, int]
+
+
+class Rumour(NamedTuple):
+    """What is said about one member.  If two rumours differ, the greater tuple wins."""
+
+    incarnation: int
+    status: int
+    address: Address
+
+
+class Membership:
+    """One node's belief about all members.  `on_change` gets a member's name, the old rumour or None, and the new one."""
+
+    def __init__(
+        self, name: str, random: Random, suspicion_rounds: int, on_change: Callable[[str, Rumour | None, Rumour], None]
+    ) -> None:
+        self._name, self._random, self._suspicion_rounds, self._on_change = name, random, suspicion_rounds, on_change
+        self.table = {name: Rumour(1, ALIVE, ("", 0))}
+        self._round = 0
+        self._suspected_in: dict[str, int] = {}
+        self._to_probe: list[str] = []
+
+    def listen_at(self, address: Address) -> None:
+        """Set the address that the other members are told."""
+        self.table[self._name] = self.table[self._name]._replace(address=address)
+
+    def is_up(self, name: str) -> bool:
+        """Return whether a member is alive or only suspected."""
+        return name in self.table and self.table[name].status != DEAD
+
+    def hear(self, rumours: Mapping[str, tuple[int, int, Address]], members: Sequence[str]) -> None:
+        """Take the rumours about `members` that win over ours, and deny those about this node."""
+        for name, rumour in rumours.items():
+            known = self.table.get(name)
+            if name not in members or (known is not None and rumour <= known):
+                continue
+            if name == self._name:
+                self.table[name] = self.table[name]._replace(incarnation=rumour[0] + 1)
+            else:
+                self._believe(name, Rumour(*rumour))
+
+    def keep_only(self, members: Sequence[str]) -> None:
+        """Forget the nodes that are no longer in the ring."""
+        for name in [name for name in self.table if name not in members and name != self._name]:
+            del self.table[name]
+            self._suspected_in.pop(name, None)
+        self._to_probe.clear()
+
+    def next_round(self) -> str | None:
+        """Declare overdue suspects dead, and return the member to ping now.  Each has its turn, the dead too."""
+        self._round += 1
+        for name, since in list(self._suspected_in.items()):
+            if self._round - since > self._suspicion_rounds:
+                self._believe(name, self.table[name]._replace(status=DEAD))
+        if not self._to_probe:
+            self._to_probe = [name for name in self.table if name != self._name]
+            self._random.shuffle(self._to_probe)
+        return self._to_probe.pop() if self._to_probe else None
+
+    def helpers_for(self, target: str) -> list[str]:
+        """Return the members that are to ping `target` for this node."""
+        others = [name for name in self.table if name not in (self._name, target) and self.is_up(name)]
+        return self._random.sample(others, min(HELPERS, len(others)))
+
+    def suspect(self, name: str, incarnation: int) -> None:
+        """Suspect a member that has not answered, unless it has shown a newer incarnation meanwhile."""
+        if name in self.table and self.table[name][:2] == (incarnation, ALIVE):
+            self._believe(name, self.table[name]._replace(status=SUSPECT))
+
+    def _believe(self, name: str, rumour: Rumour) -> None:
+        before, self.table[name] = self.table.get(name), rumour
+        if rumour.status == SUSPECT:
+            self._suspected_in[name] = self._round
+        else:
+            self._suspected_in.pop(name, None)
+        self._on_change(name, before, rumour)

@@ -1,0 +1,137 @@
+"""The ring: who is a member, who owns each partition, and the steps in which that changes.
+
+                 members    before    after
+    stable       a b c      a b c     a b c
+    d joins      a b c d    a b c     a b c d     moving: the old and the new owner of a range are one voter
+                 a b c d    a b c d   a b c d     d has received its ranges
+    b leaves     a b c d    a b c d   a c d       moving
+                 a b c d    a c d     a c d       b owns nothing, and hands over what it still holds
+                 a c d      a c d     a c d       b is gone
+
+A partition is owned by the first N distinct nodes behind its end.  A node that is down stays in the ring: only an operator
+changes it.  Sources: Dynamo §4.3, §4.8.1 and §6.2.  Next: changes.py decides when each step is taken.
+"""
+
+from __future__ import annotations
+
+from functools import lru_cache
+from itertools import product
+from typing import NamedTuple
+
+import hashring
+
+from ..keys import PARTITION_SHIFT
+
+Names = tuple[str, ...]
+
+REMOVAL_STEP = 1000
+"""A removal raises the version by this much, to outrank any step that the removed node took and could not tell."""
+
+
+class Preference(NamedTuple):
+    """The preference list of one range.
+
+    owners       the nodes that hold the range; while it moves, those that held it before
+    successors   while the range moves: pairs of an old and a new owner, which vote as one
+    holders      the old and the new owners
+    fallbacks    the other nodes, in the order in which they stand in for an owner
+    """
+
+    owners: Names
+    successors: tuple[tuple[str, str], ...]
+    holders: Names
+    fallbacks: Names
+
+
+class Ring(NamedTuple):
+    """One version of the ring.  If two differ, the greater tuple wins.
+
+    cluster    random bytes from the founder, which tell clusters apart and sign contexts
+    gone       the name of each node that has left or was removed, and the version at which that happened
+    """
+
+    version: int
+    cluster: bytes
+    n_val: int
+    points: int
+    members: Names
+    before: Names
+    after: Names
+    gone: tuple[tuple[str, int], ...] = ()
+
+    @property
+    def claimant(self) -> str:
+        """The oldest member that stays.  It alone makes the next version."""
+        return self.after[0]
+
+    @property
+    def is_moving(self) -> bool:
+        return self.before != self.after
+
+    @property
+    def is_stable(self) -> bool:
+        return self.members == self.before == self.after
+
+    @property
+    def receivers(self) -> Names:
+        """The nodes that gain ranges in the current move: the one that joins, or all that stay if one goes."""
+        if set(self.before) <= set(self.after):
+            return _without(self.after, self.before)
+        return self.after
+
+    def has_dismissed(self, name: str, since: int) -> bool:
+        """Return whether the node `name`, whose folder began at ring version `since`, has left or was removed."""
+        return any(name == gone and since < version for gone, version in self.gone)
+
+    def preference(self, partition: int, n: int) -> Preference:
+        """Return the preference list of a range.  A ring of fewer than `n` nodes has as many owners as nodes."""
+        return _preference(self.before, self.after, self.points, partition, n)
+
+    def joined_by(self, name: str) -> Ring:
+        """Return the ring in which ranges begin to move to a new node."""
+        return self._replace(version=self.version + 1, members=(*self.members, name), after=(*self.after, name))
+
+    def left_by(self, name: str) -> Ring:
+        """Return the ring in which ranges begin to move away from a member."""
+        return self._replace(version=self.version + 1, after=_without(self.after, (name,)))
+
+    def moved(self) -> Ring:
+        """Return the ring in which the new owners answer alone."""
+        return self._replace(version=self.version + 1, before=self.after)
+
+    def without(self, names: Names, step: int = 1) -> Ring:
+        """Return the ring in which `names` are gone.  If they still own ranges, those begin to move."""
+        version, members = self.version + step, _without(self.members, names)
+        gone = tuple((dict(self.gone) | dict.fromkeys(names, version)).items())
+        return self._replace(version=version, members=members, after=_without(self.after, names) or members, gone=gone)
+
+
+NO_RING = Ring(0, b"", 1, 1, (), (), ())
+"""The ring of a node that has not found its cluster yet."""
+
+
+def _without(names: Names, others: Names) -> Names:
+    return tuple(name for name in names if name not in others)
+
+
+@lru_cache(maxsize=64)
+def _circle(names: Names, points: int) -> hashring.Ring:
+    return hashring.Ring(dict.fromkeys(names, 1), points)
+
+
+@lru_cache(maxsize=16384)
+def _preference(before: Names, after: Names, points: int, partition: int, n: int) -> Preference:
+    end = (partition + 1) << PARTITION_SHIFT
+    return _preference_by_order(
+        tuple(_circle(before, points).walk(end))[:n], tuple(_circle(after, points).walk(end)), n
+    )
+
+
+@lru_cache(maxsize=4096)
+def _preference_by_order(old: Names, order: Names, n: int) -> Preference:
+    """Return the preference list for the old owners and the new order of all nodes.  Many partitions share one."""
+    new = order[:n]
+    going, coming = _without(old, new), _without(new, old)
+    # In a ring of fewer than N nodes, one may come while none goes, or the reverse.  It is then paired with all owners.
+    successors = tuple(product(going or old, coming or new)) if going or coming else ()
+    return Preference(old, successors, old + coming, _without(order[n:], old))

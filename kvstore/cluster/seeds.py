@@ -1,0 +1,77 @@
+"""How a node finds its cluster.  The addresses of `--join` are called seeds.
+
+    no seeds, no ring                        the node founds a cluster
+    a seed has a ring                        the node takes that ring; changes.py then asks to become a member
+    all seeds look for a ring, and ask us    the one with the smallest name founds it
+
+So all nodes may be given the same list.  A node that cannot reach its seeds waits; it never founds a second cluster.
+A member asks its seeds again while others are down, since their addresses may have changed.  Source: Dynamo §4.8.2.
+"""
+
+import asyncio
+
+from serving.config import Settings
+
+from ..errors import Conflict, Unavailable
+from ..network.peers import Peers
+from ..wire.peer import PROTOCOL, Greeting
+from .membership import Address, Rumour
+from .ring import Ring
+
+
+def check_options(settings: Settings, ring: Ring) -> None:
+    """Raise Conflict if the user has asked for another placement than the cluster has."""
+    for option, value in (("n-val", ring.n_val), ("virtual-nodes", ring.points)):
+        if ring.version and option in settings.where and settings.text(option) != str(value):
+            raise Conflict(
+                f"The cluster was founded with --{option} {value}, so it cannot be {settings.text(option)} here"
+            )
+
+
+async def ask_seeds(peers: Peers, settings: Settings) -> None:
+    """Greet all seeds once, and enter or found a cluster if their answers allow it.
+
+    Raises Conflict if this node must not enter the cluster that it has found.
+    """
+    view = peers.view
+    if settings.dial and not view.is_unattached:  # a seed's address must not lead around a relay
+        return
+
+    async def ask(address: Address) -> Greeting | None:
+        seed = await _greeting_at(peers, address)
+        if seed is None and not view.ring.version:
+            peers.warn_once(f"Waiting for a peer port at {address[0]}:{address[1]}")
+        if seed and seed.process != peers.process and (ring := Ring(*seed.news[0])).version:
+            if view.is_unattached and ring.cluster != view.ring.cluster:
+                check_options(settings, ring)
+                await _check_name(peers, seed)
+            if view.is_unattached and ring.cluster != view.ring.cluster:  # another seed may have been quicker
+                view.enter(seed.news)
+            elif objection := peers.objection_to(seed):
+                peers.warn_once(f"The seed {objection}")
+            else:
+                view.learn(seed.news)
+        return seed
+
+    seeds = await asyncio.gather(*map(ask, settings.join))
+    others = [seed.name for seed in seeds if seed and seed.process != peers.process]
+    if not view.ring.version and all(seeds) and all(name > view.name and name in peers.seekers for name in others):
+        view.found()
+
+
+async def _greeting_at(peers: Peers, address: Address) -> Greeting | None:
+    try:
+        channel, greeting = await peers.greet(address)
+    except Unavailable:
+        return None
+    channel.close()
+    return greeting if greeting.protocol == PROTOCOL else None
+
+
+async def _check_name(peers: Peers, seed: Greeting) -> None:
+    """Raise Conflict if another running process is a member under this node's name."""
+    if rumour := seed.news[1].get(peers.name):
+        host, port = Rumour(*rumour).address
+        other = seed if seed.name == peers.name else await _greeting_at(peers, (host, port))
+        if other and other.name == peers.name and other.process != peers.process:
+            raise Conflict(f"A node called {peers.name} runs already at {host}:{port}: choose another --name")

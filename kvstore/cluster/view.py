@@ -1,0 +1,177 @@
+"""What one node knows of its cluster, how it learns more, and the file in which that survives a restart.
+
+    news = (ring, rumours about the members, catalog of buckets)
+    node.state = | CRC-32 u32 | msgpack map: format, name, since, ring, addresses, catalog, leaving, refilling |
+
+Each part of the news merges in any order and any number of times.  So nodes tell it at every opportunity: in a greeting,
+in gossip, and ahead of the first request after a change.  Source: Dynamo §4.8.1.
+"""
+
+import logging
+import math
+from collections.abc import Callable, Iterable
+from functools import cache
+from random import Random
+from typing import Any
+from zlib import crc32
+
+import msgpack
+from xxhash import xxh3_64_intdigest
+
+from durable.disk import Disk
+from durable.replace_file import replace_file
+from serving.config import Settings
+
+from ..errors import Unavailable, UnusableFolder
+from .buckets import Catalog, Row
+from .membership import ALIVE, DEAD, Membership, Rumour
+from .ring import NO_RING, Ring
+
+logger = logging.getLogger("kvstore")
+
+FORMAT = 1
+News = tuple[tuple[Any, ...], dict[str, Any], tuple[Row, ...]]
+
+
+class View:
+    """One node's view of the cluster.
+
+    since          the version of the ring at which this node's folder began
+    leaving        whether an operator has asked this node to leave
+    refilling      whether this node has lost data and has not compared its trees with all members since
+    fingerprint    a hash of ring and catalog
+    preference     returns the preference list of a partition and an N under the current ring
+    listeners      called after the ring or the catalog has changed
+    """
+
+    def __init__(self, settings: Settings, disk: Disk, random: Random) -> None:
+        """Load the view from the node's folder, if it has one.  Raises UnusableFolder or OSError."""
+        self.name: str = settings.name
+        self._settings, self._disk, self._random, self._path = settings, disk, random, f"{settings.dir}/node.state"
+        self.ring, self.catalog, self.since = NO_RING, Catalog(), 0
+        self.leaving = self.refilling = self.unsaved = self._is_failing = False
+        rounds = max(2, math.ceil(settings.failure_timeout / settings.gossip_interval))
+        self.membership = Membership(self.name, random, rounds, self._on_rumour)
+        self.listeners: list[Callable[[], None]] = []
+        if disk.exists(self._path):
+            self._load()
+        self._derive()
+
+    @property
+    def others(self) -> list[str]:
+        """The members of the ring besides this node."""
+        return [name for name in self.ring.members if name != self.name]
+
+    @property
+    def up(self) -> list[str]:
+        """The members that are not believed to be dead."""
+        return [name for name in self.ring.members if self.membership.is_up(name)]
+
+    @property
+    def is_unattached(self) -> bool:
+        """Whether this node may still enter a cluster: it has no ring, or has always been alone in its own."""
+        return self.ring.version <= 1 and not self.others
+
+    @property
+    def is_dismissed(self) -> bool:
+        return self.ring.has_dismissed(self.name, self.since)
+
+    def properties(self, prefix: bytes) -> dict[str, Any]:
+        """Return the properties of a bucket or type.  Raises NotFound, or Unavailable if the node has no ring."""
+        if not self.ring.version:
+            raise Unavailable(f"{self.name} has not found its cluster yet")
+        return self.catalog.properties(prefix, self._defaults)
+
+    # Learning
+
+    def news(self) -> News:
+        return self.ring, self.membership.table, self._rows
+
+    def found(self) -> None:
+        """Begin a new cluster with this node as its only member."""
+        alone, settings = (self.name,), self._settings
+        self.since = 1
+        self.change(Ring(1, self._random.randbytes(16), settings.n_val, settings.virtual_nodes, alone, alone, alone))
+
+    def enter(self, news: News) -> None:
+        """Take an existing cluster as ours.  If its ring names this node already, the node has lost its disk."""
+        ring = Ring(*news[0])
+        self.since, self.refilling = ring.version, self.name in ring.members
+        if self.refilling:
+            logger.warning("%s is a member, but its folder is new: anti-entropy will fill it again", self.name)
+        self.membership.hear(news[1], ring.members)
+        self.change(ring, news[2])
+
+    def learn(self, news: News) -> None:
+        """Merge what another node of this cluster knows."""
+        ring = Ring(*news[0])
+        if ring.version and ring.cluster == self.ring.cluster:
+            ring = max(ring, self.ring)
+            self.membership.hear(news[1], ring.members)
+            self.change(ring, news[2])
+
+    def change(self, ring: Ring, rows: Iterable[Row] = ()) -> None:
+        """Use `ring`, and merge `rows` into the catalog.  If that changes anything, save it and tell the listeners."""
+        if not self.catalog.merge(rows) and ring == self.ring:
+            return
+        if ring != self.ring:
+            moving = f", moving to {' '.join(ring.after)}" if ring.is_moving else ""
+            logger.info("Ring %d: %s%s", ring.version, " ".join(ring.before), moving)
+            self.ring = ring
+            self.membership.keep_only(ring.members)
+        self._derive()
+        self.save()
+        for listener in self.listeners:
+            listener()
+
+    def _derive(self) -> None:
+        """Compute what follows from the ring and the catalog."""
+        self.preference = cache(self.ring.preference)
+        self._rows = self.catalog.rows()
+        self.fingerprint = xxh3_64_intdigest(msgpack.packb((self.ring, self._rows)))
+        self.n_values = self.catalog.n_values(self.ring.n_val)
+        options = {name: getattr(self._settings, name) for name in ("r", "w", "dw", "pr", "pw", "allow_mult")}
+        self._defaults = {"n_val": self.ring.n_val, **options}
+
+    def _on_rumour(self, name: str, old: Rumour | None, new: Rumour) -> None:
+        if old is None or old.address != new.address:
+            self.unsaved = True
+        if old is not None and (old.status == DEAD) != (new.status == DEAD):
+            logger.info("%s is %s", name, "down" if new.status == DEAD else "up")
+
+    # The file
+
+    def save(self) -> None:
+        """Make the view durable.  If the disk refuses, `unsaved` stays set, and the node tries again later."""
+        state = {
+            "format": FORMAT,
+            "name": self.name,
+            "since": self.since,
+            "ring": self.ring,
+            "addresses": {name: rumour.address for name, rumour in self.membership.table.items()},
+            "catalog": self._rows,
+            "leaving": self.leaving,
+            "refilling": self.refilling,
+        }
+        body = msgpack.packb(state)
+        try:
+            replace_file(self._disk, self._path, crc32(body).to_bytes(4) + body)
+            self.unsaved = self._is_failing = False
+        except OSError as error:
+            if not self._is_failing:
+                logger.error("Cannot write %s: %s", self._path, error.strerror)
+            self.unsaved = self._is_failing = True
+
+    def _load(self) -> None:
+        content = self._disk.read(self._path)
+        if len(content) <= 4 or crc32(content[4:]).to_bytes(4) != content[:4]:
+            raise UnusableFolder(f"{self._path} is damaged: restore it, or start with an empty folder and --join")
+        state = msgpack.unpackb(content[4:], use_list=False)
+        if state["format"] != FORMAT:
+            raise UnusableFolder(f"{self._path} has format {state['format']}, and this version reads format {FORMAT}")
+        if state["name"] != self.name:
+            raise UnusableFolder(f"{self._settings.dir} belongs to the node {state['name']}, not to {self.name}")
+        self.ring, self.since = Ring(*state["ring"]), state["since"]
+        self.leaving, self.refilling = state["leaving"], state["refilling"]
+        self.catalog.merge(state["catalog"])
+        self.membership.hear({name: (0, ALIVE, address) for name, address in state["addresses"].items()}, self.others)

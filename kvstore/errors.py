@@ -1,0 +1,61 @@
+"""The errors that a client or another node can get.  Each has an HTTP status and a first word for Redis clients."""
+
+
+class KvError(Exception):
+    """The base of all errors of the store.  `str()` is the sentence for the client."""
+
+    status, word = 503, "UNAVAILABLE"
+
+
+class BadRequest(KvError):
+    """The request is malformed, and nothing was done."""
+
+    status, word = 400, "ERR"
+
+
+class NotFound(KvError):
+    """The request names a key, a bucket type or a member that does not exist."""
+
+    status, word = 404, "ERR"
+
+
+class Conflict(KvError):
+    """The state of the key or the cluster does not allow the request, and nothing was done."""
+
+    status, word = 409, "ERR"
+
+
+class TooLarge(KvError):
+    """A key or a value passes its limit, and nothing was done."""
+
+    status, word = 413, "ERR"
+
+
+class Unavailable(KvError):
+    """A node could not be reached, or has refused.  Nothing was done, so another node may be tried."""
+
+
+class StaleRing(Unavailable):
+    """The request was planned with an older ring than the receiver knows, and nothing was done."""
+
+
+class NoAnswer(KvError):
+    """The request was sent, and no answer came.  It may have been carried out."""
+
+    word = "TIMEOUT"
+
+
+class NoQuorum(KvError):
+    """Too few replicas have answered.  A write stays on those that took it, and may appear later."""
+
+    word = "NOQUORUM"
+
+
+class UnusableFolder(Exception):
+    """The data folder belongs to another node, is damaged, or has a newer format."""
+
+
+BY_NAME = {
+    kind.__name__: kind
+    for kind in (BadRequest, NotFound, Conflict, TooLarge, Unavailable, StaleRing, NoAnswer, NoQuorum)
+}

@@ -1,0 +1,60 @@
+"""The program: from a command line to a running node, and to an exit code.  The real disk and clock are chosen here."""
+
+import gc
+from collections.abc import Sequence
+from random import Random
+
+from durable.real_disk import RealDisk
+from serving.clock import SystemClock
+from serving.encodings import decode_utf8
+from serving.logs import LEVELS
+from serving.open_files import allow_many_files
+from serving.program import Process, Program
+from serving.program import main as run
+
+from .options import OPTIONS, read_file
+from .server import Server
+
+USAGE = """Usage: mini kv start [kv.toml] [--option value ...]
+
+  mini kv start --name n1 --http 8098 --resp 7001 --peer 7101
+  mini kv start --name n2 --http 8099 --resp 7002 --peer 7102 --join 127.0.0.1:7101
+
+One node of a key-value store after Amazon's Dynamo.  `mini kv cluster` starts five.
+Every option can also stand in the file (n_val = 3) or in the environment (MINI_KV_N_VAL=3)."""
+
+
+def build(process: Process) -> Server:
+    """Return the node of this process."""
+    allow_many_files()
+    return Server(process.settings, RealDisk(), SystemClock(), Random(), process.request_stop)
+
+
+def normalised(argv: Sequence[str]) -> list[str]:
+    """Return `argv` as `serving` reads it: the file first, no `--name=value`, and a value behind `--allow-mult`."""
+    words = [part for word in argv for part in (word.split("=", 1) if word.startswith("--") else [word])]
+    if len(words) > 1 and words[-1].endswith(".toml") and (words[-2] == "--allow-mult" or words[-2][:2] != "--"):
+        words.insert(0, words.pop())
+    for index in reversed(range(len(words))):
+        if words[index] == "--allow-mult" and (index + 1 == len(words) or words[index + 1].startswith("--")):
+            words.insert(index + 1, "true")
+    return words
+
+
+def main(argv: Sequence[str]) -> int:
+    """Run a node as `argv` says, and return its exit code."""
+    gc.set_threshold(50_000, 20, 100)  # a request makes many short-lived objects, and hardly any cycle
+    return run(PROGRAM, normalised(argv))
+
+
+PROGRAM = Program(
+    name="kvstore",
+    version="mini kvstore",
+    usage=USAGE,
+    table=OPTIONS,
+    read_file=read_file,
+    decode=decode_utf8,
+    environment="MINI_KV_",
+    build=build,
+    log_level=lambda settings: LEVELS[settings.loglevel],
+)

@@ -1,0 +1,156 @@
+"""The two ends of a connection between nodes.  One end asks, and the other answers.
+
+TCP can deliver bytes very late: they wait in the kernel while a process is frozen or a cable is out.  A late copy could
+bring back a key whose tombstone is gone.  So the age of requests is limited.  Every reply tells the answering node's
+monotonic clock, and the asking node stamps its frames by that clock.  A frame that is too old ends the connection.
+The two clocks are never compared with each other.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from itertools import takewhile
+from typing import TYPE_CHECKING, Any
+
+from serving.connection import Connection, Limits
+
+from ..errors import BY_NAME, KvError, NoAnswer, StaleRing, Unavailable
+from ..wire.peer import FRAME_BYTES_MAX, HELLO, FrameReader, Greeting, encode_frame, pack
+
+if TYPE_CHECKING:
+    from .peers import Peers
+
+Callback = Callable[[str, Any], None]
+"""Gets the name of the node that was asked, and its result or a KvError."""
+
+BATCH_BYTES = 256 * 1024
+LIMITS = Limits(slow_reader_bytes=0, crowded_bytes=256 * 1024 * 1024)
+
+
+class Channel(Connection):
+    """A connection that reads frames, and gathers what it has to send into as few frames as it can."""
+
+    def __init__(self, peers: Peers) -> None:
+        super().__init__(peers.connections, LIMITS)
+        self.peers, self.reader = peers, FrameReader()
+        self.clock_offset = 0.0  # the answering node's clock minus ours
+        self._batch: list[bytes] = []
+        self._batch_bytes, self._batch_time = 0, 0.0
+
+    def frame_received(self, time: float, content: Any) -> None:
+        raise NotImplementedError
+
+    def data_received(self, data: bytes) -> None:
+        try:
+            for time, content in self.reader.receive(data):
+                if not self.closing:
+                    self.heard = True
+                    self.frame_received(time, content)
+        except (ValueError, TypeError, LookupError):
+            if self.reader.size_max == FRAME_BYTES_MAX:  # between nodes that have greeted, this is a bug
+                raise
+            self.abort("it does not speak the protocol of the peer port")
+
+    def queue(self, content: tuple[Any, ...]) -> None:
+        """Add a request or a reply to the next frame."""
+        packed = pack(content)
+        if not self._batch:
+            self._batch_time = self.loop.time() + self.clock_offset
+            self.peers.send_soon(self)
+        self._batch.append(packed)
+        self._batch_bytes += len(packed)
+        if self._batch_bytes > BATCH_BYTES:
+            self.send_batch()
+
+    def send_batch(self) -> None:
+        if self._batch:
+            frame = encode_frame(self._batch_time, self._batch, self._batch_bytes)
+            self._batch, self._batch_bytes = [], 0
+            self.peers.counts["peer_bytes_sent"] += len(frame)
+            self.write(frame)
+
+
+class Asking(Channel):
+    """The end that has connected.  Every request gets exactly one call of its callback.
+
+    silent_since    when the wait for the next frame began, or None if no request is open
+    """
+
+    def __init__(self, peers: Peers, name: str) -> None:
+        super().__init__(peers)
+        self.name = name
+        self.silent_since: float | None = None
+        self.heard_at = self.loop.time()
+        self._number = 0
+        self._open_requests: dict[int, tuple[Callback, float]] = {}
+
+    def request(self, message: str, version: int, arguments: tuple[Any, ...], callback: Callback) -> None:
+        now = self.loop.time()
+        self._number += 1
+        self._open_requests[self._number] = callback, now
+        if self.silent_since is None:
+            self.silent_since = now
+        self.queue((self._number, message, version, arguments))
+
+    def frame_received(self, time: float, content: Any) -> None:
+        self.heard_at = now = self.loop.time()
+        self.clock_offset = time - now  # too small by the reply's way, so a request never seems younger than it is
+        for number, error, result in content:
+            if error:
+                if error == StaleRing.__name__:
+                    self.peers.view.learn(result)
+                    result = "the ring has changed"
+                result = BY_NAME[error](result)
+            if waiting := self._open_requests.pop(number, None):
+                waiting[0](self.name, result)
+        self.silent_since = now if self._open_requests else None
+
+    def expire(self, sent_before: float, why: str = "did not answer in time") -> None:
+        """Fail the requests that were sent before the given time."""
+        for number, (callback, _) in list(
+            takewhile(lambda item: item[1][1] < sent_before, self._open_requests.items())
+        ):
+            del self._open_requests[number]
+            callback(self.name, NoAnswer(f"{self.name} {why}"))
+
+    def lost(self, why: Exception | str | None) -> None:
+        self.expire(float("inf"), "was cut off before it answered")
+
+
+class Answering(Channel):
+    """The end that has accepted.  It serves a node that has greeted, belongs to this cluster, and was not removed."""
+
+    _sender: Greeting | None = None
+
+    def frame_received(self, time: float, content: Any) -> None:
+        peers = self.peers
+        if self._sender is None:
+            self._greet(*content[0])
+        elif self.loop.time() - time > peers.request_timeout:
+            peers.counts["late_frames"] += 1
+            self.abort("a frame is too old")
+        elif peers.view.ring.gone and peers.objection_to(self._sender):
+            self.abort("a node is no member any more")
+        else:
+            for number, message, version, arguments in content:
+                if self.is_crowded:
+                    self._reply(number, Unavailable(f"{peers.name} is overloaded"))
+                else:
+                    peers.dispatch(message, version, arguments, self._reply, number)
+
+    def _greet(self, number: int, message: str, version: int, arguments: tuple[Any, ...]) -> None:
+        """Answer a greeting.  A node that is refused gets the answer too, since the ring in it tells the reason."""
+        if message != HELLO.name:
+            raise ValueError("the first request must be a greeting")
+        sender = Greeting(*arguments)
+        self.peers.greeted_by(sender)
+        self._reply(number, self.peers.greeting())
+        if not self.peers.objection_to(sender):
+            self._sender, self.reader.size_max = sender, FRAME_BYTES_MAX
+
+    def _reply(self, number: int, result: Any) -> None:
+        if not isinstance(result, KvError):
+            self.queue((number, None, result))
+        else:
+            detail = self.peers.view.news() if isinstance(result, StaleRing) else str(result)
+            self.queue((number, type(result).__name__, detail))

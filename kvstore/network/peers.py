@@ -1,0 +1,244 @@
+"""Requests between nodes: `call` and `ask` send them, and `serve` says who answers them.
+
+A request to this node itself takes the same way without a connection, so callers need not tell the two apart.  A request
+may name the version of the ring that it was planned with.  A node that knows a newer ring refuses it with StaleRing.
+"""
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Iterable
+from functools import partial
+from typing import Any, TypeVar
+
+from serving.background import Background
+from serving.config import Settings
+from serving.open_connections import OpenConnections
+
+from ..cluster.membership import Address
+from ..cluster.ring import Ring
+from ..cluster.view import View
+from ..errors import BadRequest, KvError, StaleRing, Unavailable
+from ..wire.peer import BULK, FRAME_BYTES_MAX, GOSSIP, HELLO, LEARN, NUDGE, PROTOCOL, REQUESTS, Greeting, Message
+from .peer_link import Asking, Callback, Channel
+from .route import IDLE_S, Route, ignore
+
+logger = logging.getLogger("kvstore")
+
+T = TypeVar("T")
+Reply = Callable[[Any], None]
+"""Gets the result of a request, or a KvError."""
+PATIENCE_S = 0.5
+"""A node that is silent for this long is slow: requests still go to it, and to a fallback as well."""
+
+
+async def result_of(begin: Callable[[Reply], None]) -> Any:
+    """Call `begin` with a Reply, and return what that gets.  Raises it if it is a KvError."""
+    future = asyncio.get_running_loop().create_future()
+    begin(lambda result: None if future.done() else future.set_result(result))
+    if isinstance(result := await future, KvError):
+        raise result
+    return result
+
+
+class Peers:
+    """This node's connections to the others.
+
+    down       the nodes that clients' requests are not sent to
+    slow       the nodes that have been silent for PATIENCE_S
+    seekers    the nodes without a ring that have greeted this one while it had none either
+    """
+
+    def __init__(
+        self, view: View, settings: Settings, process: int, background: Background, counts: dict[str, int]
+    ) -> None:
+        self.view, self.name, self.process, self.background, self.counts = view, view.name, process, background, counts
+        self.request_timeout: float = settings.request_timeout
+        self.silence_max: float = max(settings.failure_timeout, 2 * PATIENCE_S)
+        self._loop = asyncio.get_running_loop()
+        self.now = self._loop.time
+        self._sending: list[Channel] = []
+        self.connections = OpenConnections(idle_seconds=2 * IDLE_S)
+        self.down: set[str] = set()
+        self.slow: list[str] = []
+        self.seekers: set[str] = set()
+        self._dial: dict[str, Address] = dict(settings.dial)
+        self._routes: dict[str, dict[str, Route]] = {GOSSIP: {}, REQUESTS: {}, BULK: {}}
+        self._answered_at_once: dict[str, Callable[..., Any]] = {}
+        self._answered_later: dict[str, Callable[..., None]] = {}
+        self._warned: set[str] = set()
+        self.serve(LEARN, view.learn)
+        self.serve(NUDGE, lambda: None)
+
+    # Asking
+
+    def call(self, name: str, message: Message, version: int, arguments: tuple[Any, ...], callback: Callback) -> None:
+        """Send a request.  `callback` is called exactly once, perhaps before this returns."""
+        if name == self.name:
+            self.dispatch(message.name, version, arguments, callback, name)
+        else:
+            route = self._routes[message.lane].get(name) or self.route(name, message.lane)
+            route.request(message.name, version, arguments, callback)
+
+    async def ask(self, name: str, message: Message, *arguments: Any, version: int = 0) -> Any:
+        """Send a request, and return its result.  Raises KvError."""
+        return await result_of(lambda reply: self.call(name, message, version, arguments, lambda _, got: reply(got)))
+
+    async def ask_all(
+        self, names: Iterable[str], message: Message, *arguments: Any, version: int = 0
+    ) -> dict[str, Any]:
+        """Send a request to several nodes at once, and return the results of those that have answered without an error."""
+        names, answers = list(names), asyncio.Queue[tuple[str, Any]]()
+        for name in names:
+            self.call(name, message, version, arguments, lambda name, result: answers.put_nowait((name, result)))
+        await asyncio.sleep(0)  # a loop that asks only this node must let clients in, too
+        results = [await answers.get() for _ in names]
+        return {name: result for name, result in results if not isinstance(result, KvError)}
+
+    def route(self, name: str, lane: str = REQUESTS) -> Route:
+        if name not in self._routes[lane]:
+            self._routes[lane][name] = Route(self, name, lane)
+        return self._routes[lane][name]
+
+    def send_soon(self, channel: Channel) -> None:
+        """Make `channel` send its batch after the next turn of the loop, together with the other channels.
+
+        That turn reads what has arrived meanwhile, without waiting.  So a busy node sends fewer and larger frames.
+        """
+        if not self._sending:
+            self._loop.call_soon(self._loop.call_soon, self._send_batches)
+        self._sending.append(channel)
+
+    def _send_batches(self) -> None:
+        sending, self._sending = self._sending, []
+        for channel in sending:
+            channel.send_batch()
+
+    # Answering
+
+    def serve(self, message: Message, function: Callable[..., Any]) -> None:
+        """Answer `message` with what `function` returns for its arguments, or with the KvError that it raises."""
+        self._answered_at_once[message.name] = function
+
+    def serve_later(self, message: Message, function: Callable[..., None]) -> None:
+        """Pass `message` to `function`, which gets a Reply before the arguments."""
+        self._answered_later[message.name] = function
+
+    def serve_in_task(self, message: Message, function: Callable[..., Awaitable[Any]]) -> None:
+        """Answer `message` with the result of a coroutine."""
+
+        async def answer(reply: Reply, arguments: tuple[Any, ...]) -> None:
+            try:
+                reply(await function(*arguments))
+            except KvError as error:
+                reply(error)
+
+        def begin(reply: Reply, *arguments: Any) -> None:
+            self.background.start(answer(reply, arguments), message.name)
+
+        self._answered_later[message.name] = begin
+
+    def dispatch(
+        self, message: str, version: int, arguments: tuple[Any, ...], callback: Callable[[T, Any], None], label: T
+    ) -> None:
+        """Carry out a request from any node.  `callback` gets `label`, and the result or a KvError."""
+        try:
+            if 0 < version < self.view.ring.version:
+                raise StaleRing("the ring has changed")
+            if function := self._answered_at_once.get(message):
+                result = function(*arguments)
+            elif function := self._answered_later.get(message):
+                function(partial(callback, label), *arguments)
+                return
+            else:
+                raise BadRequest(f"{self.name} does not know the message {message!r}")
+        except KvError as error:
+            result = error
+        callback(label, result)
+
+    # Greetings
+
+    def greeting(self) -> Greeting:
+        return Greeting(PROTOCOL, self.name, self.process, self.view.since, self.view.news())
+
+    def objection_to(self, other: Greeting) -> str | None:
+        """Return why this node must not exchange data with the one that has greeted, or None if it may."""
+        ring = self.view.ring
+        if other.protocol != PROTOCOL:
+            return f"{other.name} speaks protocol {other.protocol}, and this node speaks {PROTOCOL}"
+        if not ring.version or Ring(*other.news[0]).cluster != ring.cluster:
+            return f"{other.name} is not in this cluster"
+        if ring.has_dismissed(other.name, other.since) or self.view.is_dismissed:
+            return f"{self.name if self.view.is_dismissed else other.name} is no longer a member"
+        return None
+
+    def greeted_by(self, other: Greeting) -> None:
+        """Learn from a node that has connected to this one."""
+        if other.protocol != PROTOCOL or other.name == self.name:
+            return
+        ring, view = Ring(*other.news[0]), self.view
+        if not ring.version and not view.ring.version:
+            self.seekers.add(other.name)
+        if view.is_unattached and self.name in ring.members and ring.cluster != view.ring.cluster:
+            view.enter(other.news)
+        if not self.objection_to(other):
+            view.learn(other.news)
+            if other.name in self.down:
+                self.route(other.name).connect()
+
+    async def greet(self, address: Address, name: str = "") -> tuple[Asking, Greeting]:
+        """Connect to `address`, and exchange greetings with whatever node is there.  Raises Unavailable."""
+        channel, greeting = Asking(self, name), None
+        try:
+            async with asyncio.timeout(self.silence_max):
+                await asyncio.get_running_loop().create_connection(lambda: channel, *address)
+                hello = partial(channel.request, HELLO.name, 0, self.greeting())
+                greeting = Greeting(*await result_of(lambda reply: hello(lambda _, answer: reply(answer))))
+                return channel, greeting
+        except (OSError, KvError, TypeError):
+            raise Unavailable(f"{name or 'a peer port'} does not answer at {address[0]}:{address[1]}") from None
+        finally:
+            if greeting is None and hasattr(channel, "transport"):
+                channel.abort()
+                self.connections.forget(channel)
+
+    async def connect(self, name: str) -> Asking:
+        """Return a new connection to the member `name`.  `--dial` wins over gossip.  Raises Unavailable."""
+        if name not in self.view.membership.table:
+            raise Unavailable(f"{name} is not a member")
+        channel, other = await self.greet(self._dial.get(name) or self.view.membership.table[name].address, name)
+        if not self.objection_to(other):
+            self.view.learn(other.news)
+        objection = self.objection_to(other) if other.name == name else f"{other.name} has the address of {name}"
+        if objection:
+            channel.abort()
+            self.warn_once(objection)
+            raise Unavailable(objection)
+        channel.reader.size_max = FRAME_BYTES_MAX
+        return channel
+
+    def warn_once(self, warning: str) -> None:
+        """Log a warning about something that is tried again and again."""
+        if warning not in self._warned:
+            self._warned.add(warning)
+            logger.warning("%s", warning)
+
+    # Time
+
+    def tick(self) -> None:
+        """Look after the routes, and bring `down` and `slow` up to date."""
+        now, view, self.slow = self.now(), self.view, []
+        for routes in self._routes.values():
+            for name, route in list(routes.items()):
+                route.tick(now)
+                if name not in view.ring.members and not route.is_open and not route.silence(now):
+                    del routes[name]
+        self.down.intersection_update(view.ring.members)
+        for name in view.others:
+            route = self.route(name)
+            if route.silence(now) > PATIENCE_S:
+                self.slow.append(name)
+            if not view.membership.is_up(name):  # gossip says that it is dead, but an answer of its own counts for more
+                if not route.is_open:
+                    self.down.add(name)
+                elif not route.silence(now):
+                    route.request(NUDGE.name, 0, (), ignore)

@@ -1,0 +1,119 @@
+"""The way to one node on one lane: it connects when needed, and notices when the node stops answering.
+
+    no connection ── a request ──▶ connecting ── greeted ──▶ open ── lost, or idle ──▶ no connection
+                                       │ refused or silent      │ silent
+                                       └──────▶ failed ◀────────┘
+
+This is the paper's "purely local notion of failure detection" (Dynamo §4.8.3).  It reacts to kill -9 at once, long before
+gossip does.  A request that was never sent fails with Unavailable; one that was sent fails with NoAnswer.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from ..errors import KvError, Unavailable
+from ..wire.peer import LEARN, NUDGE, REQUESTS
+from .peer_link import Asking, Callback
+
+if TYPE_CHECKING:
+    from .peers import Peers
+
+TICK_S = 0.1
+RETRY_S = 0.15
+IDLE_S = 60.0
+"""An unused connection is closed after this time, before the two clocks can drift apart."""
+
+
+def ignore(name: str, result: Any) -> None:
+    """Do nothing with an answer."""
+
+
+class Route:
+    """The requests of one lane to one node."""
+
+    def __init__(self, peers: Peers, name: str, lane: str) -> None:
+        self._peers, self.name, self._lane = peers, name, lane
+        self.channel: Asking | None = None
+        self._connecting_since: float | None = None
+        self._unsent: list[tuple[str, int, tuple[Any, ...], Callback]] = []
+        self._told = 0  # the fingerprint of the news that the node has got on this connection
+        self._silent_ticks, self._retry_at = 0, 0.0
+
+    def request(self, message: str, version: int, arguments: tuple[Any, ...], callback: Callback) -> None:
+        """Send a request, or keep it until the connection is open.  `callback` may be called before this returns."""
+        channel, view = self.channel, self._peers.view
+        if channel is None or channel.closing:
+            if self._lane == REQUESTS and self.name in self._peers.down:
+                callback(self.name, Unavailable(f"{self.name} is down"))
+            else:
+                self._unsent.append((message, version, arguments, callback))
+                self.connect()
+        elif channel.is_crowded:
+            callback(self.name, Unavailable(f"{self.name} is overloaded"))
+        else:
+            if self._told != view.fingerprint:  # so no node acts on a request with an older ring than its sender's
+                self._told = view.fingerprint
+                channel.request(LEARN.name, 0, (view.news(),), ignore)
+            channel.request(message, version, arguments, callback)
+
+    @property
+    def is_open(self) -> bool:
+        return self.channel is not None and not self.channel.closing
+
+    def was_heard_within(self, seconds: float) -> bool:
+        return self.channel is not None and self._peers.now() - self.channel.heard_at < seconds
+
+    def silence(self, now: float) -> float:
+        """Return for how many seconds this node has been waiting for any word from the other."""
+        since = self.channel.silent_since if self.channel and not self.channel.closing else self._connecting_since
+        return 0.0 if since is None else now - since
+
+    def connect(self) -> None:
+        """Begin to connect, unless the connection is open or under way."""
+        if self._connecting_since is None and not self.is_open and not self._peers.connections.stopping:
+            self._connecting_since = self._peers.now()
+            self._peers.background.start(self._connect(self._connecting_since), f"connect to {self.name}")
+
+    async def _connect(self, began: float) -> None:
+        peers, failure = self._peers, None
+        self._told = peers.view.fingerprint
+        try:
+            self.channel = await peers.connect(self.name)
+        except KvError as error:
+            failure = Unavailable(str(error))
+        self._mark(down=failure is not None)
+        if not failure and peers.now() - began > peers.request_timeout:  # requests must not grow old here either
+            failure = Unavailable(f"{self.name} did not answer in time")
+        unsent, self._unsent, self._connecting_since = self._unsent, [], None
+        for message, version, arguments, callback in unsent:
+            if failure:
+                callback(self.name, failure)
+            else:
+                self.request(message, version, arguments, callback)
+
+    def _mark(self, down: bool) -> None:
+        if self._lane == REQUESTS:
+            (self._peers.down.add if down else self._peers.down.discard)(self.name)
+            self._retry_at = self._peers.now() + RETRY_S
+
+    def tick(self, now: float) -> None:
+        """Try a failed node again, expire old requests, and end a connection that is silent or unused."""
+        peers, channel = self._peers, self.channel
+        if channel is None or channel.closing:
+            self._silent_ticks = 0
+            if self._lane == REQUESTS and self.name in peers.down and now >= self._retry_at:
+                self.connect()
+        elif channel.silent_since is None:
+            self._silent_ticks = 0
+            if now - channel.heard_at > IDLE_S:
+                channel.close("idle")
+        else:
+            # Silence is counted in ticks.  If this node itself was frozen, that is one tick and no fault of the other.
+            self._silent_ticks = self._silent_ticks + 1 if now - channel.silent_since > TICK_S else 0
+            if self._silent_ticks * TICK_S > peers.silence_max:
+                self._mark(down=True)
+                channel.abort("silent")
+            elif self._silent_ticks == 1:
+                channel.request(NUDGE.name, 0, (), ignore)
+            channel.expire(now - peers.request_timeout)

@@ -1,0 +1,1 @@
+"""The background work that makes replicas equal and removes what is no longer needed."""

@@ -1,0 +1,109 @@
+"""Anti-entropy: two nodes compare their Merkle trees from the root down, and merge the keys that differ.
+
+If the two agree, that costs one hash.  The same exchange fills a node that has lost its disk, and a node that joins.
+Source: Dynamo §4.7.
+"""
+
+import asyncio
+import logging
+from collections.abc import Sequence
+from contextlib import suppress
+
+from ..errors import KvError
+from ..keys import position_of
+from ..network.peers import Peers, result_of
+from ..replica import Replica
+from ..wire.peer import DIGESTS, HASHES
+from .merkle import BITS, LEAF_DEPTH, PARTITION_DEPTH, Range, Tree, hashes_at, partitions_of
+from .transfer import Transfer, batches
+
+logger = logging.getLogger("kvstore")
+
+BRANCHES_AT_ONCE = 32
+PROGRESS_KEYS = 50_000
+"""A line is logged whenever this many keys have been exchanged."""
+
+
+class AntiEntropy:
+    """Compares this node's trees with those of others, and answers their questions."""
+
+    def __init__(self, peers: Peers, replica: Replica, transfer: Transfer) -> None:
+        self._peers, self._view, self._replica, self._transfer = peers, peers.view, replica, transfer
+        self._one_round = asyncio.Lock()
+        peers.serve(HASHES, self._hashes)
+        peers.serve(DIGESTS, self._digests)
+
+    def root(self, name: str) -> int:
+        """Return the hash of all that this node shares with the node `name`."""
+        return self._hashes(name, 0, [0]).get(0, 0)
+
+    async def round(self) -> dict[str, int]:
+        """Compare with every member that is up.  Return for each finished exchange how many keys differed."""
+        async with self._one_round:
+            view, counts, differed = self._view, self._peers.counts, {}
+            began_with = view.fingerprint, counts["damaged_records"]
+            for name in filter(view.membership.is_up, view.others):
+                with suppress(KvError):
+                    differed[name] = await self.exchange(name, view.ring.version)
+            if view.refilling and list(differed) == view.others:
+                await self.until_durable()
+                if began_with == (view.fingerprint, counts["damaged_records"]):
+                    logger.info("This node holds all that the others have for it")
+                    view.refilling = False
+                    view.save()
+            return differed
+
+    async def until_durable(self) -> None:
+        """Return when all that was received so far is durable."""
+        await result_of(lambda reply: self._replica.store.when_durable(lambda: reply(None)))
+
+    async def exchange(self, name: str, version: int, depth: int = 0, parents: Sequence[int] = (0,)) -> int:
+        """Make this node and `name` equal below `parents`, and return how many keys differed.  Raises KvError."""
+        theirs = await self._peers.ask(name, HASHES, self._view.name, depth, parents, version=version)
+        ours = self._hashes(name, depth, parents)
+        to_list: list[int] = []
+        to_descend: list[int] = []
+        for branch in sorted(ours.keys() | theirs.keys()):
+            if ours.get(branch) != theirs.get(branch):
+                all_differ = depth >= PARTITION_DEPTH and (branch not in ours or branch not in theirs)
+                (to_list if all_differ or depth == LEAF_DEPTH else to_descend).append(branch)
+        differed = 0
+        for branches in batches(to_list, BRANCHES_AT_ONCE):
+            differed += await self._exchange_keys(name, version, depth, branches)
+        for branches in batches(to_descend, BRANCHES_AT_ONCE):
+            differed += await self.exchange(name, version, depth + 1, branches)
+        return differed
+
+    async def _exchange_keys(self, name: str, version: int, depth: int, branches: Sequence[int]) -> int:
+        """Pull the keys of `branches` that differ, and push those that still differ after the merge."""
+        theirs = await self._peers.ask(name, DIGESTS, self._view.name, depth, branches, version=version)
+        ours = self._digests(name, depth, branches)
+        differing = [key for key in ours | theirs if ours.get(key) != theirs.get(key)]
+        await self._transfer.pull(name, [key for key in differing if key in theirs], version)
+        await self._transfer.push(
+            name, [key for key in differing if self._replica.digest(key) != theirs.get(key)], version
+        )
+        counts = self._peers.counts
+        counts["keys_repaired"] += len(differing)
+        if counts["keys_repaired"] % PROGRESS_KEYS < len(differing):
+            logger.info("Exchanging keys with %s; this node holds %d now", name, len(self._replica.store))
+        return len(differing)
+
+    def _shared(self, name: str) -> dict[Range, Tree]:
+        """Return the trees of the ranges that both this node and `name` must hold."""
+        preference, both = self._view.preference, {name, self._view.name}
+        trees = self._replica.trees.items()
+        return {place: tree for place, tree in trees if tree.keys and both.issubset(preference(*place).holders)}
+
+    def _hashes(self, name: str, depth: int, parents: Sequence[int]) -> dict[int, int]:
+        return hashes_at(self._shared(name), depth, parents)
+
+    def _digests(self, name: str, depth: int, branches: Sequence[int]) -> dict[bytes, int]:
+        wanted, partitions, shift = set(branches), partitions_of(depth, branches), 64 - BITS[depth]
+        return {
+            key: digest
+            for partition, n in self._shared(name)
+            if partition in partitions
+            for key, digest in self._replica.digests_in(partition, n)
+            if position_of(key) >> shift in wanted
+        }

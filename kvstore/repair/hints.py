@@ -1,0 +1,83 @@
+"""Hinted handoff: a node gives the copies that it does not own to their owners, and then drops them.
+
+In the paper a hint names the node that a copy was meant for.  Here a hint is any copy in a range that the node does not
+own, and the ring says whom it is for.  So a hint stays right when the ring changes, and a former owner gets rid of its
+ranges in the same way as a fallback.
+
+A copy is dropped when all N owners have it durably, and only if it has not changed meanwhile.  Source: Dynamo §4.6.
+"""
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Mapping
+from contextlib import suppress
+from functools import partial
+
+from ..cluster.ring import Names
+from ..errors import KvError
+from ..network.peers import Peers, Reply
+from ..replica import Replica
+from ..wire.peer import OFFER
+from .merkle import Range
+from .transfer import Transfer, batches
+
+
+class Hints:
+    """Delivers this node's hints, and answers the offers of other nodes."""
+
+    def __init__(self, peers: Peers, replica: Replica, transfer: Transfer) -> None:
+        self._peers, self._view, self._replica, self._transfer = peers, peers.view, replica, transfer
+        self._one_round = asyncio.Lock()
+        self._delivered: dict[Range, tuple[Names, int]] = {}  # while an owner is down: who has got which tree root
+        peers.serve_later(OFFER, self._on_offer)
+
+    def count(self) -> int:
+        """Return how many copies this node holds for others."""
+        return sum(self._replica.trees[place].keys for ranges in self._by_owners().values() for place in ranges)
+
+    async def round(self) -> None:
+        """Offer all hints to their owners that are up, and drop those that all owners have."""
+        async with self._one_round:
+            fingerprint = self._view.fingerprint
+            failed: set[str] = set()
+            for owners, ranges in self._by_owners().items():
+                up = tuple(name for name in owners if self._view.membership.is_up(name) and name not in failed)
+                states = {place: (up, self._replica.trees[place].root) for place in ranges}
+                due = [place for place in ranges if up == owners or self._delivered.get(place) != states[place]]
+                for batch in batches(pair for place in due if up for pair in list(self._replica.digests_in(*place))):
+                    digests = dict(batch)
+                    for name in up:
+                        if name not in failed and not await self._deliver(name, digests):
+                            failed.add(name)
+                    if self._view.fingerprint != fingerprint:  # the owners may be others now, or this node itself
+                        return
+                    if up == owners and failed.isdisjoint(owners):
+                        self._drop(digests)
+                if failed.isdisjoint(up):
+                    self._delivered.update(states)
+
+    def _by_owners(self) -> dict[Names, list[Range]]:
+        """Return the ranges in which this node holds hints, grouped by the nodes that must hold them."""
+        grouped = defaultdict(list)
+        for place, tree in self._replica.trees.items():
+            if tree.keys and self._view.name not in (holders := self._view.preference(*place).holders):
+                grouped[tuple(sorted(holders))].append(place)
+        return grouped
+
+    async def _deliver(self, name: str, digests: Mapping[bytes, int]) -> bool:
+        """Send an owner the copies that it lacks, and return whether it has all of them durably."""
+        version = self._view.ring.version
+        try:
+            await self._transfer.push(name, await self._peers.ask(name, OFFER, digests, version=version), version)
+        except KvError:
+            return False
+        return True
+
+    def _drop(self, digests: Mapping[bytes, int]) -> None:
+        with suppress(KvError):  # if the disk is full, the next round tries again
+            for key, digest in digests.items():
+                self._peers.counts["hints_delivered"] += self._replica.drop(key, digest)
+
+    def _on_offer(self, reply: Reply, digests: Mapping[bytes, int]) -> None:
+        differing = [key for key, digest in digests.items() if self._replica.digest(key) != digest]
+        self._replica.store.when_durable(partial(reply, differing))

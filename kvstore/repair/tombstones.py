@@ -1,0 +1,75 @@
+"""Removing tombstones without bringing deleted values back.
+
+A tombstone is the only proof that a value was deleted.  If it goes while the value is still anywhere, repair takes the value
+for a write that the others have missed.  So the first owner of a deleted key does this:
+
+    1  It asks every member.  Each owner must hold exactly this tombstone, durably.  Each other member must hold nothing.
+    2  It waits until no message from before can arrive any more.
+    3  It asks again, since such a message may have left a hint somewhere.
+    4  It tells all members to drop the tombstone.
+
+While a member is away, no tombstone goes.  Riak and Cassandra wait for a fixed time instead, and a node that is away for
+longer revives deleted keys.
+"""
+
+import asyncio
+from collections.abc import Mapping
+from functools import partial
+
+from ..cluster.buckets import n_finder
+from ..keys import partition_of
+from ..network.peers import Peers, Reply
+from ..replica import Replica
+from ..wire.peer import REAP, SETTLED
+from .transfer import batches
+
+GRACE_TIMEOUTS = 3.1
+"""A copy can spend one request timeout in an operation, one waiting for a connection, and one on the network.  The rest
+allows for clocks that run at different rates."""
+
+
+class Tombstones:
+    """Removes the tombstones whose first owner this node is, and answers the questions of other nodes."""
+
+    def __init__(self, peers: Peers, replica: Replica) -> None:
+        self._peers, self._view, self._replica = peers, peers.view, replica
+        peers.serve_later(SETTLED, self._on_settled)
+        peers.serve(REAP, self._on_reap)
+
+    async def round(self) -> None:
+        """Remove the tombstones that are settled now and after the time of grace."""
+        view, ring = self._view, self._view.ring
+        if not ring.is_stable or len(view.up) < len(ring.members):
+            return
+        candidates = []
+        for batch in batches(self._replica.tombstones.copy().items()):
+            ours = {
+                key: digest for key, digest in batch if ring.preference(partition_of(key), 1).owners[0] == view.name
+            }
+            if settled := await self._settled(ours, ring.version):
+                candidates.append(settled)
+        if candidates:
+            await asyncio.sleep(GRACE_TIMEOUTS * self._peers.request_timeout)
+        for digests in candidates:
+            if settled := await self._settled(digests, ring.version):
+                await self._peers.ask_all(ring.members, REAP, settled, version=ring.version)
+
+    async def _settled(self, digests: Mapping[bytes, int], version: int) -> dict[bytes, int]:
+        """Return the tombstones of which every member says that it holds nothing older and no hint."""
+        answers = await self._peers.ask_all(self._view.up if digests else (), SETTLED, digests, version=version)
+        if len(answers) < len(self._view.ring.members) or self._view.ring.version != version:
+            return {}
+        agreed = set(digests).intersection(*answers.values())
+        return {key: digest for key, digest in digests.items() if key in agreed}
+
+    def _on_settled(self, reply: Reply, digests: Mapping[bytes, int]) -> None:
+        view, n_of, settled = self._view, n_finder(self._view.n_values), []
+        for key, digest in digests.items():
+            is_owner = view.name in view.ring.preference(partition_of(key), n_of(key)).owners
+            if self._replica.digest(key) == (digest if is_owner else 0):
+                settled.append(key)
+        self._replica.store.when_durable(partial(reply, settled))  # or a power failure could bring the value back
+
+    def _on_reap(self, digests: Mapping[bytes, int]) -> None:
+        for key, digest in digests.items():
+            self._peers.counts["tombstones_reaped"] += self._replica.drop(key, digest)

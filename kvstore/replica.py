@@ -1,0 +1,167 @@
+"""The copies that one node holds.  Every change goes through here, so the files and the Merkle trees always agree.
+
+This file also keeps dots unique.  A vector entry a:5 claims that all earlier writes of the actor a were seen.  So a node
+may go on under an actor only while it still holds all that it wrote under it.  It takes a new actor at its first write of a
+key since it started, or since it last dropped that key.  Actors are kept in memory only, so a wiped disk, an old backup or
+a lost tail cannot repeat a dot.
+
+Next: requests/write.py sends a new version to the other owners.
+"""
+
+import logging
+from collections import defaultdict
+from collections.abc import Callable, Iterator
+from itertools import count
+from typing import NamedTuple
+
+from . import versions
+from .errors import Conflict, TooLarge, Unavailable
+from .keys import PARTITION_SHIFT, position_of
+from .repair.merkle import Range, Tree
+from .storage.bitcask import Bitcask, Damaged
+from .storage.record import DROPPED, ENTRY, TOMBSTONE, VALUE
+from .versions import Headers, Vector
+
+logger = logging.getLogger("kvstore")
+
+VALUE_BYTES_MAX = 16 * 1024 * 1024
+COPY_BYTES_MAX = 50 * 1024 * 1024
+"""The most bytes of all siblings together at which a write is accepted.  It is Riak's object.size.maximum."""
+
+
+class Change(NamedTuple):
+    """What a client wants to write.  The value None deletes.
+
+    overwrite    whether the write also replaces the siblings that the node holds and the client has not seen
+    """
+
+    value: bytes | None
+    context: Vector
+    overwrite: bool = False
+    headers: Headers = ()
+
+
+def digest_in(entry: bytes | None) -> int:
+    """Return the digest in an entry of the key directory, or 0 if there is no entry."""
+    return int.from_bytes(entry[-8:]) if entry else 0
+
+
+class Replica:
+    """The keys of one node, whether it owns them or holds them as a fallback.
+
+    n_of           returns the N of a key
+    first_actor    a random number, drawn at each start
+    on_loss        called when a record turns out to be damaged
+    """
+
+    def __init__(
+        self,
+        store: Bitcask,
+        n_of: Callable[[bytes], int],
+        first_actor: int,
+        siblings_max: int,
+        on_loss: Callable[[], None],
+    ) -> None:
+        self.store, self._n_of, self._siblings_max, self._on_loss = store, n_of, siblings_max, on_loss
+        self.trees: defaultdict[Range, Tree] = defaultdict(Tree)
+        self.tombstones: dict[bytes, int] = {}  # the digest of each deleted key
+        self._actors: dict[bytes, int] = {}
+        self._new_actors = count(first_actor)
+        for partition, entries in store.directory.items():
+            for key, entry in entries.items():
+                self.trees[partition, n_of(key)].replace(position_of(key), 0, digest_in(entry))
+                if entry[0] == TOMBSTONE:
+                    self.tombstones[key] = digest_in(entry)
+
+    def read(self, key: bytes) -> bytes:
+        """Return the encoded copy of `key`, or no bytes.  A damaged copy is forgotten, so that repair brings it back."""
+        position = position_of(key)
+        entry = self.store.directory[position >> PARTITION_SHIFT].get(key)
+        try:
+            return self.store.read(key, entry) if entry else b""
+        except Damaged as error:
+            logger.error("A record is lost on this node: %s", error)
+            self.store.forget(position >> PARTITION_SHIFT, key)
+            self._changed(key, position, DROPPED, digest_in(entry), 0)
+            self._on_loss()
+            return b""
+
+    def digest(self, key: bytes) -> int:
+        """Return the digest of the copy of `key`, or 0 if there is none.  No file is read."""
+        entry = self.store.directory[position_of(key) >> PARTITION_SHIFT].get(key)
+        return ENTRY.unpack(entry)[-1] if entry else 0
+
+    def digests_in(self, partition: int, n: int) -> Iterator[tuple[bytes, int]]:
+        """Yield every key of a range with its digest."""
+        entries = self.store.directory[partition]
+        return ((key, digest_in(entry)) for key, entry in entries.items() if self._n_of(key) == n)
+
+    def make_version(self, key: bytes, change: Change, stamp_us: int) -> tuple[bytes, int]:
+        """Give a client's write its dot and store it.  Return the new copy, and the digest of the copy before it.
+
+        Raises Conflict, TooLarge or Unavailable, and then nothing was written.
+        """
+        value, context, overwrites, headers = change
+        held, actor = versions.decode(self.read(key)), self._actors.get(key) or next(self._new_actors)
+        if overwrites or (not context and not held.exists):  # a key that is created again replaces its tombstones
+            new = versions.overwrite(held, context, actor, stamp_us, headers, value)
+        else:
+            new = versions.write(held, context, actor, stamp_us, headers, value)
+        if len(new.siblings) > self._siblings_max:
+            raise Conflict(f"too many siblings ({len(new.siblings)}): read the key, and write with its context")
+        copy = versions.encode(new)
+        if len(copy) > COPY_BYTES_MAX:
+            raise TooLarge(f"the siblings would pass {COPY_BYTES_MAX} bytes: read the key, and write with its context")
+        before = self._put(key, copy)
+        self._actors[key] = actor
+        return copy, before
+
+    def merge(self, key: bytes, copy: bytes, made_from: int = 0) -> None:
+        """Merge another node's copy into ours.  Raises Unavailable if the disk refuses.
+
+        made_from    the digest of a copy that `copy` is known to include; if that is ours, nothing needs to be read
+        """
+        if self.digest(key) != made_from:
+            held = self.read(key)
+            copy = versions.merge_encoded(held, copy)
+            if copy == held:
+                return
+        self._put(key, copy)
+
+    def drop(self, key: bytes, digest: int) -> bool:
+        """Remove the copy of `key` if it still has `digest`, and return whether it had.  Raises Unavailable."""
+        if self.digest(key) != digest:
+            return False
+        self._put(key, b"")
+        return True
+
+    def regroup(self, n_of: Callable[[bytes], int], prefixes: tuple[bytes, ...]) -> None:
+        """Use `n_of` from now on.  The keys that begin with one of `prefixes` move to the tree of their new N."""
+        for partition, entries in self.store.directory.items() if prefixes else ():
+            for key in [key for key in entries if key.startswith(prefixes)]:
+                position, digest = position_of(key), digest_in(entries[key])
+                self.trees[partition, self._n_of(key)].replace(position, digest, 0)
+                self.trees[partition, n_of(key)].replace(position, 0, digest)
+        self._n_of = n_of
+
+    def _put(self, key: bytes, copy: bytes) -> int:
+        """Store `copy` in place of what is held, or drop the key if `copy` is empty.  Return the old digest."""
+        position = position_of(key)
+        partition = position >> PARTITION_SHIFT
+        kind = VALUE if copy.startswith(versions.LIVE) else TOMBSTONE if copy else DROPPED
+        try:
+            old, new = self.store.put(partition, key, kind, copy)
+        except OSError as error:
+            raise Unavailable(f"the disk refuses to write: {error.strerror}") from None
+        self._changed(key, position, kind, old, new)
+        return old
+
+    def _changed(self, key: bytes, position: int, kind: int, old: int, new: int) -> None:
+        """Bring the tree, the tombstones and the actors up to date after the digest of a key has changed."""
+        self.trees[position >> PARTITION_SHIFT, self._n_of(key)].replace(position, old, new)
+        if kind == TOMBSTONE:
+            self.tombstones[key] = new
+        else:
+            self.tombstones.pop(key, None)
+        if kind == DROPPED:
+            self._actors.pop(key, None)

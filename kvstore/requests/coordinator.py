@@ -1,0 +1,181 @@
+"""Where a client's request begins.  Any node coordinates a read.  A write is passed on to an owner of its key.
+
+    client ──▶ any node ── forward ──▶ an owner makes the version ── put ──▶ the other owners
+
+Only an owner makes a version, so a vector has few actors.  If no owner can be reached, this node makes it as a fallback.
+A write that may have reached an owner is never passed to a second one.  It would get two dots, and the second could come back
+after a client has replaced the first.  Source: Dynamo §4.5 and §5.
+"""
+
+from collections.abc import Callable
+from functools import partial
+from operator import call
+from typing import Any
+
+from serving.clock import Clock
+
+from ..cluster.buckets import Quorum
+from ..cluster.ring import Names, Preference
+from ..errors import KvError, NoAnswer, StaleRing, Unavailable
+from ..keys import PARTITION_SHIFT, position_of
+from ..network.peer_link import Callback
+from ..network.peers import Peers, Reply
+from ..replica import Change, Replica
+from ..versions import decode
+from ..wire.peer import FORWARD, GET, NUDGE, PUT
+from .operation import Operation
+from .read import Read
+from .write import Write
+
+OPERATIONS_MAX = 50_000
+"""The most reads and writes that a node coordinates at once.  It is Riak's max_concurrent_requests."""
+PROMPT_S = 0.02
+"""An owner that has answered anything within this time is taken to be awake."""
+
+
+class Coordinator:
+    """The reads and writes of one node, and its answers to those of the others.
+
+    when_written    calls a function when a write may be acknowledged: at once, or after an fsync
+    """
+
+    def __init__(self, peers: Peers, replica: Replica, clock: Clock, syncs_always: bool) -> None:
+        self.peers, self.view, self.replica, self._clock = peers, peers.view, replica, clock
+        self.counts = peers.counts
+        self.when_written: Callable[[Callable[[], None]], None] = replica.store.when_durable if syncs_always else call
+        self.operations: dict[Operation, None] = {}
+        self._only_me = (peers.name,)  # a node that is alone in its ring needs no votes
+        peers.serve(GET, self._on_get)
+        if syncs_always:
+            peers.serve_later(PUT, self._on_durable_put)
+        else:
+            peers.serve(PUT, replica.merge)
+        peers.serve_later(FORWARD, self._on_forward)
+
+    def preference(self, key: bytes, quorum: Quorum) -> Preference:
+        """Return the preference list of `key` under the current ring."""
+        return self.view.preference(position_of(key) >> PARTITION_SHIFT, quorum.n)
+
+    def get(self, key: bytes, quorum: Quorum, reply: Reply) -> None:
+        """Read `key`.  `reply` gets its Versions or a KvError, perhaps before this returns."""
+
+        def on_read(result: Any) -> None:
+            if not isinstance(result, KvError):
+                result = decode(result)
+                if len(result.siblings) > 1:
+                    self.counts["node_gets_with_siblings"] += 1
+            reply(result)
+
+        self.counts["node_gets_total"] += 1
+        if self.view.ring.members == self._only_me:
+            on_read(self.replica.read(key))
+        elif len(self.operations) >= OPERATIONS_MAX:
+            reply(Unavailable(f"{self.peers.name} is overloaded"))
+        else:
+            Read(self, key, quorum, self.preference(key, quorum), on_read).begin()
+
+    def put(self, key: bytes, change: Change, quorum: Quorum, wants_copy: bool, reply: Reply) -> None:
+        """Write `key`.  `reply` gets a KvError, or bytes, which are the new encoded copy if `wants_copy` is set."""
+        self.counts["node_puts_total"] += 1
+        if self.view.ring.members != self._only_me:
+            self._place(key, change, quorum, wants_copy, reply, (), "no owner of the key can be reached")
+            return
+        try:
+            copy, _ = self.replica.make_version(key, change, self._clock.now_us())
+        except KvError as error:
+            reply(error)
+        else:
+            self.when_written(partial(reply, copy))
+
+    def tick(self) -> None:
+        now = self.peers.now()
+        for operation in list(self.operations):
+            operation.tick(now)
+
+    def _place(
+        self, key: bytes, change: Change, quorum: Quorum, wants_copy: bool, reply: Reply, tried: Names, refusal: str
+    ) -> None:
+        """Find the node that makes the version.  The nodes `tried` have certainly not made one."""
+        me, ring, preference = self.peers.name, self.view.ring, self.preference(key, quorum)
+
+        def on_answer(name: str, result: Any) -> None:
+            if isinstance(result, Unavailable):
+                has_new_ring = isinstance(result, StaleRing) and self.view.ring.version > ring.version
+                self._place(
+                    key, change, quorum, wants_copy, reply, tried if has_new_ring else (*tried, name), str(result)
+                )
+            elif isinstance(result, NoAnswer):
+                reply(NoAnswer(f"{result}; the write may still appear"))
+            else:
+                reply(result)
+
+        if me in preference.owners and me not in tried:
+            self._make(key, change, quorum, preference, partial(on_answer, me))
+        elif owners := [name for name in preference.owners if name not in tried and name not in self.peers.down]:
+            self._forward(owners, (key, change, quorum, wants_copy), on_answer)
+        elif quorum.sloppy and me in ring.after and me not in tried:
+            me_first = tuple(sorted(preference.fallbacks, key=lambda name: name != me))
+            self._make(key, change, quorum, preference._replace(fallbacks=me_first), reply)
+        else:
+            self.counts["quorum_failures"] += 1
+            reply(Unavailable(refusal))
+
+    def _forward(self, owners: list[str], write: tuple[Any, ...], on_answer: Callback) -> None:
+        """Pass a write to one of `owners`.  It cannot be taken back, so it goes to one that has just been heard.
+
+        If there is none, all of them are nudged, and the first that answers gets the write.
+        """
+        peers, version = self.peers, self.view.ring.version
+        self.counts["coord_redirs_total"] += 1
+        for name in owners:
+            if peers.route(name).was_heard_within(PROMPT_S):
+                peers.call(name, FORWARD, version, write, on_answer)
+                return
+        silent = set(owners)
+
+        def on_sign_of_life(name: str, result: Any) -> None:
+            if name not in silent:  # another owner has got the write
+                return
+            silent.remove(name)
+            if not isinstance(result, KvError):
+                silent.clear()
+                peers.call(name, FORWARD, version, write, on_answer)
+            elif not silent:
+                on_answer(name, Unavailable(f"{result}; nothing was written"))
+
+        for name in owners:
+            peers.call(name, NUDGE, 0, (), on_sign_of_life)
+
+    def _make(self, key: bytes, change: Change, quorum: Quorum, preference: Preference, reply: Reply) -> None:
+        """Make the version on this node and replicate it.  A write that cannot reach its quorum is not begun."""
+        write = Write(self, key, quorum, preference, reply)
+        try:
+            if len(self.operations) >= OPERATIONS_MAX:
+                raise Unavailable(f"{self.peers.name} is overloaded")
+            if down := self.peers.down:
+                owners = sum(name not in down for name in preference.owners)
+                possible = owners + sum(name not in down for name in write.tally.fallbacks), owners
+                if not write.is_met(possible):
+                    raise Unavailable(f"{write.unsatisfied('W', possible)}; nothing was written")
+            copy, made_from = self.replica.make_version(key, change, self._clock.now_us())
+        except KvError as error:
+            reply(error)
+        else:
+            write.begin(copy, made_from, is_stored_here=True)
+
+    # The requests of other coordinators
+
+    def _on_get(self, key: bytes, known_digest: int) -> tuple[bytes | None, bool]:
+        is_known = known_digest and known_digest == self.replica.digest(key)
+        return None if is_known else self.replica.read(key), self.view.refilling
+
+    def _on_durable_put(self, reply: Reply, key: bytes, copy: bytes, made_from: int) -> None:
+        self.replica.merge(key, copy, made_from)
+        self.when_written(partial(reply, None))
+
+    def _on_forward(self, reply: Reply, key: bytes, change: Any, counts: Any, wants_copy: bool) -> None:
+        def on_written(result: Any) -> None:
+            reply(result if wants_copy or isinstance(result, KvError) else b"")
+
+        quorum = Quorum._make(counts)
+        self._make(key, Change._make(change), quorum, self.preference(key, quorum), on_written)

@@ -1,0 +1,155 @@
+"""What a read and a write have in common: ask all owners at once, replace those that fail, and answer the client once.
+
+An operation goes on after the client has its answer, until the remaining replicas have answered too.  It is a state machine:
+answers and ticks come in, and requests go out through the `Peers` that it is handed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any
+
+from ..cluster.buckets import Quorum
+from ..cluster.ring import Preference
+from ..errors import KvError, NoQuorum, StaleRing
+from ..network.peers import PATIENCE_S, Reply
+from .tally import Tally
+
+if TYPE_CHECKING:
+    from .coordinator import Coordinator
+
+
+class Operation:
+    """One read or write under one version of the ring.  `reply` is None once the client has its answer."""
+
+    counts_of: Callable[[Quorum], tuple[int, int]]
+    """Returns R and PR, or W and PW."""
+
+    def __init__(
+        self,
+        coordinator: Coordinator,
+        key: bytes,
+        quorum: Quorum,
+        preference: Preference,
+        reply: Reply | None,
+        deadline: float = 0.0,
+    ) -> None:
+        peers, now = coordinator.peers, coordinator.peers.now()
+        self.coordinator, self.peers, self.key, self.quorum, self.reply = coordinator, peers, key, quorum, reply
+        self.version = coordinator.view.ring.version
+        self.tally = Tally(preference, preference.fallbacks if quorum.sloppy else ())
+        self.agreed: set[str] = set()
+        self.is_over, self._last_failure = False, ""
+        self.votes_needed, self.primary_needed = self.counts_of(quorum)
+        if (owners := len(preference.owners)) < quorum.n:  # the ring has fewer than N nodes
+            self.votes_needed, self.primary_needed = min(self.votes_needed, owners), min(self.primary_needed, owners)
+        self.deadline, self._impatient_at = deadline or now + peers.request_timeout, now + PATIENCE_S
+
+    # What a read and a write do differently
+
+    def ask(self, name: str) -> None:
+        """Send the request to one node, with `on_answer` as its callback."""
+        raise NotImplementedError
+
+    def take(self, name: str, result: Any) -> None:
+        """Note a node's answer."""
+        raise NotImplementedError
+
+    def judge(self) -> None:
+        """Answer the client if the votes are enough."""
+        raise NotImplementedError
+
+    def shortfall(self) -> str:
+        """Return which quorum is not met."""
+        raise NotImplementedError
+
+    def begin_again(self, preference: Preference) -> None:
+        """Begin the same operation under a newer ring."""
+        raise NotImplementedError
+
+    def conclude(self) -> None:
+        """Do what is left when no more answers are expected."""
+
+    # The common course
+
+    def ask_holders(self) -> None:
+        """Send the request to the old and new owners, and to a fallback for each that is known to be slow."""
+        self.coordinator.operations[self] = None
+        for name in self.tally.preference.holders:
+            self.ask(name)
+        for name in self.peers.slow:
+            if name in self.tally.waiting and not self.is_over:
+                self._give_up(name)
+                self._advance()
+
+    def on_answer(self, name: str, result: Any) -> None:
+        if self.is_over:
+            return
+        tally = self.tally
+        tally.waiting.discard(name)
+        if not isinstance(result, KvError):
+            self.take(name, result)
+            if tally.waiting and not tally.given_up and len(self.agreed) < self.votes_needed:
+                return
+        elif self.peers.now() >= self.deadline:
+            self.tick(self.deadline)
+        elif isinstance(result, StaleRing) and self.coordinator.view.ring.version > self.version:
+            self._end()
+            self.begin_again(self.coordinator.preference(self.key, self.quorum))
+        else:
+            self._last_failure = str(result)
+            self._give_up(name)
+        self._advance()
+
+    def tick(self, now: float) -> None:
+        """End the operation at its deadline.  Before that, ask fallbacks for the nodes that take too long."""
+        if self.is_over:
+            return
+        if now >= self.deadline:
+            self._last_failure = "request timed out"
+            self._end()
+            self._fail()
+        elif now >= self._impatient_at:
+            self._impatient_at = now + PATIENCE_S
+            for name in sorted(self.tally.waiting):
+                self._give_up(name)
+            self._advance()
+
+    def is_met(self, votes: tuple[int, int]) -> bool:
+        return votes[0] >= self.votes_needed and votes[1] >= self.primary_needed
+
+    def unsatisfied(self, letter: str, votes: tuple[int, int]) -> str:
+        """Return Riak's words for a quorum that `votes` do not meet.  `letter` is R or W."""
+        if votes[1] < self.primary_needed:
+            return f"P{letter}-value unsatisfied: {votes[1]}/{self.primary_needed}"
+        return f"{letter}-value unsatisfied: {votes[0]}/{self.votes_needed}"
+
+    def answer(self, result: Any) -> None:
+        reply, self.reply = self.reply, None
+        if reply is not None:
+            reply(result)
+
+    def _give_up(self, name: str) -> None:
+        if not self.is_over and (fallback := self.tally.give_up(name)):
+            self.coordinator.counts["fallback_requests"] += 1
+            self.ask(fallback)
+
+    def _advance(self) -> None:
+        """Answer the client if that is possible, and end if nothing is left to wait for."""
+        if self.reply is not None and not self.is_over:
+            self.judge()
+        tally = self.tally
+        if not self.is_over and (not tally.waiting or (self.reply is None and tally.waiting <= tally.given_up)):
+            self._end()
+            self.conclude()
+            self._fail()
+
+    def _fail(self) -> None:
+        """Tell the client that the quorum is not met, unless it has its answer."""
+        if self.reply is not None:
+            self.coordinator.counts["quorum_failures"] += 1
+            self.answer(NoQuorum("; ".join(filter(None, (self.shortfall(), self._last_failure)))))
+
+    def _end(self) -> None:
+        self.is_over = True
+        del self.coordinator.operations[self]

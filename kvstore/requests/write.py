@@ -1,0 +1,45 @@
+"""A write: a version that this node has made goes to all N replicas, and the client is answered when W have written it.
+
+Sending a version twice is harmless, because a replica merges it.  So this part of a write may be repeated under a new
+ring or at a fallback.  Source: Dynamo §4.5.
+"""
+
+from functools import partial
+from operator import attrgetter
+from typing import Any
+
+from ..cluster.ring import Preference
+from ..wire.peer import PUT
+from .operation import Operation
+
+
+class Write(Operation):
+    """The replication of one new version.  The client's reply gets the encoded copy."""
+
+    counts_of = attrgetter("w", "pw")
+
+    def begin(self, copy: bytes, made_from: int, is_stored_here: bool) -> None:
+        """Send `copy` to the replicas.  `made_from` is the digest of the copy that it replaces on this node."""
+        self._arguments, self._is_stored_here = (self.key, copy, made_from), is_stored_here
+        self.ask_holders()
+
+    def ask(self, name: str) -> None:
+        if name == self.peers.name and self._is_stored_here:
+            self.coordinator.when_written(partial(self.on_answer, name, None))
+        else:
+            self.peers.call(name, PUT, self.version, self._arguments, self.on_answer)
+
+    def take(self, name: str, result: Any) -> None:
+        self.agreed.add(name)
+
+    def judge(self) -> None:
+        if self.is_met(self.tally.votes(self.agreed)):
+            self.answer(self._arguments[1])
+
+    def shortfall(self) -> str:
+        missing = self.unsatisfied("W", self.tally.votes(self.agreed))
+        return f"{missing}; the write may still appear"
+
+    def begin_again(self, preference: Preference) -> None:
+        again = Write(self.coordinator, self.key, self.quorum, preference, self.reply, self.deadline)
+        again.begin(*self._arguments[1:], is_stored_here=False)

@@ -1,0 +1,94 @@
+"""The figures of a node, as `/stats`, `/metrics` and INFO show them.  Where Riak has a name for one, that name is used."""
+
+from collections.abc import Callable
+from typing import Any
+
+from .cluster.membership import STATUS_NAMES
+from .keys import PARTITIONS
+from .node import Node
+
+RIAK_VERSION = "2.2.3"
+"""The version by which Riak's clients decide what they may ask."""
+
+COUNTERS = {
+    "node_gets_total": "Reads that this node has coordinated.",
+    "node_gets_with_siblings": "Reads that found more than one version.",
+    "node_puts_total": "Writes and deletes that clients have sent to this node.",
+    "coord_redirs_total": "Writes that were passed on to an owner.",
+    "quorum_failures": "Requests that did not reach their quorum.",
+    "fallback_requests": "Requests that went to a fallback.",
+    "read_repairs_total": "Stale replicas that reads have repaired.",
+    "hints_delivered": "Copies that were dropped after all their owners had them.",
+    "keys_repaired": "Keys that differed in the exchanges which this node began.",
+    "copies_received": "Copies that came by handoff or anti-entropy.",
+    "tombstones_reaped": "Tombstones that were removed.",
+    "files_merged": "Data files that the merge has removed.",
+    "damaged_records": "How often the node has found that it lost records.",
+    "late_frames": "Frames from other nodes that were refused for their age.",
+    "peer_bytes_sent": "Bytes that were sent to other nodes.",
+}
+GAUGES: dict[str, tuple[str, Callable[[Node], int]]] = {
+    "keys": ("Copies on this node, with hints and tombstones.", lambda node: len(node.store)),
+    "hints": ("Copies that this node holds for others.", lambda node: node.hints.count()),
+    "tombstones": ("Deleted keys that are still remembered.", lambda node: len(node.replica.tombstones)),
+    "disk_bytes": ("The size of all data files.", lambda node: node.store.total_bytes),
+    "live_bytes": ("The bytes that a merge would keep.", lambda node: node.store.live_bytes),
+    "ring_version": ("The version of the ring that this node knows.", lambda node: node.view.ring.version),
+    "members_down": ("Members that are believed dead.", lambda node: len(node.view.ring.members) - len(node.view.up)),
+}
+
+
+def figures_of(node: Node) -> dict[str, int]:
+    """Return the value of every gauge and counter."""
+    return {name: read(node) for name, (_, read) in GAUGES.items()} | {name: node.counts[name] for name in COUNTERS}
+
+
+def stats_of(node: Node) -> dict[str, Any]:
+    """Return the answer to `/stats`.  A joining node is in `ring_members` once it has received its ranges."""
+    view, ring = node.view, node.view.ring
+    members = sorted(name for name in ring.members if name in ring.before or name not in ring.after)
+    return {
+        "nodename": view.name,
+        "riak_kv_version": RIAK_VERSION,
+        "storage_backend": "riak_kv_bitcask_backend",
+        "ring_num_partitions": PARTITIONS,
+        "ring_members": members,
+        "ring_stable": ring.is_stable and view.name in members,
+        "up": [name for name in members if view.membership.is_up(name)],
+        "refilling": view.refilling,
+        "tree_roots": {name: f"{node.anti_entropy.root(name):016x}" for name in view.others},
+        **figures_of(node),
+    }
+
+
+def ring_of(node: Node) -> dict[str, Any]:
+    """Return the answer to `/admin/ring`: each member with its state and the number of partitions that it owns."""
+    view, ring, members = node.view, node.view.ring, []
+    owners = [ring.preference(partition, ring.n_val).owners for partition in range(PARTITIONS)]
+    for name in sorted(view.membership.table.keys() & ring.members):
+        incarnation, status, (host, port) = view.membership.table[name]
+        members.append(
+            {
+                "name": name,
+                "state": "leaving" if name not in ring.after else "valid" if name in ring.before else "joining",
+                "status": STATUS_NAMES[status],
+                "incarnation": incarnation,
+                "address": f"{host}:{port}",
+                "partitions": sum(name in each for each in owners),
+            }
+        )
+    claimant = ring.claimant if ring.version else None
+    return {
+        "version": ring.version,
+        "n_val": ring.n_val,
+        "claimant": claimant,
+        "stable": ring.is_stable,
+        "members": members,
+    }
+
+
+def trouble_of(node: Node) -> str | None:
+    """Return why the node is not healthy, or None if it is."""
+    if not node.view.ring.version:
+        return "it has not found its cluster"
+    return f"it cannot write: {error.strerror}" if (error := node.store.write_error) else None

@@ -1,0 +1,1 @@
+"""Bitcask: the files of one node."""

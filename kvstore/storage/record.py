@@ -1,0 +1,85 @@
+"""The bytes of data files and hint files.  Numbers are big-endian.
+
+    a record     | "k1" | kind u8 | key size u16 | value size u32 | digest u64 | CRC-32 u32 | key | value |
+    a hint file  | CRC-32 u32 | msgpack: [size of the data file, [key, ...], [entry, ...]] |
+    an entry     | kind u8 | file u32 | position u32 | record size u32 | digest u64 |
+
+The digest is a hash of key and value.  It is their checksum, and also what the Merkle trees are made of.  The CRC covers
+the header and begins with the record's position, so a record inside a user's value is not taken for a real one.
+
+Bitcask's hint files are indexes for a quick start.  They have nothing to do with Dynamo's hinted handoff.
+
+Source: Sheehy and Smith, "Bitcask: A Log-Structured Hash Table for Fast Key/Value Data" (2010).
+"""
+
+from dataclasses import dataclass, field
+from struct import Struct
+from zlib import crc32
+
+import msgpack
+from xxhash import xxh3_64_intdigest
+
+MAGIC = b"k1"
+FIELDS = Struct(">2sBHIQ")
+HEADER = Struct(">2sBHIQI")
+ENTRY = Struct(">BIIIQ")
+
+VALUE, TOMBSTONE, DROPPED = 1, 2, 3
+"""The kinds of records.  A tombstone is a copy like any other.  DROPPED says that this node holds no copy any more."""
+
+
+def digest_of(key: bytes, value: bytes) -> int:
+    """Return the 8-byte hash of one copy of a key."""
+    return xxh3_64_intdigest(value, xxh3_64_intdigest(key))
+
+
+def encode(kind: int, key: bytes, value: bytes, digest: int, position: int) -> bytes:
+    """Return the record that is to stand at `position` of a data file."""
+    fields = FIELDS.pack(MAGIC, kind, len(key), len(value), digest)
+    return b"".join((fields, crc32(fields, position).to_bytes(4), key, value))
+
+
+@dataclass
+class Index:
+    """The last record of each key in one data file.
+
+    end        the position behind the last whole record
+    damaged    the bytes before `end` that belong to no whole record
+    """
+
+    entries: dict[bytes, bytes] = field(default_factory=dict)
+    end: int = 0
+    damaged: int = 0
+
+
+def scan(data: bytes, file_number: int) -> Index:
+    """Return the index of a data file.  Behind a damaged record, the scan goes on at the next whole one."""
+    index, position = Index(), 0
+    while 0 <= position <= len(data) - HEADER.size:
+        magic, kind, key_size, value_size, digest, crc = HEADER.unpack_from(data, position)
+        if magic != MAGIC or crc != crc32(data[position : position + FIELDS.size], position):
+            position = data.find(MAGIC, position + 1)
+            continue
+        value_start = position + HEADER.size + key_size
+        key, end = data[position + HEADER.size : value_start], value_start + value_size
+        if digest == digest_of(key, data[value_start:end]):
+            index.entries[key] = ENTRY.pack(kind, file_number, position, end - position, digest)
+            index.damaged += position - index.end
+            index.end = end
+        position = end
+    return index
+
+
+def encode_hint_file(entries: dict[bytes, bytes], data_size: int) -> bytes:
+    """Return the hint file of a data file that has `data_size` bytes."""
+    body: bytes = msgpack.packb((data_size, list(entries), list(entries.values())))
+    return crc32(body).to_bytes(4) + body
+
+
+def decode_hint_file(content: bytes, data_size: int) -> tuple[list[bytes], list[bytes]] | None:
+    """Return the keys and the entries of a hint file, or None if it is torn or does not fit its data file."""
+    body = content[4:]
+    if not body or crc32(body).to_bytes(4) != content[:4]:
+        return None
+    size, keys, entries = msgpack.unpackb(body)
+    return (keys, entries) if size == data_size else None

@@ -1,0 +1,165 @@
+"""Dotted version vectors: which writes of a key have replaced which, and which are concurrent.
+
+    vector     {a: 3, b: 2}                     the writes that this copy has seen: a's up to 3, and b's up to 2
+    siblings   (b, 2) "milk"   (a, 3) "eggs"    those that no write has replaced, each with its dot
+
+A dot names one write: the actor that made it, and a counter.  A dot that the vector covers and that is not among the
+siblings has been replaced.  That one rule decides `write` and `merge`; no clock takes part.
+
+A counter is one more than the highest in the vector, as in a Lamport clock.  So entries can be compared by age, and the
+oldest are pruned.
+
+Sources: Dynamo §4.4; Preguiça et al., "Dotted Version Vectors" (2010).  Next: replica.py chooses the actors.
+"""
+
+from functools import partial
+from typing import NamedTuple
+
+import msgpack
+
+Vector = dict[int, tuple[int, int]]
+"""For each actor: its highest counter, and the key's counter at which a sibling of that actor was last read or written."""
+Headers = tuple[tuple[str, str], ...]
+
+ACTORS_MAX = 50
+"""The entries that a vector keeps besides those of its siblings.  Riak has the same number."""
+UNSEEN = (0, 0)
+LIVE, DELETED = b"v", b"t"
+"""The first byte of an encoded copy.  It tells a deleted key without decoding."""
+
+
+class Sibling(NamedTuple):
+    """One write.  The value of a delete is None; such a sibling is called a tombstone."""
+
+    actor: int
+    counter: int
+    stamp_us: int
+    headers: Headers
+    value: bytes | None
+
+
+class Versions(NamedTuple):
+    """One copy of a key.  It is never changed; `write` and `merge` return a new one."""
+
+    vector: Vector
+    siblings: tuple[Sibling, ...]
+
+    @property
+    def exists(self) -> bool:
+        """Whether any sibling has a value."""
+        for sibling in self.siblings:  # noqa: SIM110  every write asks this, and a generator takes four times as long
+            if sibling.value is not None:
+                return True
+        return False
+
+    def context(self) -> Vector:
+        """Return the context of a write that replaces all these siblings.
+
+        The siblings' entries are marked as just used.  Otherwise the write that replaces an old sibling could prune the
+        entry that says so.
+        """
+        context, latest = self.vector.copy(), _latest(self.vector)
+        for sibling in self.siblings:
+            context[sibling.actor] = (context[sibling.actor][0], latest)
+        return context
+
+    def last_write(self) -> "Versions":
+        """Return this copy with only the sibling that is newest by the wall clock.  The others are hidden, not merged."""
+        if len(self.siblings) < 2:
+            return self
+        return Versions(self.context(), (max(self.siblings, key=lambda each: (each.stamp_us, each.counter)),))
+
+
+NOTHING = Versions({}, ())
+
+# These do what `_make` of a NamedTuple does, without a call in Python.
+_as_sibling, _as_versions = partial(tuple.__new__, Sibling), partial(tuple.__new__, Versions)
+
+
+def covers(vector: Vector, sibling: Sibling) -> bool:
+    """Return whether `vector` has seen the write that made `sibling`."""
+    return vector.get(sibling.actor, UNSEEN)[0] >= sibling.counter
+
+
+def join(one: Vector, other: Vector) -> Vector:
+    """Return the vector that has seen all that either vector has seen."""
+    joined = dict(one)
+    for actor, entry in other.items():
+        known = joined.setdefault(actor, entry)
+        if known != entry:
+            joined[actor] = (max(known[0], entry[0]), max(known[1], entry[1]))
+    return joined
+
+
+def write(
+    held: Versions, context: Vector, actor: int, stamp_us: int, headers: Headers, value: bytes | None
+) -> Versions:
+    """Return `held` with a new sibling, which replaces exactly the siblings that `context` covers."""
+    vector = join(held.vector, context)
+    counter = _latest(vector) + 1
+    vector[actor] = (counter, counter)
+    concurrent = [sibling for sibling in held.siblings if not covers(context, sibling)]
+    return _normalised(vector, [*concurrent, Sibling(actor, counter, stamp_us, headers, value)])
+
+
+def overwrite(
+    held: Versions, context: Vector, actor: int, stamp_us: int, headers: Headers, value: bytes | None
+) -> Versions:
+    """Return a copy whose only sibling is new.  It replaces all siblings of `held`, and those that `context` covers."""
+    vector = join(held.context(), context) if context else held.context()
+    counter = _latest(vector) + 1
+    vector[actor] = (counter, counter)
+    return _normalised(vector, [_as_sibling((actor, counter, stamp_us, headers, value))])
+
+
+def merge(one: Versions, other: Versions) -> Versions:
+    """Return what two copies know together.  A sibling stays unless the other copy has seen it and replaced it."""
+    dots_of_other = {sibling[:2] for sibling in other.siblings}
+    siblings = [each for each in one.siblings if each[:2] in dots_of_other or not covers(other.vector, each)]
+    siblings += [each for each in other.siblings if not covers(one.vector, each)]
+    return _normalised(join(one.vector, other.vector), siblings)
+
+
+def _latest(vector: Vector) -> int:
+    """Return the highest counter that `vector` knows of."""
+    latest = 0
+    for _, used in vector.values():
+        if used > latest:
+            latest = used
+    return latest
+
+
+def _normalised(vector: Vector, siblings: list[Sibling]) -> Versions:
+    """Prune the vector and sort both parts, so that equal copies have equal bytes on all nodes."""
+    if len(vector) > ACTORS_MAX:
+        newest = sorted(vector, key=lambda actor: (vector[actor][1], actor))[-ACTORS_MAX:]
+        vector = {actor: vector[actor] for actor in (*newest, *(sibling.actor for sibling in siblings))}
+    if len(siblings) > 1:
+        siblings.sort(key=lambda sibling: (sibling.counter, sibling.actor))
+    return _as_versions((dict(sorted(vector.items())) if len(vector) > 1 else vector, tuple(siblings)))
+
+
+_pack = msgpack.Packer().pack
+
+
+def encode(versions: Versions) -> bytes:
+    """Return a copy as it is stored and sent.  NOTHING is no bytes."""
+    if not versions.siblings:
+        return b""
+    packed: bytes = _pack(versions)
+    return (LIVE if versions.exists else DELETED) + packed
+
+
+def decode(copy: bytes) -> Versions:
+    """Return the versions in the bytes that `encode` has made."""
+    if not copy:
+        return NOTHING
+    vector, siblings = msgpack.unpackb(copy[1:], use_list=False, strict_map_key=False)
+    return _as_versions((vector, tuple(map(_as_sibling, siblings))))
+
+
+def merge_encoded(one: bytes, other: bytes) -> bytes:
+    """Return the merge of two encoded copies.  They are decoded only if they differ."""
+    if one == other or not one or not other:
+        return one or other
+    return encode(merge(decode(one), decode(other)))

@@ -1,0 +1,106 @@
+"""The protocol between nodes: a table of messages, and the frames that carry them.
+
+    frame      | size u32 | time f64 | msgpack array of requests, or of replies |
+    request    [number, name of the message, ring version or 0, arguments]
+    reply      [number, name of an error or nil, result or the error's text]
+
+A frame carries all that a node has gathered for another.  Replies come in any order.  The time is always
+on the monotonic clock of the node that is asked; network/peer_link.py says what it is for.
+"""
+
+from struct import Struct
+from typing import Any, NamedTuple
+
+import msgpack
+
+PROTOCOL = 1
+HEADER = Struct(">Id")
+ARRAY = Struct(">BI")
+ARRAY_32 = 0xDD
+GREETING_BYTES_MAX = 8 * 1024 * 1024
+FRAME_BYTES_MAX = 1024 * 1024 * 1024
+
+GOSSIP, REQUESTS, BULK = "gossip", "requests", "bulk"
+"""The lanes.  Each has a connection of its own, so a handoff delays no client and does not look like a death."""
+
+
+class Message(NamedTuple):
+    """One kind of request between nodes.  `doc` names its arguments and its result."""
+
+    name: str
+    lane: str
+    doc: str
+
+
+# fmt: off
+HELLO     = Message("hello",     GOSSIP,   "greeting -> greeting.  The first request of every connection.")
+LEARN     = Message("learn",     GOSSIP,   "news -> nothing.  Sent on any lane, ahead of the first request after a change.")
+PING      = Message("ping",      GOSSIP,   "rumours, fingerprint -> rumours, and the news if the fingerprints differ")
+PING_REQ  = Message("ping-req",  GOSSIP,   "member -> whether it has answered a ping")
+CHANGE    = Message("change",    GOSSIP,   "join, leave or remove; names; rumours -> news.  Sent to the claimant.")
+PROGRESS  = Message("progress",  GOSSIP,   "-> whether the node has done its part of the ring's change")
+NUDGE     = Message("nudge",     REQUESTS, "-> nothing.  Asks for a sign of life.")
+GET       = Message("get",       REQUESTS, "key, digest -> the copy, or nil if it has that digest; whether refilling")
+PUT       = Message("put",       REQUESTS, "key, copy, digest of the copy it was made from -> nothing")
+FORWARD   = Message("forward",   REQUESTS, "key, change, quorum, whether the copy is wanted -> copy.  Never repeated.")
+HASHES    = Message("hashes",    BULK,     "sender, depth, parents -> the hashes of the branches below them")
+DIGESTS   = Message("digests",   BULK,     "sender, depth, branches -> the digests of their keys")
+REFILLING = Message("refilling", BULK,     "-> whether the node is refilling")
+PULL      = Message("pull",      BULK,     "keys -> the copies of as many as fit into a batch")
+PUSH      = Message("push",      BULK,     "copies by key -> nothing, when they are durable")
+OFFER     = Message("offer",     BULK,     "digests by key -> the keys that differ, when the others are durable")
+SETTLED   = Message("settled",   BULK,     "digests of tombstones by key -> the keys of which nothing else is held")
+REAP      = Message("reap",      BULK,     "digests of tombstones by key -> nothing")
+REPAIR    = Message("repair",    BULK,     "whether to begin -> whether the repair is done, and how many keys differed")
+LIST      = Message("list",      BULK,     "prefix, partitions -> for each name below the prefix, whether it has a value")
+# fmt: on
+
+
+class Greeting(NamedTuple):
+    """What two nodes tell each other first.
+
+    process    a random number that tells two processes of one name apart
+    since      the version of the ring at which the node's folder began
+    """
+
+    protocol: int
+    name: str
+    process: int
+    since: int
+    news: Any
+
+
+pack = msgpack.Packer().pack
+
+
+def encode_frame(time: float, packed: list[bytes], size: int) -> bytes:
+    """Return the frame of requests or replies that are packed already, and have `size` bytes together."""
+    return b"".join([HEADER.pack(ARRAY.size + size, time), ARRAY.pack(ARRAY_32, len(packed)), *packed])
+
+
+class FrameReader:
+    """Cuts a stream of bytes into frames.  `size_max` is raised when the peer has greeted."""
+
+    def __init__(self) -> None:
+        self.size_max = GREETING_BYTES_MAX
+        self._buffer = bytearray()
+
+    def receive(self, data: bytes | bytearray) -> list[tuple[float, Any]]:
+        """Return the time and the content of each frame that `data` completes.  Raises ValueError or TypeError."""
+        if self._buffer:
+            self._buffer += data
+            data = self._buffer
+        frames, start = [], 0
+        while start + HEADER.size <= len(data):
+            size, time = HEADER.unpack_from(data, start)
+            if size > self.size_max:
+                raise ValueError(f"a frame of {size} bytes is too large")
+            if (end := start + HEADER.size + size) > len(data):
+                break
+            frames.append((time, msgpack.unpackb(data[end - size : end], use_list=False, strict_map_key=False)))
+            start = end
+        if data is self._buffer:
+            del self._buffer[:start]
+        elif start < len(data):
+            self._buffer += data[start:]
+        return frames

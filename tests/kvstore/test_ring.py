@@ -1,0 +1,108 @@
+"""Placement, the count of votes, and SWIM's table: the parts of a cluster that need no network."""
+
+from collections import Counter
+from random import Random
+from statistics import mean
+
+import pytest
+
+import hashring
+from kvstore.cluster.buckets import Catalog
+from kvstore.cluster.membership import ALIVE, DEAD, SUSPECT, Membership
+from kvstore.cluster.ring import Preference, Ring
+from kvstore.keys import PARTITIONS, position_of
+from kvstore.requests.tally import Tally
+
+NAMES = ["n{}", "kv-{}", "node{}", "riak@10.0.0.{}", "dev{}@127.0.0.1"]
+
+
+def ring_of(count, pattern="n{}"):
+    names = tuple(pattern.format(number + 1) for number in range(count))
+    return Ring(1, b"cluster", 3, 256, names, names, names)
+
+
+def replicas(ring):
+    return {(partition, name) for partition in range(PARTITIONS) for name in ring.preference(partition, 3).owners}
+
+
+def test_keys_and_nodes_are_on_the_same_circle():
+    assert position_of(b"key") == hashring.position_of(b"key")
+
+
+@pytest.mark.parametrize("pattern", NAMES)
+def test_the_fullest_node_holds_less_than_eleven_tenths_of_the_mean(pattern):
+    held = Counter(name for _, name in replicas(ring_of(5, pattern))).values()
+    assert sum(held) == 3 * PARTITIONS
+    assert max(held) < 1.10 * mean(held)
+
+
+@pytest.mark.parametrize("pattern", NAMES)
+@pytest.mark.parametrize("count", [4, 5, 6, 10])
+def test_a_join_moves_its_share_to_the_new_node_and_nothing_among_the_old(pattern, count):
+    before, name = ring_of(count - 1, pattern), pattern.format(count)
+    moved = replicas(before.joined_by(name).moved()) - replicas(before)
+    assert {owner for _, owner in moved} == {name}
+    assert len(moved) / (3 * PARTITIONS) == pytest.approx(1 / count, rel=0.2)
+
+
+@pytest.mark.parametrize("count", range(2, 7))
+def test_two_votes_in_a_moving_range_are_a_quorum_of_the_old_and_of_the_new_owners(count):
+    for moving in (ring_of(count - 1).joined_by("new"), ring_of(count).left_by("n1")):
+        for partition in range(0, PARTITIONS, 37):
+            preference, new = moving.preference(partition, 3), moving.moved().preference(partition, 3).owners
+            for mask in range(1 << len(preference.holders)):
+                agreed = {name for bit, name in enumerate(preference.holders) if mask >> bit & 1}
+                if Tally(preference, ()).votes(agreed)[0] >= min(2, len(preference.owners)):
+                    assert all(len(agreed & set(each)) > len(each) // 2 for each in (preference.owners, new))
+
+
+def test_each_failed_node_gets_one_fallback_which_is_no_primary_vote():
+    tally = Tally(Preference(("a", "b", "c"), (), ("a", "b", "c"), ("d", "e")), ("d", "e"))
+    assert [tally.give_up(name) for name in "bbdc"] == ["d", None, "e", None]
+    assert tally.votes({"a", "e"}) == (2, 1)
+
+
+def membership():
+    table = Membership("a", Random(1), 3, lambda *change: None)
+    table.hear({name: (5, ALIVE, (name, 1)) for name in "bcdx"}, "abcd")
+    return table
+
+
+@pytest.mark.parametrize(
+    ("rumours", "believed"),
+    [
+        ([(5, SUSPECT), (5, ALIVE)], SUSPECT),
+        ([(5, SUSPECT), (6, ALIVE)], ALIVE),
+        ([(5, DEAD), (5, SUSPECT)], DEAD),
+        ([(5, DEAD), (6, ALIVE)], ALIVE),
+        ([(4, DEAD)], ALIVE),
+    ],
+)
+def test_rumours_override_each_other_as_in_swim(rumours, believed):
+    for order in (rumours, rumours[::-1]):
+        table = membership()
+        for rumour in order:
+            table.hear({"b": (*rumour, ("b", 1))}, "abcd")
+        assert table.table["b"].status == believed
+
+
+def test_a_member_denies_its_death_with_the_next_incarnation():
+    table = membership()
+    table.hear({"a": (9, DEAD, ("old", 1))}, "abcd")
+    assert table.table["a"][:2] == (10, ALIVE)
+
+
+def test_every_member_is_pinged_in_its_turn_and_a_suspect_dies_after_its_rounds():
+    table = membership()
+    table.suspect("b", 5)
+    assert (sorted(table.next_round() for _ in range(3)), table.is_up("b")) == (["b", "c", "d"], True)
+    table.next_round()
+    assert not table.is_up("b")
+
+
+def test_concurrent_changes_of_different_properties_both_hold():
+    one, other, bucket = Catalog(), Catalog(), b"default\0b\0"
+    one.merge(one.rows_for(bucket, {"allow_mult": True, "r": 1}, 3))
+    other.merge(other.rows_for(bucket, {"w": 3, "r": 2}, 3))
+    assert one.merge(other.rows()) and other.merge(one.rows())
+    assert one.own(bucket) == other.own(bucket) == {"allow_mult": True, "r": 2, "w": 3}

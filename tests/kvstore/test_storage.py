@@ -1,0 +1,124 @@
+"""Bitcask on a simulated disk: restarts, torn tails, damage, a full disk, and a power failure in the middle of a merge."""
+
+from contextlib import suppress
+from random import Random
+
+import pytest
+
+from kvstore.keys import partition_of
+from kvstore.storage import merge, record
+from kvstore.storage.bitcask import Bitcask, Damaged
+from simulation.disk import DiskOptions, SimulatedDisk, Struck
+
+FIRST = "d/00000001.data"
+
+
+@pytest.fixture
+def disk():
+    return SimulatedDisk(Random(1))
+
+
+def opened(disk, file_bytes=300):
+    return Bitcask(disk, "d", file_bytes, lambda error: pytest.fail(str(error)))
+
+
+def put(store, key, value):
+    store.put(partition_of(key), key, record.VALUE if value else record.DROPPED, value)
+
+
+def content(store):
+    return {key: store.read(key, entry) for keys in store.directory.values() for key, entry in keys.items()}
+
+
+def rewrite(disk, path, data):
+    disk.open(path, "w").append(data)
+
+
+def churn(store, random, steps=150):
+    model = {}
+    for step in range(steps):
+        key = b"key-%d" % int(random.expovariate(0.2))
+        model[key] = b"" if random.random() < 0.3 else b"value-%d" % step
+        put(store, key, model[key])
+    return {key: value for key, value in model.items() if value}
+
+
+def merge_all(store):
+    while merge.is_due(store):
+        oldest = min(store.files)
+        list(merge.move_live_records(store, oldest, content(store).get))
+        store.files[store.active].fsync_now()
+        store.remove_file(oldest)
+
+
+@pytest.mark.parametrize("hint_file", [None, b"", b"garbage"])
+def test_a_restart_finds_the_same_keys_whatever_became_of_the_hint_files(disk, hint_file):
+    model = churn(store := opened(disk), Random(1))
+    for name in disk.listdir("d"):
+        if name.endswith(".hint") and hint_file is not None:
+            rewrite(disk, f"d/{name}", hint_file)
+    again = opened(disk)
+    assert (content(again), again.damaged) == (model, False)
+    assert (again.live_bytes, again.total_bytes) == (store.live_bytes, store.total_bytes)
+
+
+def test_a_start_scans_only_the_active_file(disk, monkeypatch):
+    churn(store := opened(disk), Random(1))
+    scanned, scan = [], record.scan
+    monkeypatch.setattr(record, "scan", lambda data, number: scanned.append(number) or scan(data, number))
+    opened(disk)
+    assert scanned == [store.active] != [1]
+
+
+def test_a_tail_that_is_torn_at_any_byte_is_cut_off(disk):
+    put(store := opened(disk), b"whole", b"1")
+    whole = disk.size(FIRST)
+    put(store, b"torn", b"2")
+    data = disk.read(FIRST)
+    for size in range(whole, len(data)):
+        rewrite(disk, FIRST, data[:size] + bytes(40 * (size % 2)))
+        put(opened(disk), b"next", b"3")
+        assert (content(again := opened(disk)), again.damaged) == ({b"whole": b"1", b"next": b"3"}, False)
+
+
+def test_a_wrong_byte_costs_one_record_and_a_record_inside_its_value_is_not_believed(disk):
+    inner = record.encode(record.VALUE, b"inner", b"x", record.digest_of(b"inner", b"x"), 0)
+    put(store := opened(disk), b"hit", inner)
+    end = disk.size(FIRST)
+    put(store, b"behind", b"2")
+    data = disk.read(FIRST)
+    for place in range(end):
+        rewrite(disk, FIRST, data[:place] + bytes([data[place] ^ 1]) + data[place + 1 :])
+        assert (content(again := opened(disk)), again.damaged) == ({b"behind": b"2"}, True)
+    with pytest.raises(Damaged, match="checksum"):
+        content(store)
+
+
+def test_a_missing_data_file_is_noticed(disk):
+    churn(opened(disk), Random(1))
+    disk.unlink("d/00000002.data")
+    assert opened(disk).damaged
+
+
+def test_a_full_disk_changes_nothing_and_writing_goes_on_when_there_is_room(disk):
+    put(store := opened(disk), b"key", b"old")
+    disk.options.capacity = disk.used() + 10
+    with pytest.raises(OSError, match="No space"):
+        put(store, b"key", b"new")
+    disk.options.capacity = None
+    put(store, b"other", b"1")
+    assert content(store) == content(opened(disk)) == {b"key": b"old", b"other": b"1"}
+
+
+@pytest.mark.parametrize("operation", range(1, 90, 2))
+def test_a_power_failure_in_a_merge_loses_and_revives_nothing(operation):
+    disk = SimulatedDisk(Random(operation), DiskOptions(garbage=0.5))
+    model = churn(opened(disk), Random(operation))
+    store = opened(disk)
+    disk.strike_before(operation, disk.power_loss)
+    with suppress(Struck):
+        merge_all(store)
+    disk.strike_no_more()
+    merge_all(store := opened(disk))
+    assert (content(store), store.damaged) == (model, False)
+    assert store.total_bytes <= 2 * store.live_bytes + store.file_bytes

@@ -1,0 +1,77 @@
+"""Dotted version vectors, against a twin that keeps whole causal histories."""
+
+from random import Random
+
+import pytest
+
+from kvstore.errors import BadRequest
+from kvstore.versions import ACTORS_MAX, NOTHING, decode, encode, merge, overwrite, write
+from kvstore.wire.context import decode_context, encode_context
+
+
+def put(held, context, actor, value, stamp=0):
+    return write(held, context, actor, stamp, (), value)
+
+
+def values(versions):
+    return sorted(sibling.value for sibling in versions.siblings if sibling.value is not None)
+
+
+@pytest.mark.parametrize("seed", range(40))
+def test_the_siblings_are_exactly_the_known_writes_that_no_known_write_has_seen(seed):
+    random, seen_by = Random(seed), {}
+    copies, known, reads = [NOTHING] * 3, [frozenset()] * 3, [({}, frozenset())]
+    for number in range(120):
+        one, other = random.sample(range(3), 2)
+        if random.random() < 0.5:
+            value, (context, seen) = b"%d" % number, random.choice([reads[0], *reads[-6:]])
+            how = random.choice((write, write, overwrite))
+            seen_by[value] = seen | known[one] if how is overwrite else seen
+            copies[one], known[one] = how(copies[one], context, one, 0, (), value), known[one] | seen | {value}
+        else:
+            copies[one], known[one] = merge(copies[one], copies[other]), known[one] | known[other]
+        reads.append((copies[one].context(), known[one]))
+        assert values(copies[one]) == sorted(known[one].difference(*(seen_by[each] for each in known[one])))
+        a, b, c = copies
+        assert encode(merge(a, merge(b, c))) == encode(merge(merge(c, a), b))
+        assert decode(encode(a)) == merge(a, a) == a
+
+
+def test_two_clients_that_take_turns_through_one_node_keep_two_siblings():
+    held, contexts = NOTHING, [{}, {}]
+    for turn in range(100):
+        held = put(held, contexts[turn % 2], 1, b"%d" % turn)
+        contexts[turn % 2] = held.context()
+    assert values(held) == [b"98", b"99"]
+
+
+def test_a_write_survives_a_concurrent_delete():
+    first = put(NOTHING, {}, 1, b"old")
+    assert values(merge(put(first, first.context(), 1, None), put(first, first.context(), 2, b"new"))) == [b"new"]
+
+
+def test_a_full_vector_is_pruned_but_not_of_the_entry_that_was_just_needed():
+    held = NOTHING
+    for actor in range(100, 300):
+        held = put(held, held.context(), actor, b"often")
+    of_a_fallback = put(NOTHING, {}, 1, b"blind")
+    both = merge(held, of_a_fallback)
+    resolved = put(both, both.context(), 2, b"resolved")
+    assert values(both) == [b"blind", b"often"]
+    assert (len(resolved.vector), values(merge(resolved, of_a_fallback))) == (ACTORS_MAX, [b"resolved"])
+
+
+def test_the_wall_clock_decides_only_among_concurrent_writes():
+    ahead = put(NOTHING, {}, 1, b"ahead", stamp=900)
+    assert values(put(ahead, {}, 2, b"later", stamp=5).last_write()) == [b"ahead"]
+    assert values(put(ahead, ahead.context(), 2, b"later", stamp=5).last_write()) == [b"later"]
+
+
+def test_a_context_is_valid_only_unchanged_for_its_key_and_its_cluster():
+    context = encode_context({7: (3, 3)}, b"key", b"cluster")
+    assert decode_context(context, b"key", b"cluster") == {7: (3, 3)}
+    changed = [context[:place] + b"/" + context[place + 1 :] for place in range(len(context) - 3)]
+    wrong = [(text, b"key", b"cluster") for text in (*changed, "é", "!", "AAAA") if text != context]
+    for arguments in (*wrong, (context, b"other", b"cluster"), (context, b"key", b"other")):
+        with pytest.raises(BadRequest):
+            decode_context(*arguments)
