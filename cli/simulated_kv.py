@@ -92,7 +92,8 @@ class SimulatedCluster:
                 await self.until(lambda: name in self._serving and not host.process.paused)
                 await world.spawn(name, self._leave(name))
             case "remove":
-                while any(name in self.nodes[other].view.ring.members for other in self._serving):
+                while not self._serving or any(name in self.nodes[other].view.ring.members for other in self._serving):
+                    await self.until(lambda: self._serving)
                     other = self._random.choice(sorted(self._serving))
                     world.spawn(other, self._remove(other, name))
                     await asyncio.sleep(2)
