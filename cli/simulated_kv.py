@@ -92,13 +92,16 @@ class SimulatedCluster:
                 await self.until(lambda: name in self._serving and not host.process.paused)
                 await world.spawn(name, self._leave(name))
             case "remove":
-                while not self._serving or any(name in self.nodes[other].view.ring.members for other in self._serving):
+                while not self._is_known_as_gone(name):
                     await self.until(lambda: self._serving)
                     other = self._random.choice(sorted(self._serving))
                     world.spawn(other, self._remove(other, name))
                     await asyncio.sleep(2)
             case _:
                 getattr(world, action)(name)
+
+    def _is_known_as_gone(self, name: str) -> bool:
+        return bool(self._serving) and all(name in dict(self.nodes[other].view.ring.gone) for other in self._serving)
 
     async def _leave(self, name: str) -> None:
         self.nodes[name].changes.leave()
