@@ -1,4 +1,4 @@
-"""Who waits for which key, until when: BLPOP and its family.
+"""Who waits for which key, until when: BLPOP and its family, XREAD and XREADGROUP.
 
 A command that finds nothing returns a `Wait` instead of a reply.  The session then stops reading (a client has one
 request under way at a time), and stands in line at each of its keys.  When one of them appears, the command is simply
@@ -15,6 +15,7 @@ Source: Redis 7.2 `blocked.c`, which re-executes the command likewise (7.0 serve
 
 from __future__ import annotations
 
+from collections import Counter
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
@@ -42,6 +43,8 @@ class Wait:
     timeout_ms     0 for ever
     timeout_reply  what is answered when the time has run out, or a function that knows it then
     refused_reply  what is answered where nobody may wait (EXEC, scripts), if that is something else
+    arguments      the arguments with which the command is run again, if they are not those of the request
+    needs_keys     the command is also run again if a key is removed or changes its type, so that it can answer with an error
     """
 
     keys: tuple[bytes, ...] | list[bytes]
@@ -49,6 +52,8 @@ class Wait:
     kind: type | None = None
     timeout_reply: Any = NULL_ARRAY
     refused_reply: Any = UNSET
+    arguments: Request | None = None
+    needs_keys: bool = False
 
     def reply_in_vain(self) -> Any:
         """The answer of a command that did not get what it waited for."""
@@ -93,6 +98,7 @@ class Waiting:
     def __init__(self, engine: Engine) -> None:
         self.engine = engine
         self.sessions: dict[Session, Blocked] = {}
+        self.needed_keys: Counter[tuple[Database, bytes]] = Counter()  # how many wait for each with `needs_keys`
         self.serving = False
 
     def block(self, session: Session, command: Command, request: Request, wait: Wait) -> None:
@@ -101,9 +107,13 @@ class Waiting:
         if wait.timeout_ms:
             timer = self.engine.call_later(wait.timeout_ms / 1000, lambda: self.time_out(session))
         database = session.database
+        if wait.arguments is not None:
+            request = (request[0], *wait.arguments)
         self.sessions[session] = Blocked(command, request, database, wait, timer, self.engine.clock.monotonic_us())
         for key in wait.keys:
             database.blocked.setdefault(key, {})[session] = None
+            if wait.needs_keys:
+                self.needed_keys[database, key] += 1
         session.block()
 
     def leave(self, session: Session) -> Blocked | None:
@@ -119,6 +129,10 @@ class Waiting:
                 line.pop(session, None)
                 if not line:
                     del lines[key]
+            if blocked.wait.needs_keys:
+                self.needed_keys[blocked.database, key] -= 1
+                if not self.needed_keys[blocked.database, key]:
+                    del self.needed_keys[blocked.database, key]
         return blocked
 
     def time_out(self, session: Session) -> None:
@@ -161,11 +175,11 @@ class Waiting:
     def _serve(self, database: Database, key: bytes) -> None:
         for session in list(database.blocked.get(key, ())):
             self.engine.refresh_time()
-            value = database.values.get(key)
-            if value is None or database.peek_expired(key):
+            value = None if database.peek_expired(key) else database.values.get(key)
+            if value is None and (database, key) not in self.needed_keys:
                 break  # the clients before this one took all, or the key has expired
             blocked = self.sessions.get(session)
-            if blocked is not None and type(value) is blocked.wait.kind:
+            if blocked is not None and (type(value) is blocked.wait.kind or blocked.wait.needs_keys):
                 self._try_again(session, blocked)
 
     def _try_again(self, session: Session, blocked: Blocked) -> None:

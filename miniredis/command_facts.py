@@ -20,7 +20,9 @@ from miniredis.wire.requests import Request
 # -- groups and categories ------------------------------------------------------------------------------------------
 
 GROUPS = {"keys": "generic", "strings": "string", "lists": "list", "sets": "set", "hashes": "hash",
-          "sorted_sets": "sorted-set", "bitmaps": "bitmap", "dump": "generic", "sorting": "generic"}  # fmt: skip
+          "sorted_sets": "sorted-set", "bitmaps": "bitmap", "dump": "generic", "sorting": "generic",
+          "streams": "stream", "stream_groups": "stream", "stream_reading": "stream", "stream_pending": "stream",
+          "stream_info": "stream"}  # fmt: skip
 """Our chapter -> the group of the documentation, where the two differ."""
 
 GROUP_CATEGORIES = {"generic": "keyspace", "string": "string", "list": "list", "set": "set", "hash": "hash",
@@ -89,7 +91,8 @@ def flag_names(row: Command) -> list[str]:
 TIPS = {
     "nondeterministic_output":
         "client|info client|list dump hrandfield hscan lastsave object|encoding object|freq object|idletime "
-        "object|refcount pttl spop srandmember sscan time ttl zrandmember zscan",
+        "object|refcount pttl spop srandmember sscan time ttl zrandmember zscan "
+        "xadd xautoclaim xclaim xinfo|consumers xpending xtrim",
     "nondeterministic_output_order":
         "command command|docs command|info command|list hgetall hkeys hvals sdiff sinter smembers sunion",
     "request_policy:all_nodes response_policy:all_succeeded":
@@ -126,13 +129,14 @@ KEY_SPECS = {
         "bitcount bitfield_ro bitpos dump expiretime geodist geohash geopos georadius_ro georadiusbymember_ro "
         "geosearch get getbit getrange hget hgetall hkeys hmget hrandfield hscan hvals lindex lpos lrange pexpiretime "
         "pttl smembers smismember srandmember sscan substr ttl zcount zlexcount zmscore zrandmember zrange "
-        "zrangebylex zrangebyscore zrank zrevrange zrevrangebylex zrevrangebyscore zrevrank zscan zscore",
+        "zrangebylex zrangebyscore zrank zrevrange zrevrangebylex zrevrangebyscore zrevrank zscan zscore "
+        "xpending xrange xrevrange",
     "1 RW access update":
         "decr decrby getset hincrby hincrbyfloat incr incrby incrbyfloat move setbit zincrby",
-    "1 RW update": "expire expireat geoadd hmset hset lset persist pexpire pexpireat setrange zadd",
+    "1 RW update": "expire expireat geoadd hmset hset lset persist pexpire pexpireat setrange xack xclaim xsetid zadd",
     "1 RW insert": "append hsetnx linsert lpush lpushx pfadd rpush rpushx sadd",
-    "1 RO": "hexists hlen hstrlen llen scard sismember strlen type zcard",
-    "1 RW delete": "hdel lrem ltrim srem zrem zremrangebylex zremrangebyrank zremrangebyscore",
+    "1 RO": "hexists hlen hstrlen llen scard sismember strlen type xlen zcard",
+    "1 RW delete": "hdel lrem ltrim srem xautoclaim xdel xtrim zrem zremrangebylex zremrangebyrank zremrangebyscore",
     "1 RW access delete": "getdel lpop rpop spop zpopmax zpopmin",
     "1 RW access delete; 2 RW insert": "blmove brpoplpush lmove rpoplpush smove",
     "2 RO": "memory|usage object|encoding object|freq object|idletime object|refcount",
@@ -168,6 +172,13 @@ KEY_SPECS = {
     "1 RW access delete; 2 OW update": "rename",
     "1 RW access delete; 2 OW insert": "renamenx",
     "1 OW insert": "setnx",
+    "1 RW update !it may trim the stream too": "xadd",
+    "2 RW insert": "xgroup|create xgroup|createconsumer",
+    "2 RW update": "xgroup|setid",
+    "2 RW delete": "xgroup|delconsumer xgroup|destroy",
+    "2 RO access": "xinfo|consumers xinfo|groups xinfo|stream",
+    "STREAMS>1/2 RO access": "xread",
+    "STREAMS>4/2 RO access": "xreadgroup",
     "1 RW update; 2..-1 RO access": "sinterstore",
     "1 RO access; ? RO access !of BY and GET: names made of elements; ? OW update !of STORE: anywhere": "sort",
     "1 RO access; ? RO access !of BY and GET: names made of elements": "sort_ro",
@@ -176,6 +187,7 @@ KEY_SPECS = {
 
     1            the word at position 1        1..-1    from there to the last     1..-1/2   every second of them
     2#           a count at 2, the keys behind STORE>6  behind the word STORE, looked for from position 6
+    STREAMS>1/2  the first half of the words behind STREAMS
     ?            not to be told from the words alone
     RO RW OW RM  reads, reads and writes, overwrites, removes; access update insert delete: what of the value
     !            a remark
@@ -194,6 +206,7 @@ class KeySpec:
     last: int = 0  # relative to the first, or negative: from the end
     step: int = 1
     counted: bool = False  # a count stands at the beginning
+    limit: int = 0  # 2: only the first half of the words up to `last` are keys
 
     def description(self) -> dict[str, Any]:
         """As COMMAND INFO shows it."""
@@ -211,7 +224,7 @@ class KeySpec:
         elif begin["type"] == "unknown":
             find = begin
         else:
-            find = {"type": "range", "spec": {"lastkey": self.last, "keystep": self.step, "limit": 0}}
+            find = {"type": "range", "spec": {"lastkey": self.last, "keystep": self.step, "limit": self.limit}}
         return {**shown, "begin_search": begin, "find_keys": find}
 
     def positions(self, request: Request) -> Sequence[int]:
@@ -247,7 +260,10 @@ def _parse(text: str) -> KeySpec:
         return KeySpec(tuple(flags), note)
     if ">" in place:
         keyword, start = place.split(">")
-        return KeySpec(tuple(flags), note, keyword=keyword, start_from=int(start))
+        start, _, limit = start.partition("/")
+        return KeySpec(
+            tuple(flags), note, keyword=keyword, start_from=int(start), last=-1 if limit else 0, limit=int(limit or 0)
+        )
     if place.endswith("#"):
         return KeySpec(tuple(flags), note, int(place[:-1]), counted=True)
     place, _, step = place.partition("/")
@@ -263,6 +279,8 @@ def names_keys(row: Command) -> bool:
 def keys_and_flags(row: Command, request: Request) -> list[tuple[bytes, tuple[str, ...]]]:
     """The keys of `request` in order, each with what is done to it; none when they cannot be told."""
     specs = key_specs(row)
+    if specs and specs[0].limit:  # the keyword may also occur as a name, which only the command itself can tell
+        return [(key, specs[0].flags) for key in row.keys(request)]
     try:
         found = {place: spec.flags for spec in specs for place in spec.positions(request)}
     except ValueError:

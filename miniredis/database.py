@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from miniredis.buckets import Buckets
 from miniredis.errors import WrongType
+from miniredis.values.streams import Stream
 from miniredis.values.strings import STRING
 
 if TYPE_CHECKING:
@@ -134,7 +135,7 @@ class Database:
         raise WrongType
 
     def read(self, key: bytes, kind: type[Kind]) -> Kind | None:
-        """The `kind` (List, Set, Hash, SortedSet) at `key`, for reading.  Raises WrongType."""
+        """The `kind` (List, Set, Hash, SortedSet, Stream) at `key`, for reading.  Raises WrongType."""
         value = self.find(key)
         if value is None or type(value) is kind:
             return value
@@ -229,8 +230,11 @@ class Database:
 
     def delete(self, key: bytes) -> bool:
         """Remove `key`; False when there was none.  Does not tell anyone."""
-        if self.values.pop(key, None) is None:
+        value = self.values.pop(key, None)
+        if value is None:
             return False
+        if type(value) is Stream:
+            self.wake(key)  # the consumers that wait in its groups get an error
         self.keys.discard(key)
         self.touched.pop(key, None)
         if self.weights:
@@ -279,6 +283,28 @@ class Database:
         if engine.notifying:
             engine.notify(event, key, self.index)
 
+    def metadata_changed(self, key: bytes, event: str | None = None, count: int = 1) -> None:
+        """Note a change to the groups or counters of the stream at `key`.
+
+        The change must be saved like any other.  But the entries are the same, so it does not break WATCH.
+        """
+        engine = self.engine
+        engine.dirty += count
+        if engine.weighing:
+            engine.weigh(self, key)
+        if engine.notifying and event is not None:
+            engine.notify(event, key, self.index)
+
+    def invalidate(self, key: bytes) -> None:
+        """Tell the clients that rely on what they have read of `key` that it is out of date."""
+        if self.watchers:
+            self.touch_watchers(key)
+
+    def wake(self, key: bytes) -> None:
+        """Let the commands that wait for `key` try again when the running command has ended."""
+        if key in self.blocked:
+            self.engine.ready.append((self, key))
+
     def removed_if_empty(self, key: bytes, value: Any) -> bool:
         """Delete `key` when the collection at it has become empty, and tell so; call after `changed`."""
         if value:
@@ -301,6 +327,7 @@ class Database:
             for session, expired_then in watching.items():
                 if key in self.values and not (expired_then and self.peek_expired(key)):
                     session.transaction_broken = True
+        self._wake_for_present_keys()
         self._empty()
         return count
 
@@ -314,6 +341,8 @@ class Database:
         """SWAPDB: exchange all data, while clients, watches and waiters stay with their numbers."""
         self._touch_swapped(other)
         other._touch_swapped(self)
+        self._wake_for_present_keys()  # a stream that goes away concerns the consumers that wait for it
+        other._wake_for_present_keys()
         for name in ("values", "expires", "touched", "weights", "keys", "expiring", "expiry_cursor"):
             mine, theirs = getattr(self, name), getattr(other, name)
             setattr(self, name, theirs)
@@ -363,8 +392,7 @@ class Database:
         engine = self.engine
         self.delete(key)
         engine.expired_keys += 1
-        if self.watchers and key in self.watchers:
-            self.touch_watchers(key)
+        self.invalidate(key)
         if engine.notifying:
             engine.notify("expired", key, self.index)
         engine.propagate(self.index, (self._name_of_expiry(), key))

@@ -22,10 +22,13 @@ from miniredis.values.hashes import Hash
 from miniredis.values.lists import List
 from miniredis.values.sets import Set
 from miniredis.values.sorted_sets import SortedSet
+from miniredis.values.stream_blocks import fields_of
+from miniredis.values.stream_ids import split_id
+from miniredis.values.streams import Stream
 from miniredis.values.strings import STRING
 
 NOTHING = bytes(20)
-TYPE_NUMBERS: dict[type, int] = {bytes: 0, bytearray: 0, List: 1, Set: 2, SortedSet: 3, Hash: 4}
+TYPE_NUMBERS: dict[type, int] = {bytes: 0, bytearray: 0, List: 1, Set: 2, SortedSet: 3, Hash: 4, Stream: 6}
 
 
 def xor(digest: bytes, data: bytes | bytearray) -> bytes:
@@ -53,6 +56,10 @@ def of_value(digest: bytes, value: Any, expires: bool) -> bytes:
     elif type(value) is SortedSet:
         for member, score in value.scores.items():
             digest = xor(digest, chain(chain(NOTHING, member), format_float(score)))
+    elif type(value) is Stream:
+        for entry_id, entry in value.items():
+            for part in (b"%d.%d" % split_id(entry_id), *fields_of(entry)):
+                digest = chain(digest, part)
     else:
         for field, content in value.items():
             digest = xor(digest, chain(chain(NOTHING, field), content))

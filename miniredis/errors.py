@@ -103,6 +103,11 @@ def unknown_subcommand(request: Request) -> RedisError:
 SHOWN_MAX = 128
 
 
+def printed_whole(word: bytes) -> str:
+    """Return `word` as C prints it in an error without a limit: up to the first zero byte."""
+    return printed(word, len(word))
+
+
 def printed(word: bytes, limit: int = SHOWN_MAX) -> str:
     """`word` as C prints it in an error: up to `limit` bytes, or to the first zero byte."""
     return word[:limit].partition(b"\0")[0].decode("latin-1")

@@ -33,6 +33,7 @@ from miniredis.command import Flag
 from miniredis.errors import OutOfMemory
 from miniredis.values.hashes import Hash
 from miniredis.values.sorted_sets import SortedSet
+from miniredis.values.streams import Stream
 from miniredis.values.strings import STRING
 
 if TYPE_CHECKING:
@@ -63,6 +64,8 @@ def weight_of(key: bytes, value: Any, samples: int = SAMPLES) -> int:
     size = getsizeof(key) + KEY_OVERHEAD
     if isinstance(value, STRING):
         size += getsizeof(value)
+    elif type(value) is Stream:
+        size += value.weight
     else:
         size += elements_weight(value, samples)
     step = (size + 15) >> 4
@@ -242,8 +245,7 @@ class Eviction:
     def _remove(self, database: Database, key: bytes) -> None:
         engine = self.engine
         database.delete(key)
-        if database.watchers:
-            database.touch_watchers(key)
+        database.invalidate(key)
         engine.stats.evicted_keys += 1
         engine.notify("evicted", key, database.index)
         engine.propagate(database.index, (b"UNLINK" if engine.settings.lazyfree_lazy_eviction else b"DEL", key))

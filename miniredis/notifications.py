@@ -29,6 +29,8 @@ EVENT_CLASSES = {
     **dict.fromkeys(("zadd", "zincr", "zrem", "zpopmin", "zpopmax", "zremrangebyscore", "zremrangebylex",
                      "zremrangebyrank", "zinterstore", "zunionstore", "zdiffstore", "zrangestore", "geosearchstore",
                      "georadiusstore"), "z"),
+    **dict.fromkeys(("xadd", "xtrim", "xdel", "xsetid", "xgroup-create", "xgroup-setid", "xgroup-destroy",
+                     "xgroup-createconsumer", "xgroup-delconsumer"), "t"),
     "expired": "x",
     "evicted": "e",
     "keymiss": "m",

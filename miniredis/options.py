@@ -241,8 +241,8 @@ ENCODINGS = [
     Option("hll-sparse-max-bytes", Memory, 3000, "Size at which a HyperLogLog becomes dense.", maximum=LONG_MAX),
     Unused("list-max-ziplist-entries", Text, "512", "Of Redis before 3.2: see list-max-listpack-size.", hidden=True),
     Unused("list-max-ziplist-value", Text, "64", "Of Redis before 3.2: see list-max-listpack-size.", hidden=True),
-    Unused("stream-node-max-bytes", Memory, 4096, "Bytes of a stream's node.", maximum=LONG_MAX),
-    Unused("stream-node-max-entries", Integer, 100, "Entries of a stream's node.", minimum=0, maximum=LONG_MAX),
+    Option("stream-node-max-bytes", Memory, 4096, "Bytes of a stream's block; 0 is no limit.", maximum=LONG_MAX),
+    Option("stream-node-max-entries", Integer, 100, "Entries of such a block; 0 is no limit.", minimum=0, maximum=LONG_MAX),
 ]  # fmt: skip
 
 PERSISTENCE = [

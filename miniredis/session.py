@@ -136,16 +136,12 @@ class Session:
                     reply = command.handler(self.database, *request[1:])  # type: ignore[misc]
             except RedisError as error:
                 reply = error
-                engine.replaced = False
             except Exception as error:
                 reply = engine.fault(command, error)
-            if engine.dirty != dirty:
-                if engine.propagate_to is not None and command.writes and not engine.replaced:
-                    engine.pending.append((self.database.index, request))
-                engine.replaced = False
-                if engine.pending or engine.ready:
-                    engine.end_unit()
-            elif engine.pending:
+            if engine.propagate_to is not None and engine.dirty != dirty and command.writes and not engine.replaced:
+                engine.pending.append((self.database.index, request))
+            engine.replaced = False
+            if engine.pending or engine.ready:
                 engine.end_unit()
             kind = type(reply)
             if kind is bytes:

@@ -15,9 +15,9 @@ from typing import Any
 
 INTEGERS = {
     "count", "cursor", "db", "decrement", "destination-db", "first", "index", "index1", "index2", "len", "milliseconds",
-    "max-deleted-id", "maxlen", "num-matches", "numkeys", "numlocal", "numreplicas", "offset", "protover", "rank",
+    "maxlen", "num-matches", "numkeys", "numlocal", "numreplicas", "offset", "protover", "rank",
     "seconds", "start", "stop", "end", "timeout", "ttl", "version", "min-match-len", "client-id", "limit", "bit",
-    "frequency", "samples", "columns", "precision", "weight",
+    "frequency", "samples", "columns", "precision", "weight", "entries-added", "entries-read", "min-idle-time", "ms",
 }  # fmt: skip
 DOUBLES = {"score", "longitude", "latitude", "radius", "width", "height", "min-score", "max-score"}
 KEYS = {"key", "key1", "key2", "newkey", "source", "destination", "destkey", "sourcekey"}

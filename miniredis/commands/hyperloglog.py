@@ -91,7 +91,7 @@ def pfcount(db: Database, *keys: bytes) -> int:
 def _changed_silently(db: Database, key: bytes) -> None:
     """The bytes at `key` are others, what they mean is not: no event is published."""
     db.engine.dirty += 1
-    db.touch_watchers(key)
+    db.invalidate(key)
 
 
 @command("PFMERGE destkey [sourcekey ...]", WRITE | DENYOOM, since="2.8.9")

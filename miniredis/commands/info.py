@@ -107,7 +107,7 @@ def clients(engine: Engine) -> Fields:
     yield "tracking_clients", 0
     yield "clients_in_timeout_table", sum(blocked.timer is not None for blocked in engine.waiting.sessions.values())
     yield "total_blocking_keys", len(waiting)
-    yield "total_blocking_keys_on_nokey", 0
+    yield "total_blocking_keys_on_nokey", len(engine.waiting.needed_keys)
 
 
 def memory(engine: Engine) -> Fields:

@@ -56,7 +56,7 @@ def touch(db: Database, *keys: bytes) -> int:
 
 @command("TYPE key", READONLY | FAST)
 def type_(db: Database, key: bytes) -> Status:
-    """The kind of value: string, list, set, zset, hash, or none.  O(1)."""
+    """The kind of value: string, list, set, zset, hash, stream, or none.  O(1)."""
     return Status(TYPES[type(db.values[key])] if db.exists(key) else "none")
 
 

@@ -5,10 +5,10 @@ Each command still says itself which options exclude each other: the order in wh
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING
 
-from miniredis.errors import RedisError
+from miniredis.errors import RedisError, SyntaxFault
 from miniredis.numbers import INT64_MAX, integer, parse_integer
 
 if TYPE_CHECKING:
@@ -17,6 +17,27 @@ if TYPE_CHECKING:
 
 EXPIRY_UNITS = {b"EX": (1000, False), b"PX": (1, False), b"EXAT": (1000, True), b"PXAT": (1, True)}
 """option -> (milliseconds per unit, whether the time is absolute)"""
+
+
+def named_options(
+    words: Sequence[bytes],
+    flags: Sequence[bytes] = (),
+    with_value: Sequence[bytes] = (),
+    unknown: Callable[[bytes], RedisError] = lambda word: SyntaxFault(),
+) -> Iterator[tuple[bytes, bytes]]:
+    """Yield each option in `words` in upper case, with its value; the value of one of the `flags` is empty.
+
+    Raises what `unknown` makes of the first word that is no option, or whose value is missing.
+    """
+    remaining = iter(words)
+    for word in remaining:
+        option = word.upper()
+        if option in flags:
+            yield option, b""
+        elif option in with_value and (value := next(remaining, None)) is not None:
+            yield option, value
+        else:
+            raise unknown(word)
 
 
 def expiry_at_ms(db: Database, command: str, option: bytes, text: bytes) -> int:

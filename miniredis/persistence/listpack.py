@@ -56,7 +56,7 @@ def join(entries: list[bytes]) -> bytes:
 def encode_entry(value: bytes | bytearray) -> bytes:
     """One entry: as an integer when `value` spells one."""
     if value and value[0] < 0x3A and (number := parse_integer(value)) is not None:
-        return _encode_integer(number)
+        return encode_integer(number)
     size = len(value)
     if size < 64:
         return b"%c%b%c" % (0x80 | size, bytes(value), size + 1)
@@ -67,7 +67,8 @@ def encode_entry(value: bytes | bytearray) -> bytes:
     return entry + _back_length(len(entry))
 
 
-def _encode_integer(number: int) -> bytes:
+def encode_integer(number: int) -> bytes:
+    """Return the entry for a signed integer of 64 bits at most."""
     if 0 <= number < 128:
         return b"%c\x01" % number
     if -4096 <= number < 4096:
@@ -92,19 +93,24 @@ def entry_size(value: bytes | bytearray) -> int:
     """The bytes that `value` takes in a listpack, back length included: exactly `len(encode_entry(value))`."""
     size = len(value)
     if size and value[0] < 0x3A and (number := parse_integer(value)) is not None:
-        if 0 <= number < 128:
-            return 2
-        if -4096 <= number < 4096:
-            return 3
-        if -0x8000 <= number < 0x8000:
-            return 4
-        if -0x800000 <= number < 0x800000:
-            return 5
-        return 6 if -0x80000000 <= number < 0x80000000 else 10
+        return integer_size(number)
     if size < 64:
         return size + 2
     size += 2 if size < 4096 else 5
     return size + (1 if size < 1 << 7 else 2 if size < 1 << 14 else 3 if size < 1 << 21 else 4 if size < 1 << 28 else 5)
+
+
+def integer_size(number: int) -> int:
+    """Return the bytes that an integer takes in a listpack, back length included."""
+    if 0 <= number < 128:
+        return 2
+    if -4096 <= number < 4096:
+        return 3
+    if -0x8000 <= number < 0x8000:
+        return 4
+    if -0x800000 <= number < 0x800000:
+        return 5
+    return 6 if -0x80000000 <= number < 0x80000000 else 10
 
 
 def size_of(values: Iterable[bytes | bytearray]) -> int:

@@ -61,11 +61,8 @@ STREAM_3 = 21
 REFUSED = {
     MODULE_OLD: "a module's value",
     MODULE: "a module's value",
-    STREAM: "a stream",
-    STREAM_2: "a stream",
-    STREAM_3: "a stream",
 }
-"""Values that are real Redis but not (or not yet) ours: a file that holds one is refused, not read without it."""
+"""Values that are real Redis but not ours: a file that holds one is refused, not read without it."""
 
 # -- opcodes -----------------------------------------------------------------------------------
 

@@ -27,6 +27,7 @@ from miniredis.persistence import rdb_format as rdb
 from miniredis.persistence.damage import Damaged
 from miniredis.persistence.rdb_format import Limits, RdbError, RdbRefused
 from miniredis.persistence.rdb_source import Source
+from miniredis.persistence.rdb_streams import read_stream
 from miniredis.persistence.rdb_values import make_hash, make_list, make_set, make_sorted_set
 
 STEP = 1024  # elements of one collection between two places to stop
@@ -213,6 +214,8 @@ def read_value(kind: int, source: Source, limits: Limits) -> Steps:
     try:
         if kind in BLOCKS:
             return BLOCKS[kind](source.string(), limits)
+        if kind in STREAMS:
+            return (yield from read_stream(kind, source))
         return (yield from SERIES[kind](source, limits))
     except Damaged as damage:
         raise RdbError(str(damage), position) from None
@@ -331,4 +334,6 @@ BLOCKS: dict[int, Callable[[bytes, Limits], Any]] = {
 }
 """Types that stand in the file as one string, a structure within."""
 
-READABLE = {rdb.STRING, *SERIES, *BLOCKS}
+STREAMS = (rdb.STREAM, rdb.STREAM_2, rdb.STREAM_3)
+
+READABLE = {rdb.STRING, *SERIES, *BLOCKS, *STREAMS}

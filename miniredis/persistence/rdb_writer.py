@@ -3,8 +3,8 @@
 A value is written in the shape that Redis keeps in memory, which is why a snapshot is fast there: a small hash is one
 blob, copied.  We keep plain Python collections and make the blob here, from the value's `encoding`.
 
-Version 10 (Redis 7.0) is what we write unless asked for 11: a 7.0 server reads it, and so does every later one.  The
-one difference is a small set, which version 10 has no blob for.
+Version 10 (Redis 7.0) is what we write unless asked for 11: a 7.0 server reads it, and so does every later one.  Version
+10 has no blob for a small set, and no place for the time at which a stream's consumer last got an entry.
 """
 
 from __future__ import annotations
@@ -13,23 +13,26 @@ import struct
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
 
-from miniredis.numbers import INT64_MAX, format_float, parse_integer
-from miniredis.persistence import intset, listpack, lzf, quicklist
+from miniredis.numbers import INT64_MAX, format_float
+from miniredis.persistence import intset, listpack, quicklist
 from miniredis.persistence import rdb_format as rdb
 from miniredis.persistence.crc64 import crc64
+from miniredis.persistence.rdb_streams import write_stream
+from miniredis.persistence.rdb_strings import COMPRESSED_FROM as COMPRESSED_FROM
+from miniredis.persistence.rdb_strings import INTEGER_LONGEST as INTEGER_LONGEST
+from miniredis.persistence.rdb_strings import length as length
+from miniredis.persistence.rdb_strings import string as string
 from miniredis.values.hashes import Hash
 from miniredis.values.lists import List
 from miniredis.values.sets import Set
 from miniredis.values.sorted_sets import SortedSet
+from miniredis.values.streams import Stream
 from miniredis.values.strings import STRING
 
 VERSION = 10
 CHUNK = 64 * 1024  # bytes; a chunk ends at the first whole item past it
-COMPRESSED_FROM = 21  # bytes; LZF cannot shorten less
-INTEGER_LONGEST = 11  # "-2147483648"
 
 _DOUBLE = struct.Struct("<d")
-_INTEGERS = ((rdb.INT8, 1), (rdb.INT16, 2), (rdb.INT32, 4))
 
 
 class Keyspace(NamedTuple):
@@ -143,6 +146,8 @@ def type_of(value: Any, encoding: Encoding) -> int:
     """The type byte for `value`, as `body` will write it."""
     if isinstance(value, STRING):
         return rdb.STRING
+    if type(value) is Stream:
+        return rdb.STREAM_2 if encoding.version < 11 else rdb.STREAM_3
     number = _TYPES[type(value), value.encoding]
     return rdb.SET if number == rdb.SET_LISTPACK and encoding.version < 11 else number
 
@@ -151,6 +156,8 @@ def body(value: Any, encoding: Encoding) -> Iterator[bytes]:
     """`value` without its type, in pieces: one for what Redis keeps in a block, else one per element."""
     if isinstance(value, STRING):
         yield string(value, encoding.compress)
+    elif type(value) is Stream:
+        yield from write_stream(value, type_of(value, encoding), encoding.compress)
     else:
         yield from _BODIES[type_of(value, encoding)](value, encoding)
 
@@ -221,31 +228,3 @@ def packed_score(score: float) -> bytes:
     if score.is_integer() and abs(score) <= INT64_MAX // 2:
         return b"%d" % int(score)
     return format_float(score)
-
-
-# -- lengths and strings -----------------------------------------------------------------------------------
-
-
-def length(number: int) -> bytes:
-    """`number` in as few bytes as the format allows."""
-    if number < 1 << 6:
-        return b"%c" % number
-    if number < 1 << 14:
-        return (number | 0x4000).to_bytes(2, "big")
-    if number < 1 << 32:
-        return b"%c%b" % (rdb.LENGTH32, number.to_bytes(4, "big"))
-    return b"%c%b" % (rdb.LENGTH64, number.to_bytes(8, "big"))
-
-
-def string(text: bytes | bytearray, compress: bool = True) -> bytes:
-    """`text` as the shortest of: an integer, compressed, as it is."""
-    size = len(text)
-    if size <= INTEGER_LONGEST:
-        if size and text[0] < 0x3A and (number := parse_integer(text)) is not None:
-            for code, width in _INTEGERS:
-                if -(1 << 8 * width - 1) <= number < 1 << 8 * width - 1:
-                    return b"%c%b" % (code, number.to_bytes(width, "little", signed=True))
-        return b"%c%b" % (size, bytes(text))
-    if compress and size >= COMPRESSED_FROM and (packed := lzf.compress(text)) is not None:
-        return b"%c%b%b%b" % (rdb.LZF, length(len(packed)), length(size), packed)
-    return length(size) + text

@@ -26,12 +26,15 @@ from miniredis.wire.replies import (
     NULL_ARRAY,
     Attributed,
     BigNumber,
+    Encoded,
     LongDouble,
     MapReply,
+    NestedMap,
     Pairs,
     SetReply,
     Status,
     Verbatim,
+    decode_nested,
 )
 
 DEPTH_MAX = 200  # of a table returned as a reply
@@ -89,6 +92,8 @@ class Sandbox:
             return bytes(value)
         if isinstance(value, RedisError):
             return self.table_from({b"err": value.text.encode("latin-1", "replace")})
+        if kind is Encoded:
+            return self.from_reply(decode_nested(value), protocol)
         if kind is Attributed:
             return self.from_reply(value.value, protocol)
         if protocol == 3 and (found := self._of_resp3(value)) is not None:
@@ -115,8 +120,8 @@ class Sandbox:
         kind = type(value)
         if isinstance(value, float):
             return self.table_from({b"double": float(value)})
-        if kind is dict:
-            pairs = {self.from_reply(key, 3): self.from_reply(item, 3) for key, item in value.items()}
+        if kind is dict or kind is NestedMap:
+            pairs = {self.from_reply(key, 3): self.from_reply(item, 3) for key, item in dict(value).items()}
             return self.table_from({b"map": self.table_from(pairs)})
         if kind is SetReply:
             members = dict.fromkeys((self.from_reply(member, 3) for member in value), True)

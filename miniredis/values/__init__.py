@@ -6,6 +6,7 @@
     set       Set                  intset, listpack, hashtable
     hash      Hash                 listpack, hashtable
     zset      SortedSet            listpack, skiplist
+    stream    Stream               stream
 
 The encodings are Redis's, not ours: a Python dict is a Python dict at any size.  But clients can ask for them (OBJECT
 ENCODING), snapshots are written in them, and some replies come in the order they imply; so each collection carries the
@@ -19,8 +20,17 @@ from miniredis.values.hashes import Hash
 from miniredis.values.lists import List
 from miniredis.values.sets import Set
 from miniredis.values.sorted_sets import SortedSet
+from miniredis.values.streams import Stream
 
-TYPES = {bytes: "string", bytearray: "string", List: "list", Set: "set", Hash: "hash", SortedSet: "zset"}
+TYPES = {
+    bytes: "string",
+    bytearray: "string",
+    List: "list",
+    Set: "set",
+    Hash: "hash",
+    SortedSet: "zset",
+    Stream: "stream",
+}
 """What TYPE answers."""
 
 
@@ -35,6 +45,8 @@ def duplicate(value: Any) -> Any:
         return value
     if type(value) is bytearray:
         return bytearray(value)
+    if type(value) is Stream:
+        return value.copy()
     copy = SortedSet(value.scores.items()) if type(value) is SortedSet else type(value)(value)
     copy.encoding = value.encoding
     return copy

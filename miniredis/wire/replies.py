@@ -15,6 +15,7 @@ Commands return plain values and never know which protocol their client speaks; 
     dict                  *4 key value key value        %2 key value key value
     SetReply([...])       *2 ...                        ~2 ...
     Pairs([(a, b), ...])  *4 a b a b                    *2  *2 a b  *2 a b
+    NestedMap([(a, b)])   *1  *2 a b                    %1 a b
     NULL_ARRAY            *-1                           _
     Verbatim("txt", ...)  $n text                       =n+4 txt:text
     BigNumber(b"1")       $1 1                          (1
@@ -26,6 +27,7 @@ Source: RESP3 specification (antirez, 2018); Redis 7.2 `networking.c`, the addRe
 """
 
 from collections.abc import Callable, Iterable
+from io import BytesIO
 from typing import Any
 
 from miniredis.errors import RedisError
@@ -48,6 +50,10 @@ class Pairs(list[Any]):
 
 class MapReply(list[Any]):
     """(key, value) pairs, as a dict would be sent; for keys that a dict cannot hold, such as lists."""
+
+
+class NestedMap(list[Any]):
+    """(key, value) pairs that RESP3 sends as a map, and RESP2 as an array of pairs: the streams of XREAD."""
 
 
 class Push(list[Any]):
@@ -134,6 +140,23 @@ def encode_error(error: RedisError) -> bytes:
     return b"-%b\r\n" % line.encode("latin-1", "replace")
 
 
+def encoded_array(elements: list[bytes]) -> Encoded:
+    """Return an array of elements that are RESP already."""
+    return Encoded(b"*%d\r\n%b" % (len(elements), b"".join(elements)))
+
+
+def decode_nested(data: bytes) -> Any:
+    """Return the value of RESP that this server has encoded itself, and that holds only arrays and bulk strings."""
+    source = BytesIO(data)
+
+    def value() -> Any:
+        line = source.readline()
+        size = int(line[1:])
+        return [value() for _ in range(size)] if line.startswith(b"*") else source.read(size + 2)[:-2]
+
+    return value()
+
+
 def _array(values: Iterable[Any], count: int, sign: bytes, encode: Callable[[Any], bytes]) -> bytes:
     parts = [b"%b%d\r\n" % (sign, count)]
     if count > 8 and type(values) is list and set(map(type, values)) == {bytes} and len(set(map(len, values))) == 1:
@@ -188,6 +211,7 @@ RESP2.update(
         SetReply: lambda value: _array(value, len(value), b"*", encode2),
         Pairs: lambda value: _array(_flat(value), 2 * len(value), b"*", encode2),
         MapReply: lambda value: _array(_flat(value), 2 * len(value), b"*", encode2),
+        NestedMap: lambda value: _array(value, len(value), b"*", encode2),
         Push: lambda value: _array(value, len(value), b"*", encode2),
         _NullArray: lambda _: b"*-1\r\n",
         Verbatim: encode_text,
@@ -209,6 +233,7 @@ RESP3.update(
         SetReply: lambda value: _array(value, len(value), b"~", encode3),
         Pairs: lambda value: _array(value, len(value), b"*", encode3),
         MapReply: lambda value: _array(_flat(value), len(value), b"%", encode3),
+        NestedMap: lambda value: _array(_flat(value), len(value), b"%", encode3),
         Push: lambda value: _array(value, len(value), b">", encode3),
         _NullArray: lambda _: b"_\r\n",
         Verbatim: lambda text: _verbatim(text),

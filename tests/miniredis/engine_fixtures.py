@@ -7,6 +7,8 @@ from random import Random
 from types import SimpleNamespace
 from typing import Any
 
+import hiredis
+
 import miniredis.commands  # noqa: F401  fills the command table
 from miniredis.engine import Engine
 from miniredis.options import OPTIONS
@@ -67,6 +69,14 @@ class Redis:
         self.turn()
         return self.said(session)
 
+    def ask(self, line: str, *more: bytes | str, client: Session | None = None) -> Any:
+        """Send the words of `line` and then `more`.  Returns the reply as Python values with text; an error as its text."""
+        return decoded(self(*line.split(), *more, client=client))
+
+    def heard(self, session: Session) -> Any:
+        """Return what `session` was sent since it was last asked, as `ask` does; NOTHING if it was sent nothing."""
+        return decoded(self.said(session))
+
     def turn(self) -> None:
         """The end of a turn, as the server does it: clients that were served go on with what they had sent."""
         while self.engine.to_flush:
@@ -94,6 +104,17 @@ class Redis:
                 self.turn()
         self.clock.us = until
         self.engine.refresh_time()
+
+
+NOTHING = ()
+
+
+def decoded(data: bytes) -> Any:
+    """Return the one value in `data`, or a tuple if there are several or none."""
+    reader = hiredis.Reader(encoding="latin-1", replyError=str, notEnoughData=...)
+    reader.feed(data)
+    values = tuple(iter(reader.gets, ...))
+    return values[0] if len(values) == 1 else values
 
 
 def make_settings(**changes: Any) -> Settings:

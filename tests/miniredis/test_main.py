@@ -49,12 +49,12 @@ def test_damaged_data_is_refused_with_file_reason_and_position(tmp_path):
     assert "(at byte 10)" in output
 
 
-def test_a_snapshot_that_holds_a_stream_is_refused_and_not_dropped(tmp_path):
-    """Type 21 is a stream of Redis 7.2: not built here, so its data would be lost by going on."""
-    (tmp_path / "dump.rdb").write_bytes(b"REDIS0011" + b"\xfe\x03" + b"\x15" + b"\x06events" + bytes(20))
+def test_a_snapshot_that_holds_a_modules_value_is_refused_and_not_dropped(tmp_path):
+    """Type 7 is a module's value: not built here, so its data would be lost by going on."""
+    (tmp_path / "dump.rdb").write_bytes(b"REDIS0011" + b"\xfe\x03" + b"\x07" + b"\x06events" + bytes(20))
     code, output = started("--dir", str(tmp_path))
     assert code == 1
-    assert "dump.rdb" in output and "stream" in output and "events" in output and "database 3" in output
+    assert "dump.rdb" in output and "a module's value" in output and "events" in output and "database 3" in output
 
 
 # -- a server that starts ----------------------------------------------------------------------------------------------

@@ -6,6 +6,10 @@ reason, as a line in `redis70_differences.tsv`.  What a request does beside its 
 INFO) is compared too: witnesses.py.
 
     python -m tests.oracles.comparer strings --seed 1 --count 20000      shows the first difference and what led to it
+
+Streams, functions, ACL and tracking have changed too much since 7.0 for such a list.  Their generators say NEEDS_7_2, and
+want a redis-server 7.2.4 first on the PATH.  `make test` replays its recorded answers instead: recordings.py.  A
+generator's `masked` takes out of a reply what depends on the clock or on the process.
 """
 
 from __future__ import annotations
@@ -17,6 +21,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
+from itertools import islice
 from pathlib import Path
 from random import Random
 from types import ModuleType
@@ -112,8 +117,20 @@ def judge(chapter: ModuleType) -> Iterator[RawClient]:
     that meets it.
     """
     with real_redis(*WITNESSED, *getattr(chapter, "OPTIONS", ())) as real:
+        if hasattr(chapter, "NEEDS_7_2") and b"redis_version:7.2.4\r" not in real.call(b"INFO", b"server"):
+            raise SystemExit("This chapter is compared with Redis 7.2.4: put its redis-server first on the PATH.")
         real.call(b"DEBUG", b"SET-ACTIVE-EXPIRE", b"0")
         yield real
+
+
+def opening(chapter: ModuleType, protocol: int) -> list[list[bytes]]:
+    """Return the requests that bring a server into the state in which every seed begins."""
+    return [[b"RESET"], *getattr(chapter, "OPENING", []), [b"FLUSHALL"], [b"HELLO", b"%d" % protocol]]
+
+
+def requests_of(chapter: ModuleType, random: Random) -> Iterator[list[bytes]]:
+    """Return the endless requests of a chapter.  It has `requests` if they depend on each other, else `generate`."""
+    return chapter.requests(random) if hasattr(chapter, "requests") else iter(lambda: chapter.generate(random), None)
 
 
 def compare(
@@ -131,16 +148,15 @@ def compare(
     takes_time: Callable[[Sequence[bytes]], bool] = getattr(chapter, "takes_time", lambda _: False)
     history: list[Sequence[bytes]] = []
     admitted = 0
-    for start in ([b"RESET"], [b"FLUSHALL"], [b"HELLO", b"%d" % protocol]):
+    masked = getattr(chapter, "masked", lambda _, reply: reply)
+    for start in opening(chapter, protocol):
         real.call(*start)
-    if protocol == 3:
-        ours.redis.client.speak(3)
+        ours.call(*start)
     witnesses = Witnesses(real, ours.redis) if protocol == 2 else None
     try:
-        for number in range(count):
-            words = chapter.generate(random)
+        for number, words in enumerate(islice(requests_of(chapter, random), count)):
             name = words[0].upper()
-            theirs, mine = real.call(*words), ours.call(*words)
+            theirs, mine = masked(words, real.call(*words)), masked(words, ours.call(*words))
             if theirs != mine and not (name in unordered and ordered(theirs) == ordered(mine)):
                 if not any(one.covers(b" ".join(words), theirs, mine) for one in known):
                     raise Disagreement(seed, number, words, theirs, mine, history)

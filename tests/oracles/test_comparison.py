@@ -11,8 +11,10 @@ import pytest
 
 from tests.oracles.comparer import compare, judge, known_differences
 from tests.oracles.real_redis import RawClient
+from tests.oracles.recordings import RECORDED, replay
 
 CHAPTERS = sorted(path.stem for path in (Path(__file__).parent / "generators").glob("*.py") if path.stem != "__init__")
+CHAPTERS = [name for name in CHAPTERS if name not in RECORDED]
 REQUESTS = 1500
 
 
@@ -31,6 +33,12 @@ def real(chapter) -> Iterator[RawClient]:
 def test_ours_answers_as_the_real_server_does(chapter, real, protocol):
     for seed in range(4):
         compare(chapter, seed, REQUESTS, real, protocol)
+
+
+@pytest.mark.parametrize("protocol", [2, 3])
+@pytest.mark.parametrize("name", RECORDED)
+def test_ours_answers_as_redis_7_2_did(name, protocol):
+    assert replay(name, protocol) >= 1000
 
 
 def test_every_known_difference_says_why():

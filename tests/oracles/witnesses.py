@@ -57,6 +57,7 @@ class Witnesses:
 
         self.our_control, self.our_listener = ours.connect(), ours.connect()
         ours("CONFIG", "SET", "notify-keyspace-events", "EAmn", client=self.our_control)
+        ours("CONFIG", "RESETSTAT", client=self.our_control)
         ours(*EVENTS, client=self.our_listener)
         ours.said(self.our_listener)
         ours.written.clear()
@@ -71,16 +72,19 @@ class Witnesses:
         """
         self.names.add(name.decode("latin-1").lower())
         arranged = unwrapped if unordered else list[bytes]
-        self.listener.send([b"PING"])
-        told = b"".join(iter(self.listener.reply, END))
-        for real, ours in (
-            (events(told), events(self.ours.said(self.our_listener))),
-            (self._real_log(), self._our_log()),
-        ):
+        for real, ours in zip(self.real_effects(), self.our_effects(), strict=True):
             theirs, mine = arranged(real), arranged(ours)
             if not alike(theirs, mine):
                 return theirs, mine
         return self._counted_differently() if counters else None
+
+    def real_effects(self) -> tuple[list[bytes], list[bytes]]:
+        """Return the events and the entries of the log that the real server has made since it was last asked."""
+        self.listener.send([b"PING"])
+        return events(b"".join(iter(self.listener.reply, END))), list(self._real_log())
+
+    def our_effects(self) -> tuple[list[bytes], list[bytes]]:
+        return events(self.ours.said(self.our_listener)), list(log_of(self.ours))
 
     def _counted_differently(self) -> tuple[dict[str, str], dict[str, str]] | None:
         """The figures that differ: hits, misses, expired keys, errors, changes, keys, and calls of the commands seen."""
@@ -120,11 +124,13 @@ class Witnesses:
             else:
                 yield entry(self.database, words)
 
-    def _our_log(self) -> Iterator[bytes]:
-        units, self.ours.written[:] = self.ours.written[:], []
-        for unit in units:
-            entries = [entry(database, words) for database, words in unit]
-            yield from entries if len(entries) == 1 else [b"MULTI", *entries, b"EXEC"]
+
+def log_of(ours: Redis) -> Iterator[bytes]:
+    """Yield the entries that our server has written to its log since it was last asked."""
+    units, ours.written[:] = ours.written[:], []
+    for unit in units:
+        entries = [entry(database, words) for database, words in unit]
+        yield from entries if len(entries) == 1 else [b"MULTI", *entries, b"EXEC"]
 
 
 def parsed(data: bytes) -> list[list[bytes]]:

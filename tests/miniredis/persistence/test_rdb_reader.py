@@ -280,23 +280,15 @@ def test_an_empty_collection_is_left_out_with_a_message():
     ]
 
 
-@pytest.mark.parametrize("kind", [15, 19, 21])
-def test_a_stream_is_refused_by_name_and_place(kind):
+@pytest.mark.parametrize("kind", [6, 7])
+def test_a_module_value_is_refused_by_name_and_place(kind):
     data = old.file(10, b"\xfe\x03", old.key(kind, b"events", b""))
     with pytest.raises(RdbRefused) as refusal:
         events(data)
     assert (refusal.value.position, refusal.value.reason) == (
         11,
-        "database 3, key b'events': a stream, which is not supported",
+        "database 3, key b'events': a module's value, which is not supported",
     )
-
-
-def test_a_stream_that_the_real_server_saved_is_refused(tmp_path):
-    with real_redis(folder=tmp_path) as real:
-        real.call(b"XADD", b"events", b"*", b"field", b"value")
-        real.call(b"SAVE")
-    with pytest.raises(RdbRefused, match="database 0, key b'events': a stream"):
-        events((tmp_path / "dump.rdb").read_bytes())
 
 
 def test_a_function_library_that_the_real_server_saved_is_refused(tmp_path):
@@ -306,11 +298,6 @@ def test_a_function_library_that_the_real_server_saved_is_refused(tmp_path):
         real.call(b"SAVE")
     with pytest.raises(RdbRefused, match="a function library"):
         events((tmp_path / "dump.rdb").read_bytes())
-
-
-def test_a_module_value_is_refused():
-    with pytest.raises(RdbRefused, match="database 0, key b'k': a module's value"):
-        events(old.file(10, old.key(7, b"k", b"\x00")))
 
 
 def test_a_database_that_is_not_there_is_an_error():

@@ -1,0 +1,166 @@
+"""XGROUP, which creates and removes groups and consumers, and what all commands on consumer groups share.
+
+What XREADGROUP, XCLAIM and XAUTOCLAIM do depends on the clock.  So the log does not get these requests, but their effects:
+
+    an entry is delivered or claimed    XCLAIM key group consumer 0 id TIME ms RETRYCOUNT n FORCE JUSTID LASTID id
+    the group moves on without that     XGROUP SETID key group id ENTRIESREAD n
+
+Source: Redis 7.2 `t_stream.c`.  Next: stream_reading.py.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+from miniredis.command import DENYOOM, WRITE, command
+from miniredis.command_help import add_help
+from miniredis.commands.options import named_options
+from miniredis.errors import RedisError, printed_whole, wrong_subcommand
+from miniredis.numbers import integer
+from miniredis.values.stream_groups import UNKNOWN, Consumer, Delivery, Group
+from miniredis.values.stream_ids import StreamId, format_id, parse_bound, parse_id
+from miniredis.values.streams import Stream
+from miniredis.wire.replies import OK, Status
+
+if TYPE_CHECKING:
+    from miniredis.database import Database
+
+# -- shared by the commands on groups ---------------------------------------------------------------------------------
+
+
+def read_group(db: Database, key: bytes, name: bytes, context: str = "") -> tuple[Stream, Group]:
+    """Return the stream at `key` and its group `name`.  Raises WRONGTYPE, or NOGROUP with `context` at its end."""
+    stream = db.read(key, Stream)
+    if stream is None or name not in stream.groups:
+        raise RedisError(
+            f"NOGROUP No such key '{printed_whole(key)}' or consumer group '{printed_whole(name)}'{context}"
+        )
+    return stream, stream.groups[name]
+
+
+def group_of(stream: Stream, key: bytes, name: bytes) -> Group:
+    """Return the group `name` of the stream at `key`.  Raises NOGROUP."""
+    if name not in stream.groups:
+        raise RedisError(f"NOGROUP No such consumer group '{printed_whole(name)}' for key name '{printed_whole(key)}'")
+    return stream.groups[name]
+
+
+def seen_consumer(db: Database, key: bytes, group: Group, name: bytes) -> Consumer:
+    """Return the consumer `name`, which is created if necessary, and note that it was seen now."""
+    consumer = group.consumers.get(name)
+    if consumer is None:
+        consumer = group.consumers[name] = Consumer(name, db.now_ms)
+        db.metadata_changed(key, "xgroup-createconsumer")
+    consumer.seen_ms = db.engine.now_ms
+    return consumer
+
+
+def log_delivery(db: Database, key: bytes, group: Group, entry_id: StreamId, delivery: Delivery) -> None:
+    """Write to the log that an entry is pending, and where the group stands."""
+    if db.engine.propagate_to is not None:
+        request = (
+            b"XCLAIM", key, group.name, delivery.consumer.name, b"0", format_id(entry_id), b"TIME", b"%d" % delivery.at_ms,
+            b"RETRYCOUNT", b"%d" % delivery.count, b"FORCE", b"JUSTID", b"LASTID", format_id(group.last_id),
+        )  # fmt: skip
+        db.engine.propagate(db.index, request)
+
+
+def log_position(db: Database, key: bytes, group: Group) -> None:
+    """Write to the log where the group stands."""
+    position = (format_id(group.last_id), b"ENTRIESREAD", b"%d" % group.entries_read)
+    db.engine.propagate(db.index, (b"XGROUP", b"SETID", key, group.name, *position))
+
+
+# -- XGROUP -----------------------------------------------------------------------------------------------------------
+
+
+@command("XGROUP CREATE key group <id | $> [MKSTREAM] [ENTRIESREAD entries-read]", WRITE | DENYOOM, since="5.0.0")
+def xgroup_create(db: Database, key: bytes, name: bytes, id_text: bytes, *words: bytes) -> Status:
+    """Create a group that reads the entries after an id; `$` means the last id of the stream.  O(1)."""
+    create, entries_read = _parse_options(db, words, flags=(b"MKSTREAM",))
+    stream = db.write(key, Stream) if create else _existing_stream(db, key)
+    if len(words) > 3:
+        raise _wrong_options(db)
+    last_id = parse_id(id_text) if id_text != b"$" else 0 if stream is None else stream.last_id
+    if stream is None:
+        stream = db.get_or_create(key, Stream)
+        db.invalidate(key)
+    if name in stream.groups:
+        raise RedisError("BUSYGROUP Consumer Group name already exists")
+    stream.groups[name] = Group(name, last_id, entries_read)
+    db.metadata_changed(key, "xgroup-create")
+    return OK
+
+
+@command("XGROUP SETID key group <id | $> [ENTRIESREAD entries-read]", WRITE, since="5.0.0")
+def xgroup_setid(db: Database, key: bytes, name: bytes, id_text: bytes, *words: bytes) -> Status:
+    """Let a group go on reading after another id.  O(1)."""
+    _, entries_read = _parse_options(db, words)
+    stream = _existing_stream(db, key)
+    group = group_of(stream, key, name)
+    if len(words) > 2:
+        raise _wrong_options(db)
+    group.last_id = stream.last_id if id_text == b"$" else parse_bound(id_text)
+    group.entries_read = entries_read
+    db.metadata_changed(key, "xgroup-setid")
+    return OK
+
+
+@command("XGROUP DESTROY key group", WRITE, since="5.0.0")
+def xgroup_destroy(db: Database, key: bytes, name: bytes) -> int:
+    """Remove a group, and return 1 if it existed.  O(N) in its pending entries."""
+    if _existing_stream(db, key).groups.pop(name, None) is None:
+        return 0
+    db.metadata_changed(key, "xgroup-destroy")
+    db.wake(key)  # its waiting consumers get NOGROUP
+    return 1
+
+
+@command("XGROUP CREATECONSUMER key group consumer", WRITE | DENYOOM, since="6.2.0")
+def xgroup_createconsumer(db: Database, key: bytes, name: bytes, consumer: bytes) -> int:
+    """Add a consumer to a group, and return 1 if it is new.  O(1)."""
+    group = group_of(_existing_stream(db, key), key, name)
+    if consumer in group.consumers:
+        return 0
+    seen_consumer(db, key, group, consumer)
+    return 1
+
+
+@command("XGROUP DELCONSUMER key group consumer", WRITE, since="5.0.0")
+def xgroup_delconsumer(db: Database, key: bytes, name: bytes, consumer: bytes) -> int:
+    """Remove a consumer, and return how many pending entries were dropped with it.  O(N) in these entries."""
+    group = group_of(_existing_stream(db, key), key, name)
+    if consumer not in group.consumers:
+        return 0
+    dropped = group.remove_consumer(consumer)
+    db.metadata_changed(key, "xgroup-delconsumer")
+    return dropped
+
+
+def _existing_stream(db: Database, key: bytes) -> Stream:
+    stream = db.write(key, Stream)
+    if stream is None:
+        raise RedisError(
+            "ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the MKSTREAM "
+            "option to create an empty stream automatically."
+        )
+    return stream
+
+
+def _parse_options(db: Database, words: Sequence[bytes], flags: Sequence[bytes] = ()) -> tuple[bool, int]:
+    """Return whether `words` say MKSTREAM, and the value of ENTRIESREAD.  Raises RedisError."""
+    create, entries_read = False, UNKNOWN
+    for option, value in named_options(words, flags, (b"ENTRIESREAD",), unknown=lambda _: _wrong_options(db)):
+        if option == b"MKSTREAM":
+            create = True
+        elif (entries_read := integer(value)) < UNKNOWN:
+            raise RedisError("ERR value for ENTRIESREAD must be positive or -1")
+    return create, entries_read
+
+
+def _wrong_options(db: Database) -> RedisError:
+    return wrong_subcommand(db.engine.request[1], "XGROUP")
+
+
+add_help("XGROUP", since="5.0.0")

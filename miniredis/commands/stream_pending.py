@@ -1,0 +1,207 @@
+"""Pending entries: acknowledging them, listing them, and taking them over from a consumer that has died.
+
+The server never redelivers by itself.  A consumer asks for entries that have been idle for some time, and a claim sets
+the idle time back to zero.  So if two consumers claim the same entry at once, only the first gets it.
+
+Source: Redis 7.2 `t_stream.c`.  Next: stream_info.py.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any
+
+from miniredis.command import FAST, READONLY, WRITE, command
+from miniredis.commands.options import named_options
+from miniredis.commands.stream_groups import log_delivery, log_position, read_group, seen_consumer
+from miniredis.errors import RedisError, SyntaxFault, printed_whole
+from miniredis.numbers import INT64_MAX, integer, integer_between
+from miniredis.values.stream_groups import Consumer, Delivery, Group
+from miniredis.values.stream_ids import InvalidId, StreamId, format_id, parse_end, parse_id, parse_start
+from miniredis.values.streams import Stream
+from miniredis.wire.replies import NULL_ARRAY, Encoded
+
+if TYPE_CHECKING:
+    from miniredis.database import Database
+
+AUTOCLAIM_COUNT, AUTOCLAIM_COUNT_MAX = 100, INT64_MAX // 16
+AUTOCLAIM_ATTEMPTS = 10  # pending entries that XAUTOCLAIM looks at, for each one that it may claim
+
+
+@command("XACK key group id [id ...]", WRITE | FAST, since="5.0.0")
+def xack(db: Database, key: bytes, name: bytes, *id_texts: bytes) -> int:
+    """Mark entries as processed by a group, and return how many were pending.  O(log N) for each."""
+    stream = db.read(key, Stream)
+    if stream is None or name not in stream.groups:
+        return 0
+    ids = list(map(parse_id, id_texts))  # an invalid id must stop the command before anything is acknowledged
+    if acknowledged := sum(map(stream.groups[name].acknowledge, ids)):
+        db.metadata_changed(key, count=acknowledged)
+    return acknowledged
+
+
+@command("XPENDING key group [[IDLE min-idle-time] start-id end-id count [consumer]]", READONLY, since="5.0.0")
+def xpending(db: Database, key: bytes, name: bytes, *words: bytes) -> list[Any]:
+    """Return a summary of a group's pending entries, or those in a range of ids.  O(N) in the entries looked at."""
+    if not words:
+        return _summary(read_group(db, key, name)[1])
+    min_idle_ms = 0
+    if not 3 <= len(words) <= 6:
+        raise SyntaxFault
+    if words[0].upper() == b"IDLE":
+        min_idle_ms, words = integer(words[1]), words[2:]
+        if len(words) < 3:
+            raise SyntaxFault
+    count, start, end = integer(words[2]), parse_start(words[0]), parse_end(words[1])
+    _, group = read_group(db, key, name)
+    owner = group.consumers.get(words[3]) if len(words) > 3 else group
+    found: list[Any] = []
+    for entry_id in () if owner is None else owner.pending_ids.irange(start, end):
+        if len(found) >= count:
+            break
+        delivery = group.pending[entry_id]
+        if (idle_ms := max(db.now_ms - delivery.at_ms, 0)) >= min_idle_ms:
+            found.append([format_id(entry_id), delivery.consumer.name, idle_ms, delivery.count])
+    return found
+
+
+def _summary(group: Group) -> list[Any]:
+    """Return the number of pending entries, their first and last id, and the number that each consumer has."""
+    ids = group.pending_ids
+    if not ids:
+        return [0, None, None, NULL_ARRAY]
+    owners = [[one.name, b"%d" % len(one.pending_ids)] for one in group.sorted_consumers() if one.pending_ids]
+    return [len(ids), format_id(ids[0]), format_id(ids[-1]), owners]
+
+
+# -- claiming ---------------------------------------------------------------------------------------------------------
+
+
+@dataclass(slots=True)
+class Claim:
+    """The conditions of one XCLAIM or XAUTOCLAIM, and its results so far."""
+
+    min_idle_ms: int
+    at_ms: int  # the time of delivery that claimed entries get
+    count: int = -1  # the number of deliveries that they get; if negative, their number goes on counting
+    force: bool = False  # claim also entries that are not pending
+    just_id: bool = False  # answer with ids only, which does not count as a delivery
+    last_id: StreamId = 0  # the group moves here, unless it is further already
+    claimed: list[bytes] = field(default_factory=list)
+    deleted: list[bytes] = field(default_factory=list)  # ids that were pending but are not in the stream any more
+
+    def attempt(
+        self, db: Database, key: bytes, stream: Stream, group: Group, consumer: Consumer, entry_id: StreamId
+    ) -> None:
+        """Give one entry to `consumer` if it meets the conditions.  A deleted entry stops being pending instead."""
+        entry, delivery = stream.get(entry_id), group.pending.get(entry_id)
+        if entry is None:
+            if delivery is None:
+                return
+            group.acknowledge(entry_id)  # the XCLAIM in the log will not find the entry either, and do the same
+            self.deleted.append(format_id(entry_id))
+        else:
+            wanted = self.force if delivery is None else max(db.now_ms - delivery.at_ms, 0) >= self.min_idle_ms
+            if not wanted:
+                return
+            counted = min((1 if delivery is None else delivery.count) + (not self.just_id), INT64_MAX)
+            delivery = Delivery(consumer, self.at_ms, self.count if self.count >= 0 else counted)
+            group.deliver(entry_id, delivery)
+            consumer.active_ms = db.now_ms
+            self.claimed.append(format_id(entry_id) if self.just_id else Encoded(entry))
+        log_delivery(db, key, group, entry_id, delivery)
+        db.metadata_changed(key)
+
+
+@command(
+    "XCLAIM key group consumer min-idle-time id [id ...] [IDLE ms] [TIME unix-time-milliseconds] [RETRYCOUNT count] "
+    "[FORCE] [JUSTID] [LASTID lastid]",
+    WRITE | FAST,
+    since="5.0.0",
+)
+def xclaim(db: Database, key: bytes, name: bytes, consumer_name: bytes, min_idle: bytes, *words: bytes) -> list[bytes]:
+    """Give pending entries to a consumer if they have been idle long enough, and return them.  O(log N) for each."""
+    stream, group = read_group(db, key, name)
+    ids: list[StreamId] = []
+    with suppress(InvalidId):  # the options begin at the first word that is not an id
+        for word in words:
+            ids.append(parse_id(word))
+    claim = _parse_claim(db.now_ms, min_idle, words[len(ids) :])
+
+    db.engine.propagate_instead(db.index)
+    moves = claim.last_id > group.last_id
+    if moves and db.engine.loading and ids == [claim.last_id]:
+        stream.advance(
+            group, claim.last_id
+        )  # this is a logged XREADGROUP: count the entry, so that the lag stays right
+    elif moves:
+        group.last_id = claim.last_id
+    consumer = seen_consumer(db, key, group, consumer_name)
+    for entry_id in ids:
+        claim.attempt(db, key, stream, group, consumer, entry_id)
+    if moves and not claim.claimed and not claim.deleted:
+        log_position(db, key, group)
+        db.metadata_changed(key)
+    return claim.claimed
+
+
+def _parse_claim(now_ms: int, min_idle: bytes, words: Sequence[bytes]) -> Claim:
+    """Read the options of XCLAIM.  Raises RedisError."""
+    claim = Claim(integer(min_idle, "ERR Invalid min-idle-time argument for XCLAIM"), now_ms)
+    for option, value in named_options(
+        words,
+        flags=(b"FORCE", b"JUSTID"),
+        with_value=(b"IDLE", b"TIME", b"RETRYCOUNT", b"LASTID"),
+        unknown=lambda word: RedisError(f"ERR Unrecognized XCLAIM option '{printed_whole(word)}'"),
+    ):
+        match option:
+            case b"FORCE":
+                claim.force = True
+            case b"JUSTID":
+                claim.just_id = True
+            case b"IDLE":
+                claim.at_ms = now_ms - integer(value, "ERR Invalid IDLE option argument for XCLAIM")
+            case b"TIME":
+                claim.at_ms = integer(value, "ERR Invalid TIME option argument for XCLAIM")
+            case b"RETRYCOUNT":
+                claim.count = integer(value, "ERR Invalid RETRYCOUNT option argument for XCLAIM")
+            case b"LASTID":
+                claim.last_id = parse_id(value)
+    if not 0 <= claim.at_ms <= now_ms:  # not an error, because the client's clock may be a little ahead of ours
+        claim.at_ms = now_ms
+    return claim
+
+
+@command("XAUTOCLAIM key group consumer min-idle-time start-id [COUNT count] [JUSTID]", WRITE | FAST, since="6.2.0")
+def xautoclaim(
+    db: Database, key: bytes, name: bytes, consumer_name: bytes, min_idle: bytes, start: bytes, *words: bytes
+) -> list[Any]:
+    """Claim the idle entries from an id on.  Returns the id to go on with, the claimed entries, and the ids of pending
+    entries that were deleted.  O(N log N) in COUNT."""
+    count = AUTOCLAIM_COUNT
+    try:
+        claim = Claim(integer(min_idle, "ERR Invalid min-idle-time argument for XAUTOCLAIM"), db.now_ms)
+        start_id = parse_start(start)
+        for option, value in named_options(words, flags=(b"JUSTID",), with_value=(b"COUNT",)):
+            if option == b"COUNT":
+                count = integer_between(value, 1, AUTOCLAIM_COUNT_MAX, "ERR COUNT must be > 0")
+            else:
+                claim.just_id = True
+    except RedisError:
+        db.find(key)  # Redis counts a hit or a miss even if the arguments are wrong
+        raise
+    stream, group = read_group(db, key, name)
+
+    db.engine.propagate_instead(db.index)
+    consumer = seen_consumer(db, key, group, consumer_name)
+    cursor = next(group.pending_ids.irange(start_id), None)
+    for _ in range(count * AUTOCLAIM_ATTEMPTS):
+        if cursor is None or len(claim.claimed) + len(claim.deleted) == count:
+            break
+        claim.attempt(db, key, stream, group, consumer, cursor)
+        cursor = next(
+            group.pending_ids.irange(cursor + 1), None
+        )  # a new search, as the attempt may have changed the list
+    return [format_id(cursor or 0), claim.claimed, claim.deleted]

@@ -1,0 +1,216 @@
+"""XREAD and XREADGROUP: following several streams, and waiting for new entries.
+
+With XREAD the client remembers its position, and every reader gets every entry.  With XREADGROUP the server remembers the
+position, and each entry goes to one consumer of the group.
+
+Both wait as BLPOP does (blocking.py): when an entry arrives, the waiting commands run again in the order of their
+arrival.  So the consumer that has waited longest gets the entry.
+
+Source: Redis 7.2 `t_stream.c`, xreadCommand.  Next: stream_pending.py.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from itertools import islice
+from typing import TYPE_CHECKING, Any
+
+from miniredis.blocking import Wait
+from miniredis.command import BLOCKING, READONLY, WRITE, command
+from miniredis.commands.clients import milliseconds
+from miniredis.commands.stream_groups import log_delivery, log_position, read_group, seen_consumer
+from miniredis.errors import RedisError, SyntaxFault
+from miniredis.numbers import INT64_MAX, integer
+from miniredis.values.stream_blocks import Entry
+from miniredis.values.stream_groups import Consumer, Delivery, Group
+from miniredis.values.stream_ids import ID_MAX, StreamId, format_id, parse_id
+from miniredis.values.streams import ALL, Stream
+from miniredis.wire.replies import NULL_ARRAY, Encoded, NestedMap, encoded_array
+from miniredis.wire.requests import Request
+
+if TYPE_CHECKING:
+    from miniredis.database import Database
+    from miniredis.session import Session
+
+OPTION_WORDS = {b"COUNT": 2, b"BLOCK": 2, b"GROUP": 3, b"NOACK": 1}
+"""The options before STREAMS, and how many words each takes, its name included."""
+
+NEW_ENTRIES = ID_MAX
+"""What XREADGROUP makes of the id `>`."""
+
+
+@dataclass(slots=True)
+class Reading:
+    """The arguments of XREAD or XREADGROUP."""
+
+    keys: tuple[bytes, ...] = ()
+    id_texts: tuple[bytes, ...] = ()
+    count: int = ALL
+    timeout_ms: int | None = None  # None: do not wait
+    group: bytes | None = None
+    consumer: bytes = b""
+    no_ack: bool = False
+
+
+def _parse(session: Session, name: str, words: tuple[bytes, ...]) -> Reading:
+    """Read the arguments of the command `name`.  Raises RedisError."""
+    reading = Reading()
+    at = 0
+    while at < len(words) and (option := words[at].upper()) != b"STREAMS":
+        if option not in OPTION_WORDS or at + OPTION_WORDS[option] > len(words):
+            raise SyntaxFault
+        if option == b"COUNT":
+            count = integer(words[at + 1])
+            reading.count = count if count > 0 else ALL
+        elif option == b"BLOCK":
+            if session.in_script:
+                raise RedisError(
+                    b"ERR %b command is not allowed with BLOCK option from scripts" % session.engine.request[0]
+                )
+            reading.timeout_ms = milliseconds(session, words[at + 1])
+        elif name == "xread":
+            raise RedisError(b"ERR The %b option is only supported by XREADGROUP. You called XREAD instead." % option)
+        elif option == b"GROUP":
+            reading.group, reading.consumer = words[at + 1], words[at + 2]
+        else:
+            reading.no_ack = True
+        at += OPTION_WORDS[option]
+    rest = words[at + 1 :]
+    if not rest:
+        raise SyntaxFault
+    if len(rest) % 2:
+        sign = "$" if name == "xread" else ">"
+        raise RedisError(
+            f"ERR Unbalanced '{name}' list of streams: for each stream key an ID or '{sign}' must be specified."
+        )
+    reading.keys, reading.id_texts = rest[: len(rest) // 2], rest[len(rest) // 2 :]
+    return reading
+
+
+def stream_keys(request: Request) -> Request:
+    """Return the keys of XREAD or XREADGROUP: the first half of the words after STREAMS.
+
+    The options are skipped one by one, because a group or a consumer may be called "streams" too.
+    """
+    at = 1
+    while at < len(request) and (option := request[at].upper()) != b"STREAMS":
+        at += OPTION_WORDS.get(option, 1)
+    rest = request[at + 1 :]
+    return rest[: len(rest) // 2]
+
+
+@command(
+    "XREAD [COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]",
+    READONLY | BLOCKING,
+    since="5.0.0",
+    keys=stream_keys,
+)
+def xread(session: Session, *words: bytes) -> Any:
+    """Return the entries after an id, for each of several streams; with BLOCK, wait for some.  O(N) in the entries
+    returned."""
+    db, reading = session.database, _parse(session, "xread", words)
+    positions = [_position(db, key, text) for key, text in zip(reading.keys, reading.id_texts, strict=True)]
+    found = NestedMap()
+    for key, position in zip(reading.keys, positions, strict=True):
+        stream = db.read(key, Stream)
+        if stream is not None and position < stream.last_id:
+            _, entries = stream.range(position + 1, ID_MAX, reading.count)
+            if entries:
+                found.append((key, encoded_array(entries)))
+    if found or reading.timeout_ms is None:
+        return found or NULL_ARRAY
+    # When the command runs again, `$` would mean the entry that has just arrived.  So it is replaced by the present last id.
+    arguments = (*words[: -len(positions)], *map(format_id, positions))
+    return Wait(reading.keys, reading.timeout_ms, Stream, arguments=arguments)
+
+
+def _position(db: Database, key: bytes, id_text: bytes) -> StreamId:
+    """Return the id after which XREAD reads the stream at `key`.  Raises RedisError."""
+    stream = db.read(key, Stream)
+    if id_text == b"$":
+        return 0 if stream is None else stream.last_id
+    if id_text == b">":
+        raise RedisError(
+            "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option."
+        )
+    return parse_id(id_text)
+
+
+@command(
+    "XREADGROUP <GROUP group consumer> [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] id [id ...]",
+    WRITE | BLOCKING,
+    since="5.0.0",
+    keys=stream_keys,
+)
+def xreadgroup(session: Session, *words: bytes) -> Any:
+    """Deliver new entries to a consumer of a group (id `>`), or its pending entries again.  O(N) in the entries returned."""
+    # Check every stream before anything is delivered.
+    db, reading = session.database, _parse(session, "xreadgroup", words)
+    if reading.group is None:
+        raise RedisError("ERR Missing GROUP option for XREADGROUP")
+    sources = []
+    for index, key in enumerate(reading.keys):
+        stream, group = read_group(db, key, reading.group, " in XREADGROUP with GROUP option")
+        sources.append((key, stream, group, _group_position(reading.id_texts[index])))
+
+    # Deliver.  The log gets the effects and not the request.
+    db.engine.propagate_instead(db.index)
+    db.engine.keyspace_hits += len(sources)  # Redis looks each key up a second time, and INFO shows it
+    found = NestedMap()
+    for key, stream, group, position in sources:
+        if reading.no_ack and reading.consumer not in group.consumers:
+            db.engine.propagate(db.index, (b"XGROUP", b"CREATECONSUMER", key, group.name, reading.consumer))
+        consumer = seen_consumer(db, key, group, reading.consumer)
+        if position != NEW_ENTRIES:
+            found.append((key, _deliver_again(db, stream, group, consumer, position, reading.count)))
+            db.metadata_changed(key)
+        elif entries := _deliver_new(db, key, stream, group, consumer, reading):
+            found.append((key, encoded_array(entries)))
+            db.metadata_changed(key)
+    if found or reading.timeout_ms is None:
+        return found or NULL_ARRAY
+    return Wait(reading.keys, reading.timeout_ms, Stream, needs_keys=True)
+
+
+def _group_position(id_text: bytes) -> StreamId:
+    if id_text == b"$":
+        raise RedisError(
+            "ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the history of this consumer by "
+            "specifying a proper ID, or use the > ID to get new messages. The $ ID would just return an empty result set."
+        )
+    return NEW_ENTRIES if id_text == b">" else parse_id(id_text)
+
+
+def _deliver_new(
+    db: Database, key: bytes, stream: Stream, group: Group, consumer: Consumer, reading: Reading
+) -> list[Entry]:
+    """Return the entries after the group's last id, move the group past them, and make them pending unless NOACK is set."""
+    if group.last_id >= stream.last_id:
+        return []
+    ids, entries = stream.range(group.last_id + 1, ID_MAX, reading.count)
+    for entry_id in ids:
+        stream.advance(group, entry_id)
+        if not reading.no_ack:
+            consumer.active_ms = db.engine.now_ms
+            delivery = Delivery(consumer, consumer.active_ms, 1)
+            group.deliver(entry_id, delivery)
+            log_delivery(db, key, group, entry_id, delivery)
+    if ids and reading.no_ack:
+        log_position(db, key, group)
+    return entries
+
+
+def _deliver_again(
+    db: Database, stream: Stream, group: Group, consumer: Consumer, after: StreamId, count: int
+) -> list[Any]:
+    """Return the pending entries of `consumer` after an id.  An entry that was deleted meanwhile has nil for its fields."""
+    found: list[Any] = []
+    for entry_id in islice(consumer.pending_ids.irange(after + 1), count):
+        entry = stream.get(entry_id)
+        if entry is None:
+            found.append([format_id(entry_id), NULL_ARRAY])
+        else:
+            found.append(Encoded(entry))
+            delivery = group.pending[entry_id]
+            delivery.at_ms, delivery.count = db.now_ms, min(delivery.count + 1, INT64_MAX)
+    return found

@@ -1,0 +1,274 @@
+"""Streams: adding entries, reading a range of them, and removing them.
+
+The log must repeat exactly what a command did, also on a server with another clock and other block sizes.  So it gets the id
+that was chosen, and an approximate trim becomes the exact one with the same result:
+
+    XADD events MAXLEN ~ 1000 * kind click      is logged as      XADD events MAXLEN = 1042 1700000000000-0 kind click
+
+Source: Redis 7.2 `t_stream.c`.  Next: stream_groups.py.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any
+
+from miniredis.command import DENYOOM, FAST, READONLY, WRITE, command
+from miniredis.commands.options import named_options
+from miniredis.errors import NoSuchKey, RedisError, SyntaxFault, wrong_arity
+from miniredis.numbers import integer
+from miniredis.values.stream_blocks import Content
+from miniredis.values.stream_ids import (
+    ID_MAX,
+    PART_MAX,
+    SEQUENCE_BITS,
+    StreamId,
+    format_id,
+    parse_end,
+    parse_id,
+    parse_start,
+)
+from miniredis.values.streams import ALL, LISTPACK_MAX, Stream
+from miniredis.wire.replies import NULL_ARRAY, OK, Status, encoded_array
+
+if TYPE_CHECKING:
+    from miniredis.database import Database
+
+# -- the options of XADD and XTRIM ------------------------------------------------------------------------------------
+
+
+@dataclass(slots=True)
+class Trimming:
+    """What the options of XADD or XTRIM ask for.  Positions count the words after the key."""
+
+    strategy: bytes = b""  # MAXLEN, MINID, or empty for no trimming
+    threshold: int = 0  # a length or an id
+    threshold_at: int = 0
+    exact: bool = True
+    limit: int | None = None
+    create: bool = True  # False after NOMKSTREAM
+    end: int = 0  # the position of the first word that is not an option
+
+    def check(self, db: Database, *, required: bool) -> None:
+        """Raise RedisError if the options do not fit together, or if a strategy is `required` and missing."""
+        if self.limit and not self.strategy:
+            raise RedisError("ERR syntax error, LIMIT cannot be used without specifying a trimming strategy")
+        if required and not self.strategy:
+            raise RedisError("ERR syntax error, XTRIM must be called with a trimming strategy")
+        if self.limit is not None and self.exact and not db.engine.loading:  # the log has `=` and keeps the LIMIT
+            raise RedisError("ERR syntax error, LIMIT cannot be used without the special ~ option")
+
+    def apply(self, db: Database, stream: Stream) -> int:
+        """Trim `stream`, and return how many entries were removed."""
+        if self.exact or self.limit == 0 or db.engine.loading:
+            limit = ALL
+        else:  # a hundred blocks by default, so that one command does not hold up the server
+            limit = self.limit or min(100 * db.engine.settings.stream_node_max_entries or 10_000, 1_000_000)
+        if self.strategy == b"MAXLEN":
+            return stream.trim(max_length=self.threshold, exact=self.exact, limit=limit)
+        return stream.trim(min_id=self.threshold, exact=self.exact, limit=limit)
+
+    def for_the_log(self, words: Sequence[bytes], stream: Stream) -> list[bytes]:
+        """Return `words`, with an approximate threshold replaced by the exact one that the trimmed `stream` has reached."""
+        logged = list(words)
+        if not self.exact:
+            first_id = stream.blocks[0].first_id if stream.blocks else ID_MAX
+            reached = b"%d" % stream.length if self.strategy == b"MAXLEN" else format_id(first_id)
+            logged[self.threshold_at - 1 : self.threshold_at + 1] = b"=", reached
+        return logged
+
+
+NO_OPTIONS = Trimming()
+
+
+def _parse_trimming(words: Sequence[bytes], *, adding: bool) -> Trimming:
+    """Read the options at the beginning of `words`.  NOMKSTREAM is one of them if `adding`.  Raises RedisError."""
+    options = Trimming()
+    at = 0
+    while at < len(words):
+        option, following = words[at].upper(), len(words) - at - 1
+        if option in (b"MAXLEN", b"MINID") and following:
+            if options.strategy:
+                raise RedisError("ERR syntax error, MAXLEN and MINID options at the same time are not compatible")
+            at += 1
+            if following > 1 and words[at] in (b"=", b"~"):
+                options.exact = words[at] == b"="
+                at += 1
+            options.strategy, options.threshold_at = option, at
+            options.threshold = _not_negative(words[at], "MAXLEN") if option == b"MAXLEN" else parse_id(words[at])
+        elif option == b"LIMIT" and following:
+            at += 1
+            options.limit = _not_negative(words[at], "LIMIT")
+        elif option == b"NOMKSTREAM" and adding:
+            options.create = False
+        else:
+            break
+        at += 1
+    options.end = at
+    return options
+
+
+def _not_negative(text: bytes, option: str) -> int:
+    if (number := integer(text)) < 0:
+        raise RedisError(f"ERR The {option} argument must be >= 0.")
+    return number
+
+
+# -- adding -----------------------------------------------------------------------------------------------------------
+
+
+@command(
+    "XADD key [NOMKSTREAM] [<MAXLEN | MINID> [= | ~] threshold [LIMIT count]] <* | id> field value [field value ...]",
+    WRITE | DENYOOM | FAST,
+    since="5.0.0",
+)
+def xadd(db: Database, key: bytes, *words: bytes) -> bytes | None:
+    """Append an entry to a stream and return its id.  O(1), and O(N) in the entries that are trimmed."""
+    # Check all arguments before a stream is created.
+    engine = db.engine
+    options = NO_OPTIONS if words[0] == b"*" else _parse_trimming(words, adding=True)
+    id_at = options.end
+    lowest, highest = _allowed_ids(words[id_at] if id_at < len(words) else b"*", engine.now_ms)
+    if id_at:
+        options.check(db, required=False)
+    fields = words[id_at + 1 :]
+    if not fields or len(fields) % 2:
+        raise wrong_arity("xadd")
+    if not highest:
+        raise RedisError("ERR The ID specified in XADD must be greater than 0-0")
+    if sum(map(len, fields)) > LISTPACK_MAX:
+        raise RedisError("ERR Elements are too large to be stored")
+
+    # Choose the id.  It grows even if the clock goes back.
+    stream = db.get_or_create(key, Stream) if options.create else db.write(key, Stream)
+    if stream is None:
+        return None
+    entry_id = lowest if lowest > stream.last_id else stream.last_id + 1
+    if entry_id > ID_MAX:
+        raise RedisError("ERR The stream has exhausted the last possible ID, unable to add more items")
+    if entry_id > highest:
+        raise RedisError("ERR The ID specified in XADD is equal or smaller than the target stream top item")
+
+    # Append, trim, and tell the log and the waiting readers.
+    id_text = stream.append(entry_id, fields, engine.settings)
+    db.changed(key, "xadd")
+    if options.strategy and options.apply(db, stream):
+        db.changed(key, "xtrim", 0)
+    if engine.propagate_to is not None:
+        logged = options.for_the_log(words, stream)
+        if lowest != highest:
+            logged[id_at] = id_text
+        engine.propagate_instead(db.index, (b"XADD", key, *logged))
+    db.wake(key)
+    return id_text
+
+
+def _allowed_ids(text: bytes, now_ms: int) -> tuple[StreamId, StreamId]:
+    """Return the lowest and the highest id that XADD may choose for `*`, `5-*` or `5-1`.  Raises InvalidId."""
+    if text == b"*":
+        return now_ms << SEQUENCE_BITS, ID_MAX
+    if text.endswith(b"-*"):
+        lowest = parse_id(text[:-1] + b"0")
+        return lowest, lowest + PART_MAX
+    entry_id = parse_id(text)
+    return entry_id, entry_id
+
+
+@command(
+    "XSETID key last-id [ENTRIESADDED entries-added] [MAXDELETEDID max-deleted-id]",
+    WRITE | DENYOOM | FAST,
+    since="5.0.0",
+)
+def xsetid(db: Database, key: bytes, id_text: bytes, *words: bytes) -> Status:
+    """Set the last id and the counters of a stream, as a log that rebuilds the stream must do.  O(1)."""
+    last_id, entries_added, max_deleted_id = parse_id(id_text), None, 0
+    for option, value in named_options(words, with_value=(b"ENTRIESADDED", b"MAXDELETEDID")):
+        if option == b"ENTRIESADDED":
+            if (entries_added := integer(value)) < 0:
+                raise RedisError("ERR entries_added must be positive")
+        elif (max_deleted_id := parse_id(value)) > last_id:
+            raise RedisError("ERR The ID specified in XSETID is smaller than the provided max_deleted_entry_id")
+    stream = db.write(key, Stream)
+    if stream is None:
+        raise NoSuchKey
+    if last_id < stream.max_deleted_id and not db.engine.loading:  # Redis 7.0 allows this, so its log may hold it
+        raise RedisError("ERR The ID specified in XSETID is smaller than current max_deleted_entry_id")
+    if stream.range(last_id + 1, count=1)[0]:
+        raise RedisError("ERR The ID specified in XSETID is smaller than the target stream top item")
+    if entries_added is not None:
+        if entries_added < stream.length:
+            raise RedisError("ERR The entries_added specified in XSETID is smaller than the target stream length")
+        stream.entries_added = entries_added
+    stream.set_last_id(last_id)
+    stream.max_deleted_id = max_deleted_id or stream.max_deleted_id
+    db.metadata_changed(key, "xsetid")
+    return OK
+
+
+# -- reading ----------------------------------------------------------------------------------------------------------
+
+
+@command("XLEN key", READONLY | FAST, since="5.0.0")
+def xlen(db: Database, key: bytes) -> int:
+    """Return the number of entries in a stream.  O(1)."""
+    stream = db.read(key, Stream)
+    return 0 if stream is None else stream.length
+
+
+@command("XRANGE key start-id end-id [COUNT count]", READONLY, since="5.0.0")
+def xrange(db: Database, key: bytes, start: bytes, end: bytes, *words: bytes) -> Any:
+    """Return the entries between two ids, the oldest first.  O(log N + M) for M entries returned."""
+    return _range(db, key, Stream.range, start, end, words)
+
+
+@command("XREVRANGE key end-id start-id [COUNT count]", READONLY, since="5.0.0")
+def xrevrange(db: Database, key: bytes, end: bytes, start: bytes, *words: bytes) -> Any:
+    """Return the entries between two ids, the newest first.  O(log N + M) for M entries returned."""
+    return _range(db, key, Stream.reverse_range, start, end, words)
+
+
+def _range(
+    db: Database, key: bytes, read: Callable[..., Content], start: bytes, end: bytes, words: Sequence[bytes]
+) -> Any:
+    start_id, end_id, count = parse_start(start), parse_end(end), ALL
+    for _, value in named_options(words, with_value=(b"COUNT",)):
+        count = integer(value)
+    stream = db.read(key, Stream)
+    if stream is None:
+        return []
+    if count <= 0:
+        return NULL_ARRAY
+    _, entries = read(stream, start_id, end_id, count)
+    return encoded_array(entries)
+
+
+# -- removing ---------------------------------------------------------------------------------------------------------
+
+
+@command("XDEL key id [id ...]", WRITE | FAST, since="5.0.0")
+def xdel(db: Database, key: bytes, *id_texts: bytes) -> int:
+    """Remove entries from a stream and return how many there were.  O(log N) for each."""
+    stream = db.write(key, Stream)
+    if stream is None:
+        return 0
+    ids = [parse_id(text) for text in id_texts]  # an invalid id must stop the command before anything is removed
+    if removed := sum(map(stream.delete, ids)):
+        db.changed(key, "xdel", removed)
+    return removed
+
+
+@command("XTRIM key <MAXLEN | MINID> [= | ~] threshold [LIMIT count]", WRITE, since="5.0.0")
+def xtrim(db: Database, key: bytes, *words: bytes) -> int:
+    """Remove the oldest entries of a stream and return their number.  O(N) in the blocks removed."""
+    options = _parse_trimming(words, adding=False)
+    if options.end < len(words):
+        raise SyntaxFault
+    options.check(db, required=True)
+    stream = db.write(key, Stream)
+    if stream is None:
+        return 0
+    if removed := options.apply(db, stream):
+        db.changed(key, "xtrim", removed)
+        db.engine.propagate_instead(db.index, (b"XTRIM", key, *options.for_the_log(words, stream)))
+    return removed

@@ -1,0 +1,191 @@
+"""A stream in an RDB file or in the payload of DUMP.
+
+    blocks      their number; for each its first id (16 bytes) and a listpack
+    stream      length, last id      from type 19 on: first id, greatest deleted id, entries added
+    groups      their number; for each its name and last id      from type 19 on: entries read
+      pending     their number; for each its id, time of delivery and number of deliveries
+      consumers   their number; for each its name, seen time, (from type 21 on: active time,) and pending ids
+
+Redis 5 and 6 write type 15, 7.0 writes 19, and 7.2 writes 21.  The elements of a block's listpack are:
+
+    header      live entries | deleted entries | n | name 1 ... name n | 0
+    an entry    flags | ms | sequence | value 1 ... value n | count               if it has the names of the header
+                flags | ms | sequence | m | name 1 | value 1 ... | count          otherwise
+
+`ms` and `sequence` are differences to the block's first id.  `count` is the number of the entry's other elements, by which
+Redis walks backwards.  Deleted entries are skipped when a file is read, and never written.
+
+Source: Redis 7.2 `rdb.c`, rdbSaveObject and rdbLoadObject; `t_stream.c`, streamAppendItem.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Generator, Iterator
+from itertools import chain, islice
+
+from miniredis.numbers import parse_integer
+from miniredis.persistence import listpack
+from miniredis.persistence import rdb_format as rdb
+from miniredis.persistence.damage import Damaged
+from miniredis.persistence.rdb_source import Source
+from miniredis.persistence.rdb_strings import length, string
+from miniredis.values.stream_blocks import Block, distance, encode_entry, fields_of
+from miniredis.values.stream_groups import UNKNOWN, Consumer, Delivery, Group
+from miniredis.values.stream_ids import PART_MAX, StreamId, format_id, make_id, split_id
+from miniredis.values.streams import Stream
+
+DELETED, SAME_NAMES = 1, 2  # the flags of an entry
+ID_BYTES = 16
+STEP = 256  # pending entries that are read between two pauses
+
+# -- writing ----------------------------------------------------------------------------------------------------------
+
+
+def write_stream(stream: Stream, kind: int, compress: bool) -> Iterator[bytes]:
+    """Yield the bytes of `stream` as a value of the type `kind`, which is STREAM_2 or STREAM_3."""
+    blocks = [block for block in stream.blocks if block.length]
+    yield length(len(blocks))
+    for block in blocks:
+        yield string(block.first_id.to_bytes(ID_BYTES), compress) + string(_listpack_of(block), compress)
+    ids = (*split_id(stream.last_id), *split_id(stream.first_id), *split_id(stream.max_deleted_id))
+    yield _numbers(stream.length, *ids, stream.entries_added, len(stream.groups))
+    for group in stream.sorted_groups():
+        yield string(group.name, compress)
+        yield _numbers(*split_id(group.last_id), group.entries_read, len(group.pending))
+        for entry_id in group.pending_ids:
+            delivery = group.pending[entry_id]
+            yield entry_id.to_bytes(ID_BYTES) + _time(delivery.at_ms) + length(delivery.count)
+        yield length(len(group.consumers))
+        for consumer in group.sorted_consumers():
+            yield string(consumer.name, compress) + _time(consumer.seen_ms)
+            if kind == rdb.STREAM_3:
+                yield _time(consumer.active_ms)
+            yield length(len(consumer.pending_ids))
+            yield from (entry_id.to_bytes(ID_BYTES) for entry_id in consumer.pending_ids)
+
+
+def _listpack_of(block: Block) -> bytes:
+    number, text = listpack.encode_integer, listpack.encode_entry
+    names = list(block.names)
+    elements = [number(block.length), number(0), number(len(names)), *map(text, names), number(0)]
+    for entry_id, entry in zip(*block.read(), strict=True):
+        fields = fields_of(entry)
+        ms, sequence = distance(entry_id, block.first_id)
+        if fields[::2] == names:
+            parts = [number(SAME_NAMES), number(ms), number(sequence), *map(text, fields[1::2])]
+        else:
+            parts = [number(0), number(ms), number(sequence), number(len(fields) // 2), *map(text, fields)]
+        elements += parts
+        elements.append(number(len(parts)))
+    return listpack.join(elements)
+
+
+def _numbers(*numbers: int) -> bytes:
+    """Encode numbers as lengths.  A length has no sign, so -1 is written as the largest one."""
+    return b"".join(length(number & PART_MAX) for number in numbers)
+
+
+def _time(ms: int) -> bytes:
+    return ms.to_bytes(8, "little", signed=True)
+
+
+# -- reading ----------------------------------------------------------------------------------------------------------
+
+
+def read_stream(kind: int, source: Source) -> Generator[None, None, Stream]:
+    """Read a stream of the type `kind`, with a pause after each block.  Raises Damaged or RdbError."""
+    stream = Stream()
+    newest_id = 0
+    for _ in range(source.length()):
+        block = _read_block(source.string(), source.string(), newest_id)
+        if block.length:
+            stream.append_block(block)
+            newest_id = block.last_id
+        yield
+    stated_length, stream.last_id = source.length(), _read_id(source)
+    _require(stated_length == stream.length, "whose length is not the number of its entries")
+    _require(stream.last_id >= newest_id, "with an entry after its last id")
+    stream.find_first_id()
+    stream.entries_added = stream.length
+    if kind != rdb.STREAM:
+        _first_id, stream.max_deleted_id, stream.entries_added = _read_id(source), _read_id(source), source.length()
+    for _ in range(source.length()):
+        group = Group(source.string(), _read_id(source))
+        _require(group.name not in stream.groups, "with the same group twice")
+        entries_read = stream.entries_up_to(group.last_id) if kind == rdb.STREAM else source.length()
+        group.entries_read = entries_read if entries_read < 2**63 else UNKNOWN
+        yield from _read_members(kind, source, group)
+        stream.groups[group.name] = group
+    return stream
+
+
+def _read_block(id_bytes: bytes, data: bytes, previous_id: StreamId) -> Block:
+    """Return the block in the listpack `data`.  Its ids must be greater than `previous_id`.  Raises Damaged."""
+    _require(len(id_bytes) == ID_BYTES, "with a block whose first id does not have 16 bytes")
+    elements = iter(listpack.decode(data))
+
+    def number() -> int:
+        if (value := parse_integer(next(elements, b""))) is None:
+            raise Damaged("a stream with a block in which a number is missing", 0)
+        return value
+
+    def texts(count: int) -> tuple[bytes, ...]:
+        """Take `count` elements.  If fewer are left, the number that must follow them is missed."""
+        _require(0 <= count <= len(data), "with an impossible number of fields")
+        return tuple(islice(elements, count))
+
+    live, deleted = number(), number()
+    block = Block(int.from_bytes(id_bytes), texts(number()))
+    _require(number() == 0 and deleted >= 0, "with a block whose header is damaged")
+    _require(block.first_id > previous_id or not live, "whose blocks are not in order")
+    first_ms, first_sequence = split_id(block.first_id)
+    for _ in range(live + deleted):
+        flags = number()
+        entry_id = make_id((first_ms + number()) & PART_MAX, (first_sequence + number()) & PART_MAX)
+        stored = texts(len(block.names) if flags & SAME_NAMES else 2 * number())
+        _require(number() == len(stored) + (3 if flags & SAME_NAMES else 4), "with an entry that misstates its length")
+        if not flags & DELETED:
+            _require(entry_id > previous_id and entry_id >= block.first_id, "whose entries are not in order")
+            fields = tuple(chain(*zip(block.names, stored, strict=True))) if flags & SAME_NAMES else stored
+            block.append(entry_id, encode_entry(format_id(entry_id), fields), fields)
+            previous_id = entry_id
+    _require(block.length == live and next(elements, None) is None, "with a block that misstates its number of entries")
+    block.added, block.listpack_bytes = live + deleted, len(data)
+    return block
+
+
+def _read_members(kind: int, source: Source, group: Group) -> Iterator[None]:
+    """Read the pending entries and the consumers of `group`.  Each pending entry must belong to exactly one consumer."""
+    unowned: dict[bytes, tuple[int, int]] = {}
+    for index in range(source.length()):
+        id_bytes = source.take(ID_BYTES)
+        _require(id_bytes not in unowned, "with the same pending entry twice")
+        unowned[id_bytes] = _read_time(source), source.length()
+        if index % STEP == 0:
+            yield
+    for _ in range(source.length()):
+        consumer = Consumer(source.string(), _read_time(source))
+        consumer.active_ms = _read_time(source) if kind == rdb.STREAM_3 else consumer.seen_ms
+        _require(consumer.name not in group.consumers, "with the same consumer twice")
+        group.consumers[consumer.name] = consumer
+        for index in range(source.length()):
+            id_bytes = source.take(ID_BYTES)
+            _require(id_bytes in unowned, "with a consumer whose entry is not pending in its group")
+            group.deliver(int.from_bytes(id_bytes), Delivery(consumer, *unowned.pop(id_bytes)))
+            if index % STEP == 0:
+                yield
+        yield
+    _require(not unowned, "with a pending entry that has no consumer")
+
+
+def _read_id(source: Source) -> StreamId:
+    return make_id(source.length(), source.length())
+
+
+def _read_time(source: Source) -> int:
+    return int.from_bytes(source.take(8), "little", signed=True)
+
+
+def _require(condition: bool, damage: str) -> None:
+    if not condition:
+        raise Damaged(f"a stream {damage}", 0)

@@ -1,0 +1,140 @@
+r"""A block of a stream: up to about a hundred consecutive entries, stored together.
+
+An entry never changes, and it is read more often than it is written.  So it is stored as the bytes of its reply, which
+are the same in RESP2 and RESP3.  The answer to XRANGE is then a slice of a list and one `join`.
+
+    *2\r\n  $3\r\n 1-0\r\n  *2\r\n  $4\r\n room\r\n  $7\r\n kitchen\r\n
+
+These bytes repeat much, and each Python object costs 40 bytes more.  So a block that is not expected to change is
+*packed*: its two lists are serialized by `marshal` and compressed by LZ4.  The blocks that were read last stay unpacked
+in a small cache.
+
+Redis stores a block as a listpack, and begins a new block when the listpack is full.  Clients can see where the blocks
+end, because `MAXLEN ~` removes whole blocks only.  So a block here counts how large its listpack would be, and ends at
+the same entry.
+
+Source: Redis 7.2 `t_stream.c`, streamAppendItem.  Next: streams.py; persistence/rdb_streams.py draws the listpack.
+"""
+
+import marshal
+from collections.abc import Sequence
+from functools import lru_cache
+
+from cramjam import lz4
+
+from miniredis.persistence.listpack import EMPTY_SIZE, entry_size, integer_size
+from miniredis.values.stream_ids import PART_MAX, SEQUENCE_BITS, StreamId
+from miniredis.wire.replies import decode_nested
+
+Entry = bytes
+"""An id with its fields and values, encoded as a reply."""
+
+Content = tuple[list[StreamId], list[Entry]]
+"""The ids of a block in ascending order, and the entry of each."""
+
+BLOCK_BYTES = 400  # of memory, for a block without its entries
+ENTRY_BYTES = 100  # of memory, for the objects around the bytes of an entry that is not packed
+PACKED_MAX = 128 * 1024  # bytes; a heavier block is never packed, which bounds both the cache and the time to unpack
+CACHED_BLOCKS = 64
+
+
+def encode_entry(id_text: bytes, fields: Sequence[bytes]) -> Entry:
+    """Return the entry with this id.  `fields` holds names and values in turn."""
+    parts = [b"*2\r\n$%d\r\n%b\r\n*%d\r\n" % (len(id_text), id_text, len(fields))]
+    for word in fields:
+        parts.append(b"$%d\r\n%b\r\n" % (len(word), word))
+    return b"".join(parts)
+
+
+def fields_of(entry: Entry) -> list[bytes]:
+    """Return the names and values of an entry, in turn."""
+    lines = entry.split(b"\r\n")
+    if len(lines) == 2 * int(lines[3][1:]) + 5:  # no name or value contains a line end of its own
+        return lines[5::2]
+    return list(decode_nested(entry)[1])
+
+
+def distance(entry_id: StreamId, first_id: StreamId) -> tuple[int, int]:
+    """Return how a listpack stores an id: the differences of both parts to the block's first id, as signed 64-bit numbers."""
+    ms = (entry_id >> SEQUENCE_BITS) - (first_id >> SEQUENCE_BITS)
+    sequence = (entry_id & PART_MAX) - (first_id & PART_MAX)
+    if ms < 2**63 and -(2**63) <= sequence < 2**63:
+        return ms, sequence
+    return (ms + 2**63) % 2**64 - 2**63, (sequence + 2**63) % 2**64 - 2**63
+
+
+class Block:
+    """Consecutive entries of one stream.
+
+    Redis only marks a deleted entry, and here it is removed.  The attributes that decide where blocks end therefore go on
+    counting deleted entries: `first_id`, `last_id`, `added` and `listpack_bytes`.
+    """
+
+    __slots__ = ("_content", "added", "first_id", "last_id", "length", "listpack_bytes", "names", "weight")
+
+    def __init__(self, first_id: StreamId, names: tuple[bytes, ...]) -> None:
+        self.first_id = self.last_id = first_id
+        self.names = names  # the field names of the first entry; a listpack does not repeat them
+        self.added = 0
+        self.length = 0
+        self.listpack_bytes = EMPTY_SIZE + 3 * integer_size(0) + integer_size(len(names)) + sum(map(entry_size, names))
+        self.weight = BLOCK_BYTES  # bytes of memory
+        self._content: Content | bytes = ([], [])
+
+    def read(self) -> Content:
+        """Return the ids and the entries.  The caller must not change these lists."""
+        content = self._content
+        return _unpacked(content) if isinstance(content, bytes) else content
+
+    def append(self, entry_id: StreamId, entry: Entry, fields: tuple[bytes, ...]) -> None:
+        """Add an entry at the end.  `fields` are the names and values from which `entry` was made."""
+        ids, entries = self._unpack()
+        ids.append(entry_id)
+        entries.append(entry)
+        self.last_id = entry_id
+        self.weight += ENTRY_BYTES + len(entry)
+        self._count(self.length + 1, self.added + 1)
+
+        # The listpack would hold: flags, the id, the fields, and the number of these elements.
+        ms, sequence = distance(entry_id, self.first_id)
+        if fields[::2] == self.names:
+            size = sum(map(entry_size, fields[1::2])) + integer_size(len(fields) // 2 + 3)
+        else:
+            size = integer_size(len(fields) // 2) + sum(map(entry_size, fields)) + integer_size(len(fields) + 4)
+        self.listpack_bytes += 2 + integer_size(ms) + integer_size(sequence) + size
+
+    def remove(self, start: int, stop: int) -> None:
+        """Remove the entries at the positions from `start` up to, and without, `stop`.  The block is left unpacked."""
+        ids, entries = self._unpack()
+        self.weight -= (stop - start) * ENTRY_BYTES + sum(map(len, entries[start:stop]))
+        del ids[start:stop], entries[start:stop]
+        self._count(len(ids), self.added)
+
+    def _count(self, length: int, added: int) -> None:
+        """Set the two counts.  A listpack begins with the numbers of live and deleted entries, which grow wider at 128."""
+        if added >= 128:
+            self.listpack_bytes += integer_size(length) + integer_size(added - length)
+            self.listpack_bytes -= integer_size(self.length) + integer_size(self.added - self.length)
+        self.length, self.added = length, added
+
+    def pack(self) -> None:
+        """Compress the entries, unless they are compressed already or too large."""
+        if not isinstance(self._content, bytes) and self.weight <= PACKED_MAX:
+            # The output of version 2 does not depend on reference counts, so a simulation repeats it exactly.
+            self._content = bytes(lz4.compress_block(marshal.dumps(self._content, 2)))
+            self.weight = BLOCK_BYTES + len(self._content)
+
+    def _unpack(self) -> Content:
+        """Return the ids and the entries as lists that may be changed."""
+        if isinstance(self._content, bytes):
+            ids, entries = _unpacked(self._content)
+            self._content = ids.copy(), entries.copy()
+            self.weight = BLOCK_BYTES + len(ids) * ENTRY_BYTES + sum(map(len, entries))
+        return self._content
+
+
+@lru_cache(maxsize=CACHED_BLOCKS)
+def _unpacked(packed: bytes) -> Content:
+    """Return the content of a packed block.  `marshal` only ever reads what `Block.pack` has written in this process."""
+    content: Content = marshal.loads(bytes(lz4.decompress_block(packed)))
+    return content

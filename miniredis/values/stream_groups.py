@@ -1,0 +1,96 @@
+"""Consumer groups: which entries of a stream were delivered to whom, and which are not acknowledged yet.
+
+    entries     1-0   2-0   3-0   4-0   5-0   6-0
+                                   ^ last_id: the next XREADGROUP gets 5-0
+    pending           2-0         4-0
+                      alice       bob
+
+A delivered entry is *pending* until XACK.  If its consumer dies, another consumer can claim it.  So every entry is
+processed at least once.  Kafka's groups keep only one offset for each partition; a group here tracks each entry, so any
+number of consumers can share one stream and acknowledge in any order.
+
+Source: Redis documentation, "Redis Streams", section "Consumer groups".
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field, replace
+
+from sortedcontainers import SortedList
+
+from miniredis.values.stream_ids import StreamId
+
+UNKNOWN = -1
+"""The value of `Group.entries_read` if it cannot be computed, and of `Consumer.active_ms` before the first delivery."""
+
+GROUP_BYTES, CONSUMER_BYTES, PENDING_BYTES = 800, 600, 180  # of memory
+
+
+@dataclass(slots=True, eq=False)
+class Consumer:
+    """One member of a group.  It is a name and not a connection, so it outlives its client."""
+
+    name: bytes
+    seen_ms: int  # when it last asked for entries
+    active_ms: int = UNKNOWN  # when it last got one
+    pending_ids: SortedList = field(default_factory=SortedList)
+
+
+@dataclass(slots=True)
+class Delivery:
+    """What is known about a pending entry: who has it, since when, and how often it was delivered."""
+
+    consumer: Consumer
+    at_ms: int
+    count: int
+
+
+@dataclass(slots=True, eq=False)
+class Group:
+    """One consumer group of one stream."""
+
+    name: bytes
+    last_id: StreamId
+    entries_read: int = UNKNOWN  # how many entries the stream has ever had up to `last_id`
+    consumers: dict[bytes, Consumer] = field(default_factory=dict)
+    pending: dict[StreamId, Delivery] = field(default_factory=dict)
+    pending_ids: SortedList = field(default_factory=SortedList)  # the keys of `pending`, in order
+
+    def deliver(self, entry_id: StreamId, delivery: Delivery) -> None:
+        """Make an entry pending.  If it is pending already, its former consumer loses it."""
+        if (former := self.pending.get(entry_id)) is None:
+            self.pending_ids.add(entry_id)
+        else:
+            former.consumer.pending_ids.remove(entry_id)
+        delivery.consumer.pending_ids.add(entry_id)
+        self.pending[entry_id] = delivery
+
+    def acknowledge(self, entry_id: StreamId) -> bool:
+        """Forget the delivery of an entry.  Returns whether the entry was pending."""
+        delivery = self.pending.pop(entry_id, None)
+        if delivery is None:
+            return False
+        self.pending_ids.remove(entry_id)
+        delivery.consumer.pending_ids.remove(entry_id)
+        return True
+
+    def remove_consumer(self, name: bytes) -> int:
+        """Remove a consumer that exists, and forget its pending entries.  Returns how many it had."""
+        return sum(map(self.acknowledge, list(self.consumers.pop(name).pending_ids)))
+
+    def sorted_consumers(self) -> list[Consumer]:
+        """Return the consumers in the order of their names, as replies and snapshots list them."""
+        return [self.consumers[name] for name in sorted(self.consumers)]
+
+    @property
+    def weight(self) -> int:
+        """The bytes of memory that the group takes, roughly."""
+        return GROUP_BYTES + len(self.consumers) * CONSUMER_BYTES + len(self.pending) * PENDING_BYTES
+
+    def copy(self) -> Group:
+        """Return an equal group that shares nothing with this one."""
+        consumers = {name: replace(consumer, pending_ids=SortedList()) for name, consumer in self.consumers.items()}
+        copy = Group(self.name, self.last_id, self.entries_read, consumers)
+        for entry_id, delivery in self.pending.items():
+            copy.deliver(entry_id, Delivery(consumers[delivery.consumer.name], delivery.at_ms, delivery.count))
+        return copy

@@ -1,0 +1,266 @@
+"""A stream: entries in the order of their ids, and the consumer groups that read them.
+
+    blocks    [ 1-0 ... 100-0 ]  [ 101-0 ... 200-0 ]  [ 201-0 ... 300-0 ]  [ 301-0 ... ]
+               trimmed here       packed               packed               appended here
+
+An id is found by two binary searches, one over the blocks and one inside a block.  Redis uses a radix tree for the first.
+
+Unlike the other collections, a stream stays when it becomes empty.  It must remember its last id, because a reader that has
+seen an id would miss a new entry with the same id.
+
+Source: Redis 7.2 `t_stream.c`.  Next: stream_groups.py, then commands/streams.py.
+"""
+
+from __future__ import annotations
+
+import copy
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterator
+from operator import attrgetter
+from typing import Protocol
+
+from miniredis.values.stream_blocks import Block, Content, Entry, encode_entry
+from miniredis.values.stream_groups import UNKNOWN, Group
+from miniredis.values.stream_ids import ID_MAX, StreamId, format_id
+
+ALL = 2**63 - 1
+"""A count that no stream reaches."""
+
+LISTPACK_MAX = 2**30  # bytes of one block, and so of one entry
+STREAM_BYTES = 300  # of memory, for an empty stream
+
+_FIRST_ID, _LAST_ID = attrgetter("first_id"), attrgetter("last_id")
+
+
+class BlockLimits(Protocol):
+    """The settings that say when a block is full.  0 means no limit."""
+
+    stream_node_max_bytes: int
+    stream_node_max_entries: int
+
+
+class Stream:
+    """The value of a key of the type `stream`."""
+
+    __slots__ = (
+        "blocks",
+        "blocks_weight",
+        "entries_added",
+        "first_id",
+        "groups",
+        "last_id",
+        "length",
+        "max_deleted_id",
+    )
+
+    encoding = "stream"
+
+    def __init__(self) -> None:
+        self.blocks: list[Block] = []
+        self.blocks_weight = 0
+        self.length = 0
+        self.first_id: StreamId = 0  # of the first entry that is still there; 0 if the stream is empty
+        self.last_id: StreamId = 0  # every new id must be greater, even if this entry was deleted
+        self.max_deleted_id: StreamId = 0  # the greatest id that XDEL has removed
+        self.entries_added = 0  # in the whole life of the stream
+        self.groups: dict[bytes, Group] = {}
+
+    @property
+    def weight(self) -> int:
+        """The bytes of memory that the stream takes, roughly."""
+        return STREAM_BYTES + self.blocks_weight + sum(group.weight for group in self.groups.values())
+
+    def copy(self) -> Stream:
+        """Return an equal stream that shares nothing that can change."""
+        stream = copy.copy(self)
+        stream.blocks = copy.deepcopy(self.blocks)
+        stream.groups = {name: group.copy() for name, group in self.groups.items()}
+        return stream
+
+    def sorted_groups(self) -> list[Group]:
+        """Return the groups in the order of their names, as replies and snapshots list them."""
+        return [self.groups[name] for name in sorted(self.groups)]
+
+    # -- adding ---------------------------------------------------------------------------------------------------
+
+    def append(self, entry_id: StreamId, fields: tuple[bytes, ...], limits: BlockLimits) -> bytes:
+        """Add an entry whose id is greater than `last_id`, and return the id as text.  `fields`: names and values in turn."""
+        block = self.blocks[-1] if self.blocks else None
+        if (
+            block is None
+            or 0 < limits.stream_node_max_entries <= block.added
+            or (size := block.listpack_bytes + sum(map(len, fields))) >= LISTPACK_MAX
+            or 0 < limits.stream_node_max_bytes <= size
+        ):
+            block = Block(entry_id, fields[::2])
+            self.append_block(block)
+        id_text = format_id(entry_id)
+        weight_before = block.weight
+        block.append(entry_id, encode_entry(id_text, fields), fields)
+        self.blocks_weight += block.weight - weight_before
+        if not self.length:
+            self.first_id = entry_id
+        self.last_id = entry_id
+        self.length += 1
+        self.entries_added += 1
+        return id_text
+
+    def append_block(self, block: Block) -> None:
+        """Make `block` the last block, and pack the one before it."""
+        if self.blocks:
+            previous = self.blocks[-1]
+            self._pack(previous)
+            if block.names == previous.names:
+                block.names = previous.names  # one tuple serves all blocks
+        self.blocks.append(block)
+        self.blocks_weight += block.weight
+        self.length += block.length
+
+    def set_last_id(self, last_id: StreamId) -> None:
+        """Let new ids follow `last_id`, which is not less than the id of any present entry.
+
+        The ids of deleted entries may then be used again, so no block may go on covering them.
+        """
+        self.last_id = last_id
+        self._remove_blocks(bisect_right(self.blocks, last_id, key=_FIRST_ID), len(self.blocks))
+        if self.blocks:
+            self.blocks[-1].last_id = min(self.blocks[-1].last_id, last_id)
+
+    def _pack(self, block: Block) -> None:
+        self.blocks_weight -= block.weight
+        block.pack()
+        self.blocks_weight += block.weight
+
+    # -- reading --------------------------------------------------------------------------------------------------
+
+    def range(self, start: StreamId = 0, end: StreamId = ID_MAX, count: int = ALL) -> Content:
+        """Return the ids and the entries from `start` to `end`, both included; the first `count` of them at most."""
+        found_ids: list[StreamId] = []
+        found: list[Entry] = []
+        blocks = self.blocks
+        index = bisect_left(blocks, start, key=_LAST_ID)
+        while len(found) < count and index < len(blocks) and blocks[index].first_id <= end:
+            ids, entries = blocks[index].read()
+            low = bisect_left(ids, start)
+            high = min(bisect_right(ids, end), low + count - len(found))
+            found_ids += ids[low:high]
+            found += entries[low:high]
+            index += 1
+        return found_ids, found
+
+    def reverse_range(self, start: StreamId = 0, end: StreamId = ID_MAX, count: int = ALL) -> Content:
+        """Return the ids and the entries from `end` back to `start`, both included; the first `count` of them at most."""
+        found_ids: list[StreamId] = []
+        found: list[Entry] = []
+        blocks = self.blocks
+        index = bisect_right(blocks, end, key=_FIRST_ID) - 1
+        while len(found) < count and index >= 0 and blocks[index].last_id >= start:
+            ids, entries = blocks[index].read()
+            high = bisect_right(ids, end)
+            low = max(bisect_left(ids, start), high - count + len(found))
+            found_ids += reversed(ids[low:high])
+            found += reversed(entries[low:high])
+            index -= 1
+        return found_ids, found
+
+    def get(self, entry_id: StreamId) -> Entry | None:
+        """Return the entry with this id, or None if there is none."""
+        _, entries = self.range(entry_id, entry_id)
+        return entries[0] if entries else None
+
+    def items(self) -> Iterator[tuple[StreamId, Entry]]:
+        """Yield every id with its entry.  Only one block is unpacked at a time."""
+        for block in self.blocks:
+            yield from zip(*block.read(), strict=True)
+
+    # -- removing -------------------------------------------------------------------------------------------------
+
+    def delete(self, entry_id: StreamId) -> bool:
+        """Remove the entry with this id.  Returns whether there was one."""
+        if self.get(entry_id) is None:
+            return False
+        index = bisect_left(self.blocks, entry_id, key=_LAST_ID)
+        block = self.blocks[index]
+        if block.length == 1:
+            self._remove_blocks(index, index + 1)
+        else:
+            position = bisect_left(block.read()[0], entry_id)
+            self._remove_entries(block, position, position + 1)
+            if 0 < index < len(self.blocks) - 1:  # the blocks at both ends will probably change again soon
+                self._pack(block)
+        self.max_deleted_id = max(self.max_deleted_id, entry_id)
+        if entry_id == self.first_id:
+            self.find_first_id()
+        return True
+
+    def trim(self, *, max_length: int = ALL, min_id: StreamId = 0, exact: bool = True, limit: int = ALL) -> int:
+        """Remove the oldest entries, down to `max_length` entries or up to `min_id`.  Returns how many were removed.
+
+        Unless `exact` is set, only whole blocks are removed, with `limit` entries in all at most.
+        """
+        length_before = self.length
+        excess = self.length - max_length
+        whole = removed = 0
+        for block in self.blocks:
+            too_many = removed < excess and removed + block.length <= excess
+            if not (too_many or block.last_id < min_id) or removed + block.length > limit:
+                break
+            whole += 1
+            removed += block.length
+        self._remove_blocks(0, whole)
+        if exact and self.blocks:
+            block = self.blocks[0]
+            if count := max(excess - removed, bisect_left(block.read()[0], min_id)):
+                self._remove_entries(block, 0, count)
+        if self.length < length_before:
+            self.find_first_id()
+        return length_before - self.length
+
+    def _remove_blocks(self, start: int, stop: int) -> None:
+        for block in self.blocks[start:stop]:
+            self.length -= block.length
+            self.blocks_weight -= block.weight
+        del self.blocks[start:stop]
+
+    def _remove_entries(self, block: Block, start: int, stop: int) -> None:
+        self.blocks_weight -= block.weight
+        block.remove(start, stop)
+        self.blocks_weight += block.weight
+        self.length -= stop - start
+
+    def find_first_id(self) -> None:
+        """Set `first_id` from the entries that are there now."""
+        self.first_id = next((block.read()[0][0] for block in self.blocks if block.length), 0)
+
+    # -- how far behind a group is --------------------------------------------------------------------------------
+    #
+    # Ids are not consecutive, so the lag of a group is not a difference of ids.  It is the difference of two counters:
+    # `entries_added` of the stream and `entries_read` of the group.  A gap that XDEL has left ahead of the group spoils
+    # this, because nobody knows how many entries are missing.  The lag is then unknown until the group reaches the end.
+
+    def advance(self, group: Group, entry_id: StreamId) -> None:
+        """Move `group` to `entry_id`, which is the next entry after its last id."""
+        if group.entries_read != UNKNOWN and not self._has_gap_from(entry_id):
+            group.entries_read += 1
+        elif self.entries_added:
+            group.entries_read = self.entries_up_to(entry_id)
+        group.last_id = entry_id
+
+    def lag(self, group: Group) -> int | None:
+        """Return how many entries `group` has not read yet, or None if that is unknown."""
+        read = group.entries_read
+        if read == UNKNOWN or not self.entries_added or self._has_gap_from(group.last_id):
+            read = self.entries_up_to(group.last_id)
+        return None if read == UNKNOWN else self.entries_added - read
+
+    def entries_up_to(self, entry_id: StreamId) -> int:
+        """Return how many entries were ever added up to `entry_id`.  It is UNKNOWN except at both ends of the stream."""
+        if not self.entries_added or entry_id == self.last_id or (not self.length and entry_id < self.last_id):
+            return self.entries_added
+        if entry_id <= self.first_id and not self._has_gap_from(0):
+            return self.entries_added - self.length + (entry_id == self.first_id)
+        return UNKNOWN
+
+    def _has_gap_from(self, entry_id: StreamId) -> bool:
+        """Return whether XDEL has left a gap among the present entries, at `entry_id` or later."""
+        return self.length > 0 and self.max_deleted_id >= self.first_id and self.max_deleted_id >= entry_id
