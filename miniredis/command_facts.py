@@ -22,7 +22,7 @@ from miniredis.wire.requests import Request
 GROUPS = {"keys": "generic", "strings": "string", "lists": "list", "sets": "set", "hashes": "hash",
           "sorted_sets": "sorted-set", "bitmaps": "bitmap", "dump": "generic", "sorting": "generic",
           "streams": "stream", "stream_groups": "stream", "stream_reading": "stream", "stream_pending": "stream",
-          "stream_info": "stream"}  # fmt: skip
+          "stream_info": "stream", "functions": "scripting"}  # fmt: skip
 """Our chapter -> the group of the documentation, where the two differ."""
 
 GROUP_CATEGORIES = {"generic": "keyspace", "string": "string", "list": "list", "set": "set", "hash": "hash",
@@ -94,14 +94,15 @@ TIPS = {
         "object|refcount pttl spop srandmember sscan time ttl zrandmember zscan "
         "xadd xautoclaim xclaim xinfo|consumers xpending xtrim",
     "nondeterministic_output_order":
-        "command command|docs command|info command|list hgetall hkeys hvals sdiff sinter smembers sunion",
+        "command command|docs command|info command|list function|list hgetall hkeys hvals sdiff sinter smembers sunion",
     "request_policy:all_nodes response_policy:all_succeeded":
         "client|setinfo config|set latency|reset script|flush script|load slowlog|reset",
     "request_policy:all_shards response_policy:agg_sum": "dbsize",
     "request_policy:multi_shard response_policy:agg_sum": "del exists touch unlink",
-    "request_policy:all_shards response_policy:all_succeeded": "flushall flushdb memory|purge ping",
+    "request_policy:all_shards response_policy:all_succeeded":
+        "flushall flushdb function|delete function|flush function|load function|restore memory|purge ping",
     "nondeterministic_output request_policy:all_shards response_policy:special":
-        "info memory|doctor memory|malloc-stats memory|stats",
+        "function|stats info memory|doctor memory|malloc-stats memory|stats",
     "request_policy:all_shards nondeterministic_output_order": "keys",
     "nondeterministic_output request_policy:all_nodes response_policy:special":
         "latency|doctor latency|graph latency|histogram latency|history latency|latest",
@@ -110,7 +111,7 @@ TIPS = {
     "request_policy:all_shards response_policy:special nondeterministic_output": "randomkey",
     "nondeterministic_output request_policy:special response_policy:special": "scan",
     "request_policy:all_shards response_policy:agg_logical_and": "script|exists",
-    "request_policy:all_shards response_policy:one_succeeded": "script|kill",
+    "request_policy:all_shards response_policy:one_succeeded": "function|kill script|kill",
     "request_policy:all_nodes nondeterministic_output": "slowlog|get",
     "request_policy:all_nodes response_policy:agg_sum nondeterministic_output": "slowlog|len",
     "request_policy:all_shards response_policy:agg_min": "wait waitaof",
@@ -156,8 +157,8 @@ KEY_SPECS = {
     "1 not_key": "spublish",
     "2 OW update; 3..-1 RO access": "bitop",
     "1 RO access; 2 OW update": "copy",
-    "2# RW access update !a script may do anything": "eval",
-    "2# RO access !a script may read anything": "eval_ro",
+    "2# RW access update !a script may do anything": "eval fcall",
+    "2# RO access !a script may read anything": "eval_ro fcall_ro",
     "2# RW access update": "evalsha",
     "2# RO access": "evalsha_ro",
     "1 RO access; STORE>6 OW update; STOREDIST>6 OW update": "georadius",

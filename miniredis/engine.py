@@ -32,6 +32,7 @@ from miniredis.notifications import EVENT_CLASSES, Notifications
 from miniredis.pausing import Pause
 from miniredis.persistence.contract import NoPersistence, Persistence
 from miniredis.pubsub import PubSub
+from miniredis.scripting.functions import Functions
 from miniredis.slowlog import Slowlog
 from miniredis.stats import EXACT_US, Rates, Stats
 from miniredis.wire.replies import Status
@@ -77,6 +78,7 @@ class Engine:
 
         self.commands = commands_of(settings.rename_command)  # by the names that clients and scripts may use
         self.databases = [Database(self, index) for index in range(settings.databases)]
+        self.functions = Functions(self)
         self.sessions: dict[int, Session] = {}
         self.next_session_id = 1
         self.stats = Stats()

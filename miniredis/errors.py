@@ -59,6 +59,10 @@ class Busy(RedisError):
     text = "BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE."
 
 
+class BusyWithFunction(Busy):
+    text = "BUSY Redis is busy running a script. You can only call FUNCTION KILL or SHUTDOWN NOSAVE."
+
+
 class StringTooLong(RedisError):
     text = "ERR string exceeds maximum allowed size (proto-max-bulk-len)"
 

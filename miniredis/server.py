@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING, Any
 import miniredis.commands  # noqa: F401  fills the command table
 from durable.disk import Disk
 from miniredis.engine import Engine
-from miniredis.errors import Busy, RedisError
+from miniredis.errors import RedisError
 from miniredis.host import Host, ShutdownWish
 from miniredis.listening import endpoints_of as endpoints_of
 from miniredis.persistence.files import FilePersistence, LoadFailed
@@ -259,7 +259,7 @@ class Server:
         logged, because it is only a part.  Raises Busy for any other wish.
         """
         if self.rescuing and wish.save is not False:
-            raise Busy
+            raise self.engine.scripts.busy_error()
         if not self.persistence.prepare_stop(wish) and not wish.force:
             return False
         if self.rescuing:

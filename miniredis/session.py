@@ -185,7 +185,7 @@ class Session:
     def _run_carefully(self, request: Request) -> None:
         engine = self.engine
         command = find(request, engine.commands)
-        if command is not None and command.name.startswith("eval"):
+        if command is not None and command.name.startswith(("eval", "fcall")):
             command = engine.scripts.declared(command, request)  # a `#!lua flags=` line says what the script does
         self.last_command = "NULL" if command is None or unknown_below(command, request) else command.name
         try:
@@ -285,7 +285,7 @@ class Session:
         if engine.loading and not self.flags_of(command) & Flag.LOADING:
             raise RedisError("LOADING Redis is loading the dataset in memory")
         if "busy" in engine.guards and not flags & Flag.ALLOW_BUSY:
-            raise RedisError("BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.")
+            raise engine.scripts.busy_error()
         if self.monitoring and flags & (Flag.WRITE | Flag.READONLY | Flag.MAY_REPLICATE):
             raise RedisError("ERR Replica can't interact with the keyspace")
 

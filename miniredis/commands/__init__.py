@@ -24,6 +24,7 @@ CHAPTERS = (
     "transactions",
     "pubsub",
     "scripting",
+    "functions",
     "connection",
     "clients",
     "databases",

@@ -212,11 +212,12 @@ def htstats(session: Session, index: bytes, *full: bytes) -> Verbatim:
 
 @subcommand("RELOAD", 0, None)
 def reload(session: Session, *options: bytes) -> Status:
-    """Write a snapshot and read it again; NOSAVE, NOFLUSH and MERGE leave out a step."""
+    """Write a snapshot and read it again; NOSAVE and NOFLUSH leave out a step, and MERGE replaces what is there."""
     given = {option.upper() for option in options}
     if given - {b"NOSAVE", b"NOFLUSH", b"MERGE"}:
         raise RedisError("ERR DEBUG RELOAD only supports the MERGE, NOFLUSH and NOSAVE options.")
-    if not session.engine.persistence.reload(save=b"NOSAVE" not in given, flush=b"NOFLUSH" not in given):
+    save, flush = b"NOSAVE" not in given, b"NOFLUSH" not in given
+    if not session.engine.persistence.reload(save=save, flush=flush, merge=b"MERGE" in given):
         raise RedisError("ERR Error trying to load the RDB dump, check server logs.")
     return OK
 

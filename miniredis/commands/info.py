@@ -135,14 +135,14 @@ def memory(engine: Engine) -> Fields:
     yield "used_memory_lua_human", human(use.lua)
     yield "used_memory_scripts_eval", use.scripts
     yield "number_of_cached_scripts", len(scripts.scripts) if scripts is not None else 0
-    yield "number_of_functions", 0
-    yield "number_of_libraries", 0
-    yield "used_memory_vm_functions", 0
-    yield "used_memory_vm_total", use.lua
-    yield "used_memory_vm_total_human", human(use.lua)
-    yield "used_memory_functions", 0
-    yield "used_memory_scripts", use.scripts
-    yield "used_memory_scripts_human", human(use.scripts)
+    yield "number_of_functions", len(engine.functions.by_name)
+    yield "number_of_libraries", len(engine.functions.libraries)
+    yield "used_memory_vm_functions", use.functions_lua
+    yield "used_memory_vm_total", use.lua + use.functions_lua
+    yield "used_memory_vm_total_human", human(use.lua + use.functions_lua)
+    yield "used_memory_functions", use.functions
+    yield "used_memory_scripts", use.scripts + use.functions
+    yield "used_memory_scripts_human", human(use.scripts + use.functions)
     yield "maxmemory", limit
     yield "maxmemory_human", human(limit)
     yield "maxmemory_policy", engine.settings.maxmemory_policy

@@ -41,11 +41,13 @@ class MemoryUse:
     tables: dict[int, tuple[int, int]]
     lua: int
     scripts: int
+    functions_lua: int = 0
+    functions: int = 0  # the texts of the libraries
 
     @property
     def overhead(self) -> int:
         """What is not the users' own: tables, clients, scripts."""
-        return self.tables_together + self.clients + self.scripts
+        return self.tables_together + self.clients + self.scripts + self.functions
 
     @property
     def dataset(self) -> int:
@@ -78,6 +80,8 @@ def memory_use(engine: Engine) -> MemoryUse:
         },
         lua=0 if scripts is None else scripts.lua_bytes(),
         scripts=0 if scripts is None else sum(len(script.text) for script in scripts.scripts.values()),
+        functions_lua=engine.functions.lua_bytes(),
+        functions=sum(map(len, engine.functions.codes())),
     )
 
 
@@ -160,7 +164,7 @@ def memory_stats(session: Session) -> dict[str, Any]:
         "cluster.links": 0,
         "aof.buffer": engine.persistence.state.log_buffered,
         "lua.caches": use.scripts,
-        "functions.caches": 0,
+        "functions.caches": use.functions,
         **{
             f"db.{index}": {"overhead.hashtable.main": main, "overhead.hashtable.expires": expires}
             for index, (main, expires) in use.tables.items()

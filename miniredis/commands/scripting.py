@@ -22,12 +22,14 @@ from miniredis.wire.replies import OK, Status
 from miniredis.wire.requests import Request
 
 if TYPE_CHECKING:
+    from miniredis.scripting.functions import Function
     from miniredis.scripting.scripts import Script
     from miniredis.session import Session
 
 SHA_LENGTH = 40
 NO_SCRIPT = "NOSCRIPT No matching script. Please use EVAL."
 EVAL_FLAGS = NOSCRIPT | SKIP_MONITOR | MAY_WRITE | NO_MANDATORY_KEYS | STALE
+EVAL_RO_FLAGS = NOSCRIPT | SKIP_MONITOR | READONLY | NO_MANDATORY_KEYS | STALE
 
 
 def counted_keys(request: Request) -> Request:
@@ -36,9 +38,9 @@ def counted_keys(request: Request) -> Request:
     return request[3 : 3 + count] if count > 0 else ()
 
 
-def _run(session: Session, name: str, words: tuple[bytes, ...], program: Callable[[], Script]) -> Any:
-    """Run the script that `program` finds, for the command `name`; `words` are the number of keys, the keys and the
-    arguments."""
+def run_program(session: Session, name: str, words: tuple[bytes, ...], program: Callable[[], Script | Function]) -> Any:
+    """Run the script or function that `program` finds, for the command `name`; `words` are the number of keys, the keys
+    and the arguments."""
     engine = session.engine
     if engine.monitors:  # MONITOR shows the script first, and then the commands that it calls
         engine.feed_monitors(session, engine.request)
@@ -65,7 +67,7 @@ def _kept(session: Session, sha: bytes) -> Script:
 @command("EVAL script numkeys [key [key ...]] [arg [arg ...]]", EVAL_FLAGS, since="2.6.0", keys=counted_keys)
 def eval_(session: Session, script: bytes, *words: bytes) -> Any:
     """Run a Lua program.  Depends on the program."""
-    return _run(session, "eval", words, lambda: session.engine.scripts.load(script))
+    return run_program(session, "eval", words, lambda: session.engine.scripts.load(script))
 
 
 @command("EVALSHA sha1 numkeys [key [key ...]] [arg [arg ...]]", EVAL_FLAGS, since="2.6.0", keys=counted_keys)
@@ -73,23 +75,23 @@ def evalsha(session: Session, sha: bytes, *words: bytes) -> Any:
     """Run a Lua program that was loaded before, by its SHA-1.  Depends on the program."""
     if len(sha) != SHA_LENGTH:
         raise RedisError(NO_SCRIPT)
-    return _run(session, "evalsha", words, lambda: _kept(session, sha))
+    return run_program(session, "evalsha", words, lambda: _kept(session, sha))
 
 
 @command(
     "EVAL_RO script numkeys [key [key ...]] [arg [arg ...]]",
-    NOSCRIPT | SKIP_MONITOR | READONLY | NO_MANDATORY_KEYS | STALE,
+    EVAL_RO_FLAGS,
     since="7.0.0",
     keys=counted_keys,
 )
 def eval_ro(session: Session, script: bytes, *words: bytes) -> Any:
     """Run a Lua program that may not write.  Depends on the program."""
-    return _run(session, "eval_ro", words, lambda: session.engine.scripts.load(script))
+    return run_program(session, "eval_ro", words, lambda: session.engine.scripts.load(script))
 
 
 @command(
     "EVALSHA_RO sha1 numkeys [key [key ...]] [arg [arg ...]]",
-    NOSCRIPT | SKIP_MONITOR | READONLY | NO_MANDATORY_KEYS | STALE,
+    EVAL_RO_FLAGS,
     since="7.0.0",
     keys=counted_keys,
 )
@@ -97,7 +99,7 @@ def evalsha_ro(session: Session, sha: bytes, *words: bytes) -> Any:
     """Run a Lua program loaded before that may not write.  Depends on the program."""
     if len(sha) != SHA_LENGTH:
         raise RedisError(NO_SCRIPT)
-    return _run(session, "evalsha_ro", words, lambda: _kept(session, sha))
+    return run_program(session, "evalsha_ro", words, lambda: _kept(session, sha))
 
 
 @command("SCRIPT LOAD script", NOSCRIPT | STALE, since="2.6.0")

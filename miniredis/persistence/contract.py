@@ -66,8 +66,11 @@ class Persistence(Protocol):
     def everything_removed(self) -> None:
         """FLUSHALL: a snapshot under way is pointless; where there are save points, the file becomes empty too."""
 
-    def reload(self, *, save: bool, flush: bool) -> bool:
-        """DEBUG RELOAD: read the snapshot again, written before if `save`, into nothing if `flush`."""
+    def reload(self, *, save: bool, flush: bool, merge: bool = True) -> bool:
+        """DEBUG RELOAD: read the snapshot again, written before if `save`, into nothing if `flush`.
+
+        A key or a library that is there already is replaced if `merge` is set, and is an error otherwise.
+        """
 
     def reload_log(self) -> bool:
         """DEBUG LOADAOF: read the append-only file again."""
@@ -103,7 +106,7 @@ class NoPersistence:
     def everything_removed(self) -> None:
         pass
 
-    def reload(self, *, save: bool, flush: bool) -> bool:
+    def reload(self, *, save: bool, flush: bool, merge: bool = True) -> bool:
         return False
 
     def reload_log(self) -> bool:

@@ -4,6 +4,8 @@
     | type | value   | version u16 | CRC-64    |     numbers little-endian
     +------+---------+-------------+-----------+
 
+FUNCTION DUMP has the same end, and before it the libraries as they would stand in a file.
+
 The checksum guards against accidents, not against malice: anybody can compute it, so what passes is still read with the
 suspicion of `rdb_reader`.
 
@@ -12,27 +14,34 @@ Source: Redis `cluster.c` (createDumpPayload, verifyDumpPayload).
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+from io import BytesIO
 from typing import Any
 
+from miniredis.errors import RedisError
 from miniredis.persistence import rdb_format as rdb
 from miniredis.persistence.crc64 import crc64
 from miniredis.persistence.damage import Damaged
 from miniredis.persistence.rdb_format import Limits, RdbError
 from miniredis.persistence.rdb_reader import READABLE, read_value
 from miniredis.persistence.rdb_source import Source
-from miniredis.persistence.rdb_writer import Encoding, body, type_of
+from miniredis.persistence.rdb_writer import Encoding, body, library_records, type_of
 
 FOOTER = 10  # bytes: version and checksum
 
 
 def dump(value: Any, encoding: Encoding = Encoding()) -> bytes:  # noqa: B008  it cannot change
     """The payload for `value`."""
-    pieces = [
-        b"%c" % type_of(value, encoding),
-        *body(value, encoding),
-        encoding.version.to_bytes(2, "little"),
-    ]
-    payload = b"".join(pieces)
+    return _with_footer(b"".join([b"%c" % type_of(value, encoding), *body(value, encoding)]), encoding)
+
+
+def dump_libraries(codes: Iterable[bytes], encoding: Encoding) -> bytes:
+    """Return the payload for the texts of libraries of functions."""
+    return _with_footer(library_records(codes, encoding), encoding)
+
+
+def _with_footer(content: bytes, encoding: Encoding) -> bytes:
+    payload = content + encoding.version.to_bytes(2, "little")
     return payload + crc64(payload).to_bytes(8, "little")
 
 
@@ -62,3 +71,20 @@ def load(payload: bytes, limits: Limits) -> Any:
     if not value and kind != rdb.STRING:
         raise Damaged("an empty collection", 1)
     return value
+
+
+def load_libraries(payload: bytes) -> list[bytes]:
+    """Return the texts of the libraries in an intact payload.  Raises RedisError if it holds anything else."""
+    size = len(payload) - FOOTER
+    source, codes = Source(BytesIO(payload[:size]).read, size), []
+    while source.position < size:
+        kind = source.byte()
+        if kind == rdb.FUNCTION_OLD:
+            raise RedisError("ERR Pre-GA function format not supported")
+        if kind != rdb.FUNCTION:
+            raise RedisError("ERR given type is not a function")
+        try:
+            codes.append(source.string())
+        except RdbError:
+            raise RedisError("ERR Failed loading library payload") from None
+    return codes

@@ -507,14 +507,14 @@ class FilePersistence:
 
     # -- DEBUG ----------------------------------------------------------------------------------------------------
 
-    def reload(self, *, save: bool, flush: bool) -> bool:
+    def reload(self, *, save: bool, flush: bool, merge: bool = True) -> bool:
         if save:
             dirty = self.engine.dirty
             if not self.save():
                 return False
             self.engine.dirty = dirty
         restore = Restore(self.engine, self.disk, self.state)
-        return self._read_again(restore.from_snapshot(self.snapshot_path, replace=not flush), flush)
+        return self._read_again(restore.from_snapshot(self.snapshot_path, replace=merge and not flush), flush)
 
     def reload_log(self) -> bool:
         self.flush()
@@ -525,6 +525,7 @@ class FilePersistence:
         engine.loading = True
         try:
             if flush:
+                engine.functions.flush()
                 for database in engine.databases:
                     database.clear()
             for _ in steps:

@@ -15,8 +15,9 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from miniredis import REDIS_VERSION
+from miniredis.errors import RedisError
 from miniredis.persistence.rdb_format import RdbError
-from miniredis.persistence.rdb_reader import Aux, Entry, Notice, RdbReader, TableSizes
+from miniredis.persistence.rdb_reader import Aux, Entry, LibraryCode, Notice, RdbReader, TableSizes
 from miniredis.persistence.rdb_writer import Encoding, Keyspace, aux_fields, write
 from miniredis.persistence.snapshotter import Progress
 
@@ -45,6 +46,7 @@ def snapshot(
         aux=aux_fields(REDIS_VERSION, engine.now_ms, engine.eviction.used(), aof_base=aof_base),
         encoding=Encoding.of(settings)._replace(version=version),
         checksum=settings.rdbchecksum,
+        libraries=engine.functions.codes(),
     )
 
 
@@ -106,6 +108,11 @@ class Loading:
                     self.keys_expired += 1
                 else:
                     self._store(databases[event.database], event)
+            elif type(event) is LibraryCode:
+                try:
+                    self.engine.functions.load(event.code, replace=self.replace)
+                except RedisError as error:
+                    raise RdbError(f"a library of functions cannot be loaded: {error.text}", self.position) from None
             elif type(event) is Notice:
                 self.notices.append(event.text)
             yield

@@ -2,6 +2,7 @@
 
     "REDIS" "0010"                       magic, version in four digits
     FA name value                        aux fields: who wrote this, when
+    F5 text                              a library of functions
     FE 0                                 select database 0
     FB 3 1                               it has 3 keys, 1 of them expires: a hint for sizing tables
     FC time-ms                           the next key expires then

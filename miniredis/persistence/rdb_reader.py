@@ -53,6 +53,12 @@ class Aux(NamedTuple):
     value: bytes
 
 
+class LibraryCode(NamedTuple):
+    """The text of a library of functions."""
+
+    code: bytes
+
+
 class Notice(NamedTuple):
     """Something that was left out, or not checked: a line for the log."""
 
@@ -67,7 +73,7 @@ class TableSizes(NamedTuple):
     expiring: int
 
 
-Event = Entry | Aux | Notice | TableSizes | None
+Event = Entry | Aux | LibraryCode | Notice | TableSizes | None
 """None: nothing to tell, but a place to stop."""
 
 Steps = Generator[None, None, Any]
@@ -150,8 +156,12 @@ class RdbReader:
                 position = source.position - 1
                 module = rdb.module_name(source.length() & (1 << 64) - 1)
                 raise RdbRefused(f"what the module {module} keeps beside the keys, which is not supported", position)
-            elif kind in (rdb.FUNCTION, rdb.FUNCTION_OLD):
-                raise RdbRefused("a function library, which is not supported", source.position - 1)
+            elif kind == rdb.FUNCTION:
+                yield LibraryCode(source.string())
+            elif kind == rdb.FUNCTION_OLD:
+                raise RdbRefused(
+                    "a function of a release candidate of Redis 7.0, which is not supported", source.position - 1
+                )
             elif kind == rdb.END:
                 break
             else:

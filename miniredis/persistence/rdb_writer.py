@@ -77,15 +77,17 @@ def write(
     aux: Mapping[str, str | int],
     encoding: Encoding = Encoding(),  # noqa: B008  it cannot change
     checksum: bool = True,
+    libraries: Iterable[bytes] = (),
 ) -> Iterator[bytes]:
     """The bytes of an RDB file, in chunks of about CHUNK.
 
     databases  those that have keys; `entries` is walked while the chunks are taken, so it must not change meanwhile
     aux        see `aux_fields`
     checksum   rdbchecksum: 0 is written in its place when it is off
+    libraries  the texts of the libraries of functions
     """
     total = 0
-    for chunk in _in_chunks(_pieces(databases, aux, encoding)):
+    for chunk in _in_chunks(_pieces(databases, aux, encoding, libraries)):
         if checksum:
             total = crc64(chunk, total)
         yield chunk
@@ -102,13 +104,16 @@ def _in_chunks(pieces: Iterable[bytes]) -> Iterator[bytes]:
     yield bytes(waiting)
 
 
-def _pieces(databases: Iterable[Keyspace], aux: Mapping[str, str | int], encoding: Encoding) -> Iterator[bytes]:
+def _pieces(
+    databases: Iterable[Keyspace], aux: Mapping[str, str | int], encoding: Encoding, libraries: Iterable[bytes]
+) -> Iterator[bytes]:
     if encoding.version not in (10, 11):
         raise ValueError(f"RDB version {encoding.version} is not written, only 10 and 11")
     compress = encoding.compress
     yield b"%b%04d" % (rdb.MAGIC, encoding.version)
     for name, field in aux.items():
         yield b"%c%b%b" % (rdb.AUX, string(name.encode(), compress), string(str(field).encode(), compress))
+    yield library_records(libraries, encoding)
     for database, keys, expiring, entries, idle_seconds, frequency in databases:
         yield b"%c%b" % (rdb.SELECT, length(database))
         yield b"%c%b%b" % (rdb.TABLE_SIZES, length(keys), length(expiring))
@@ -125,6 +130,11 @@ def _pieces(databases: Iterable[Keyspace], aux: Mapping[str, str | int], encodin
                 yield b"%c%b" % (type_of(value, encoding), string(key, compress))
                 yield from body(value, encoding)
     yield b"%c" % rdb.END
+
+
+def library_records(libraries: Iterable[bytes], encoding: Encoding) -> bytes:
+    """Return the texts of libraries of functions, as a file or the payload of FUNCTION DUMP holds them."""
+    return b"".join(b"%c%b" % (rdb.FUNCTION, string(code, encoding.compress)) for code in libraries)
 
 
 # -- values -----------------------------------------------------------------------------------

@@ -11,7 +11,7 @@
 --                                       nil and why, and the error is raised here
 --     the hook follows coroutines       Lua counts instructions per coroutine, so each new one gets the hook too
 --
--- The chunk returns two functions to Python: `compile` and `run`.
+-- The chunk returns four functions to Python: `compile` and `run` for scripts, `load_library` and `call` for functions.
 
 local python, program = ...
 
@@ -375,13 +375,12 @@ local function compile(text)
     return compiled(text, '@user_script')
 end
 
--- What a script returns; or nil, the error's text, and where it was raised.
-local function run(chunk, keys, arguments)
-    globals.KEYS, globals.ARGV = keys, arguments
-    local ok, result = xpcall(chunk, handler) if killed then sethook() end      -- one line: a killed script is hooked by line
+-- What `body` returns; or nil, the error's text, and where it was raised.
+local function attempt(body)
+    local ok, result = xpcall(body, handler) if killed then sethook() end       -- one line: a killed script is hooked by line
     globals.KEYS, globals.ARGV = nil, nil
     if changed then
-        setfenv(chunk, environment)
+        setfenv(body, environment)
         changed = false
     end
     if killed then
@@ -393,5 +392,42 @@ local function run(chunk, keys, arguments)
     return nil, result[1], result[2], result[3], result[4]
 end
 
+local function run(chunk, keys, arguments)
+    globals.KEYS, globals.ARGV = keys, arguments
+    return attempt(chunk)
+end
+
+-- Libraries of functions -----------------------------------------------------------------------------------------------
+
+local function call(callback, keys, arguments)
+    return attempt(function() return callback(keys, arguments) end)
+end
+
+-- The text of a library is run again at every start, so it must not touch the data.  It sees one global, `redis`, which holds
+-- only the constants, `log` and `register_function`.
+local loading_redis, registration = {log = redis.log}, our('registration')(refuse)
+local register                                          -- Python's function, while a library is being loaded
+for name, value in next, redis do
+    if name:match('^LOG_') or name:match('^REDIS_') then loading_redis[name] = value end
+end
+
+function loading_redis.register_function(...)
+    if not register then refuse('redis.register_function can only be called on FUNCTION LOAD command') end
+    local failure = register(registration(...))
+    if failure then error({err = failure}, 0) end
+end
+
+local loading_globals = setmetatable({redis = protect(setmetatable(loading_redis, nonexistent))}, nonexistent)
+
+-- Run the text of a library.  Returns the text of an error, or nil.
+local function load_library(text, python_register)
+    local chunk, failure = compiled(text, '@user_function')
+    if not chunk then return 'ERR Error compiling function: ' .. failure end
+    register, getmetatable(environment).__index = python_register, loading_globals
+    local _, failure = attempt(chunk)
+    register, getmetatable(environment).__index = nil, globals
+    return failure and 'ERR Error registering functions: ' .. failure
+end
+
 sethook(on_count, '', INSTRUCTIONS)
-return compile, run
+return compile, run, load_library, call

@@ -67,11 +67,13 @@ class Sandbox:
         self.table_from: Callable[[Any], Any] = self.runtime.table_from
         self.compile: Callable[[bytes], Any]
         self.run: Callable[[Any, Any, Any], Any]
+        self.load_library: Callable[[bytes, Callable[..., bytes | None]], bytes | None]
+        self.call: Callable[[Any, Any, Any], Any]
         minus_zero = b"function(t) return 1 / rawget(t, 'double') == -1 / 0 end"
         self.holds_minus_zero: Callable[[Any], bool] = self.runtime.eval(minus_zero)
         self.used_kib: Callable[[], float] = self.runtime.eval(b"function() return collectgarbage('count') end")
         table = self.table_from({name.encode(): value for name, value in python.items()})
-        self.compile, self.run = load(_program(b"sandbox"))(table, _program)
+        self.compile, self.run, self.load_library, self.call = load(_program(b"sandbox"))(table, _program)
 
     # -- a reply as a script sees it ------------------------------------------------------------------------------
 

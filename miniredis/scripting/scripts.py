@@ -25,8 +25,9 @@ from typing import TYPE_CHECKING, Any
 from miniredis import REDIS_VERSION
 from miniredis.blocking import Wait
 from miniredis.command import Command, Flag, find
-from miniredis.errors import OutOfMemory, RedisError
+from miniredis.errors import Busy, BusyWithFunction, OutOfMemory, RedisError
 from miniredis.numbers import format_float
+from miniredis.scripting.functions import FLAGS, Function
 from miniredis.scripting.random48 import Random48
 from miniredis.scripting.sandbox import Sandbox
 from miniredis.session import Session
@@ -48,7 +49,7 @@ LONGEST_CODE = 31
 """An error whose first space comes later than after so many bytes has no code."""
 
 NO_WRITES, ALLOW_OOM, ALLOW_STALE = b"no-writes", b"allow-oom", b"allow-stale"
-DECLARABLE = {NO_WRITES, ALLOW_OOM, ALLOW_STALE, b"no-cluster", b"allow-cross-slot-keys"}
+DECLARABLE = set(FLAGS)
 
 
 @dataclass(slots=True)
@@ -60,6 +61,11 @@ class Script:
     chunk: Any
     declared: frozenset[bytes] | None  # the flags of its `#!lua` line; None without one: the rules before Redis 7
 
+    @property
+    def name(self) -> bytes:
+        """What errors and the log call the script."""
+        return self.sha.encode()
+
 
 class Scripts:
     """The programs of one server and the Lua they run in, made when first needed."""
@@ -70,7 +76,8 @@ class Scripts:
         self.session = Session(engine, internal=True)
         self.session.in_script = True
         self.session.authenticated = True
-        self.running: Script | None = None
+        self.running: Script | Function | None = None
+        self.function_request: Request = ()  # the FCALL that is running, for FUNCTION STATS
         self.caller = self.session  # whose script is running
         self.read_only = False
         self.memory_full = False  # when the script began
@@ -83,9 +90,11 @@ class Scripts:
         self.protocol = 2
         self.replicate = REPLICATE_ALL
         self.dice = Random48(engine.random.getrandbits(48))
-        self.sandbox = self._new_sandbox()
+        self.sandbox = self.new_sandbox()
+        self.running_in = self.sandbox  # functions have a sandbox of their own
 
-    def _new_sandbox(self) -> Sandbox:
+    def new_sandbox(self) -> Sandbox:
+        """Open a Lua whose `redis.call` and time limit lead to this object."""
         major, minor, patch = map(int, REDIS_VERSION.split("."))
         return Sandbox(
             {
@@ -122,14 +131,15 @@ class Scripts:
     def flush(self) -> None:
         """Forget every program, and everything that they have left in Lua."""
         self.scripts.clear()
-        self.sandbox = self._new_sandbox()
+        self.sandbox = self.running_in = self.new_sandbox()
 
     def lua_bytes(self) -> int:
         """Return how much memory Lua uses now, in bytes."""
         return int(self.sandbox.used_kib() * 1024)
 
     def declared(self, command: Command, request: Request) -> Command:
-        """Return `command`, which is EVAL or one of its family, with the flags that the script in `request` declares.
+        """Return `command`, which is EVAL, FCALL or one of their family, with the flags that the script in `request`
+        declares.
 
         A script that does not write need not wait for the end of CLIENT PAUSE, and runs when the disk or memory is full.
         """
@@ -137,6 +147,9 @@ class Scripts:
         if len(request) > 1 and command.name.startswith("evalsha"):
             if (script := self.scripts.get(request[1].decode("latin-1").lower())) is not None:
                 flags = script.declared
+        elif len(request) > 1 and command.name.startswith("fcall"):
+            if (function := self.engine.functions.by_name.get(request[1].lower())) is not None:
+                flags = function.declared
         elif len(request) > 1:
             with suppress(RedisError):
                 _, flags = _without_first_line(request[1])
@@ -144,9 +157,13 @@ class Scripts:
 
     # -- a run ----------------------------------------------------------------------------------------------------
 
-    def run(self, caller: Session, script: Script, keys: list[bytes], arguments: list[bytes], read_only: bool) -> Any:
-        """The reply of a script.  Raises RedisError."""
-        engine, session, sandbox = self.engine, self.session, self.sandbox
+    def run(
+        self, caller: Session, script: Script | Function, keys: list[bytes], arguments: list[bytes], read_only: bool
+    ) -> Any:
+        """Run a script or a function, and return its reply.  Raises RedisError."""
+        engine, session = self.engine, self.session
+        sandbox = self.running_in = engine.functions.sandbox if isinstance(script, Function) else self.sandbox
+        start, body = (sandbox.call, script.callback) if isinstance(script, Function) else (sandbox.run, script.chunk)
         self.read_only = read_only
         self.memory_full = "maxmemory" in engine.guards and engine.eviction.full
         if script.declared is not None:
@@ -160,12 +177,12 @@ class Scripts:
         self.started_us = engine.clock.monotonic_us()
         self.spent_instructions = 0
         try:
-            result = sandbox.run(script.chunk, sandbox.table_from(keys), sandbox.table_from(arguments))
+            result = start(body, sandbox.table_from(keys), sandbox.table_from(arguments))
             if type(result) is tuple:
                 return self._failure(script, *result[1:])
             return sandbox.to_reply(result, self.protocol)
         finally:
-            self.running = None
+            self.running, self.function_request = None, ()
             if self.busy:
                 self.busy = False
                 engine.guards.discard("busy")
@@ -186,10 +203,12 @@ class Scripts:
                 "OOM allow-oom flag is not set on the script, can not run it when used memory > 'maxmemory'"
             )
 
-    def _failure(self, script: Script, text: bytes, source: bytes | None, line: int | None, counted: bool) -> Encoded:
+    def _failure(
+        self, script: Script | Function, text: bytes, source: bytes | None, line: int | None, counted: bool
+    ) -> Encoded:
         """Return the reply of a script that ended in an error, with the place where it was raised."""
         if source is not None and line is not None:
-            text = b"%b script: %b, on %b:%d." % (text, script.sha.encode(), source, line)
+            text = b"%b script: %b, on %b:%d." % (text, script.name, source, line)
         return self._error_reply(text, counted)
 
     def _error_reply(self, text: bytes, counted: bool) -> Encoded:
@@ -210,8 +229,12 @@ class Scripts:
         for those of its own.  That is how Redis counts (`networking.c`, afterErrorReply)."""
         return self.old_errors + (self.new_errors > 0)
 
-    def kill(self) -> None:
-        """SCRIPT KILL.  Raises RedisError."""
+    def busy_error(self) -> Busy:
+        """Return the error for other clients while a program runs too long.  It names the command that ends the program."""
+        return BusyWithFunction() if isinstance(self.running, Function) else Busy()
+
+    def kill(self, *, function: bool = False) -> None:
+        """End the running script, or with `function` the running function.  Raises RedisError."""
         if self.running is None:
             raise RedisError("NOTBUSY No scripts in execution right now.")
         if self.wrote:
@@ -219,6 +242,8 @@ class Scripts:
                 "UNKILLABLE Sorry the script already executed write commands against the dataset. You can either wait "
                 "the script termination or kill the server in a hard way using the SHUTDOWN NOSAVE command."
             )
+        if function != isinstance(self.running, Function):
+            raise self.busy_error()
         self.kill_asked = True
 
     # -- calls out of Lua -----------------------------------------------------------------------------------------
@@ -239,7 +264,7 @@ class Scripts:
             return reply
         if isinstance(reply, RedisError):
             return None, reply.text.encode("latin-1", "replace"), True
-        return self.sandbox.from_reply(reply, self.protocol)
+        return self.running_in.from_reply(reply, self.protocol)
 
     def _call_many(self, count: int, words: Any) -> Any:
         """redis.call and redis.pcall with more words than fit on Lua's stack in a call to Python: they come in a table."""
@@ -304,7 +329,7 @@ class Scripts:
         """Called by Lua every so many instructions; returns the error that ends the script, if it is to end."""
         engine = self.engine
         if self.running is None:
-            return None
+            return b"ERR FUNCTION LOAD timeout" if engine.functions.load_is_overdue() else None
         self.spent_instructions += instructions
         elapsed_us = engine.clock.monotonic_us() - self.started_us
         if not self.busy:
@@ -316,9 +341,10 @@ class Scripts:
             engine.guards.add("busy")
             logger.warning(
                 "Slow script detected: still in execution after %d milliseconds. You can try killing the script using the "
-                "SCRIPT KILL command. Script name is: %s.",
+                "%s KILL command. Script name is: %s.",
                 elapsed_us // 1000,
-                self.running.sha,
+                "FUNCTION" if isinstance(self.running, Function) else "SCRIPT",
+                self.running.name.decode(),
             )
         if engine.script_instructions_max and self.spent_instructions > engine.script_instructions_max:
             return KILLED

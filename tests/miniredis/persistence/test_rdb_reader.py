@@ -291,13 +291,9 @@ def test_a_module_value_is_refused_by_name_and_place(kind):
     )
 
 
-def test_a_function_library_that_the_real_server_saved_is_refused(tmp_path):
-    with real_redis(folder=tmp_path) as real:
-        code = b"#!lua name=lib\nredis.register_function('f', function() return 1 end)"
-        assert real.call(b"FUNCTION", b"LOAD", code) == b"$3\r\nlib\r\n"
-        real.call(b"SAVE")
-    with pytest.raises(RdbRefused, match="a function library"):
-        events((tmp_path / "dump.rdb").read_bytes())
+def test_a_function_in_the_format_of_a_release_candidate_is_refused():
+    with pytest.raises(RdbRefused, match="a function of a release candidate"):
+        events(old.file(10, b"\xf6"))
 
 
 def test_a_database_that_is_not_there_is_an_error():
