@@ -5,8 +5,9 @@ request under way at a time), and stands in line at each of its keys.  When one 
 run again, in order of arrival: the first in line takes what there is, the next finds less, and who finds nothing goes
 on waiting in the place it had.  So fairness needs no code of its own, and a command is written once.
 
-A command that is run again is also checked again: it is refused if memory is full by now, and CLIENT PAUSE holds it back.
-The time is read again, too, because the key may have expired while the command that made it was running.
+A command that is run again is also checked again: it is refused if its user has lost the permission or memory is full by
+now, and CLIENT PAUSE holds it back.  The time is read again, too, because the key may have expired while the command that
+made it was running.
 
 Inside MULTI or a script nobody can wait: there a `Wait` is answered at once as if its time had run out.
 
@@ -187,6 +188,7 @@ class Waiting:
         started = engine.clock.monotonic_us()
         reply: Any
         try:
+            engine.acl.check(session, blocked.command, blocked.request)
             if engine.guards:
                 engine.check_memory_and_disk(session, blocked.command)
                 if engine.pause.holds(session, blocked.command):

@@ -214,6 +214,13 @@ def find(request: Request, commands: CommandTable = COMMANDS) -> Command | None:
     return row
 
 
+def named(name: bytes, commands: CommandTable = COMMANDS) -> Command | None:
+    """Return the command with a name such as `get` or `config|get`, or None if there is none."""
+    first, bar, second = name.upper().partition(b"|")
+    row = commands.get(first)
+    return row.subcommands.get(second) if row is not None and bar else row
+
+
 def commands_of(renames: Iterable[tuple[str, str]]) -> CommandTable:
     """Return the commands of a server whose redis.conf has a line `rename-command old new` for each of the pairs.
 

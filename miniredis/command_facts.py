@@ -22,7 +22,7 @@ from miniredis.wire.requests import Request
 GROUPS = {"keys": "generic", "strings": "string", "lists": "list", "sets": "set", "hashes": "hash",
           "sorted_sets": "sorted-set", "bitmaps": "bitmap", "dump": "generic", "sorting": "generic",
           "streams": "stream", "stream_groups": "stream", "stream_reading": "stream", "stream_pending": "stream",
-          "stream_info": "stream", "functions": "scripting"}  # fmt: skip
+          "stream_info": "stream", "functions": "scripting", "acl": "server"}  # fmt: skip
 """Our chapter -> the group of the documentation, where the two differ."""
 
 GROUP_CATEGORIES = {"generic": "keyspace", "string": "string", "list": "list", "set": "set", "hash": "hash",
@@ -96,7 +96,7 @@ TIPS = {
     "nondeterministic_output_order":
         "command command|docs command|info command|list function|list hgetall hkeys hvals sdiff sinter smembers sunion",
     "request_policy:all_nodes response_policy:all_succeeded":
-        "client|setinfo config|set latency|reset script|flush script|load slowlog|reset",
+        "acl|deluser acl|save acl|setuser client|setinfo config|set latency|reset script|flush script|load slowlog|reset",
     "request_policy:all_shards response_policy:agg_sum": "dbsize",
     "request_policy:multi_shard response_policy:agg_sum": "del exists touch unlink",
     "request_policy:all_shards response_policy:all_succeeded":
@@ -231,11 +231,10 @@ class KeySpec:
     def positions(self, request: Request) -> Sequence[int]:
         """Where the keys of `request` stand; none where that cannot be told.  Raises ValueError when a count of keys
         is not one."""
-        begin = self.index
-        if self.keyword:
-            words = [word.upper() for word in request]
+        if self.keyword:  # every occurrence counts, or a second STORE could name a key that access control does not see
             word = self.keyword.encode()
-            begin = words.index(word, self.start_from) + 1 if word in words[self.start_from :] else None
+            return [at + 1 for at in range(self.start_from, len(request) - 1) if request[at].upper() == word]
+        begin = self.index
         if begin is None or begin >= len(request):
             return ()
         if self.counted:
@@ -272,6 +271,7 @@ def _parse(text: str) -> KeySpec:
     return KeySpec(tuple(flags), note, int(first), last=int(last or 0), step=int(step or 1))
 
 
+@cache
 def names_keys(row: Command) -> bool:
     """Whether requests of `row` can name keys at all; channels are not."""
     return any("not_key" not in spec.flags for spec in key_specs(row))
@@ -279,6 +279,8 @@ def names_keys(row: Command) -> bool:
 
 def keys_and_flags(row: Command, request: Request) -> list[tuple[bytes, tuple[str, ...]]]:
     """The keys of `request` in order, each with what is done to it; none when they cannot be told."""
+    if not row.accepts(len(request)):
+        return []
     specs = key_specs(row)
     if specs and specs[0].limit:  # the keyword may also occur as a name, which only the command itself can tell
         return [(key, specs[0].flags) for key in row.keys(request)]
@@ -304,7 +306,10 @@ def _set_flags(request: Request) -> tuple[str, ...]:
 
 
 def _bitfield_flags(request: Request) -> tuple[str, ...]:
-    writes = any(word.upper() in (b"SET", b"INCRBY") for word in request[2:])
+    at = 2
+    while at < len(request) and (width := {b"GET": 3, b"OVERFLOW": 2}.get(request[at].upper())):
+        at += width
+    writes = at != len(request)  # anything that is not plainly a read counts as a write
     return ("RW", "access", "update") if writes else ("RO", "access")
 
 

@@ -17,9 +17,10 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable
 from functools import cached_property
-from random import Random
+from random import Random, SystemRandom
 from typing import TYPE_CHECKING, Any, Protocol
 
+from miniredis.acl.control import AccessControl
 from miniredis.blocking import Waiting
 from miniredis.command import Command, Flag, commands_of
 from miniredis.database import Database
@@ -66,6 +67,7 @@ class Engine:
         self.settings = settings
         self.clock = clock
         self.random = random
+        self.secret_random: Random = SystemRandom()  # for ACL GENPASS: clients can learn the state of `random`
         self.call_later = call_later  # seconds, callback
         self.bucket_seed = random.getrandbits(63)
         self.run_id = f"{random.getrandbits(160):040x}"
@@ -80,6 +82,7 @@ class Engine:
         self.databases = [Database(self, index) for index in range(settings.databases)]
         self.functions = Functions(self)
         self.sessions: dict[int, Session] = {}
+        self.acl = AccessControl(self)
         self.next_session_id = 1
         self.stats = Stats()
         self.rates = Rates()

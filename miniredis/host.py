@@ -1,4 +1,4 @@
-"""The process around the engine, as far as commands may touch it: INFO, SHUTDOWN, CONFIG REWRITE.
+"""The process around the engine, as far as commands may touch it: INFO, SHUTDOWN, CONFIG REWRITE, ACL LOAD and SAVE.
 
 As with persistence, the shell puts the real one in place; here stands one without a process, for tests and simulation.
 """
@@ -58,6 +58,12 @@ class Host(Protocol):
     def rewrite_config(self) -> None:
         """Bring the configuration file up to what is true now.  Raises OSError."""
 
+    def read_acl_file(self) -> bytes:
+        """Return the content of the file that `aclfile` names.  Raises OSError."""
+
+    def write_acl_file(self, content: bytes) -> None:
+        """Replace the file that `aclfile` names, atomically and durably.  Raises OSError."""
+
 
 class NoHost:
     """No process, no configuration file."""
@@ -75,4 +81,10 @@ class NoHost:
         return False
 
     def rewrite_config(self) -> None:
+        raise FileNotFoundError(2, "No such file or directory", "")
+
+    def read_acl_file(self) -> bytes:
+        raise FileNotFoundError(2, "No such file or directory", "")
+
+    def write_acl_file(self, content: bytes) -> None:
         raise FileNotFoundError(2, "No such file or directory", "")

@@ -14,6 +14,8 @@ import sys
 from collections.abc import Callable, Collection
 from pathlib import Path
 
+from durable.real_disk import RealDisk
+from miniredis.acl.files import with_user_lines
 from miniredis.host import ProcessFacts, ProcessUse, ShutdownWish
 from serving.config import Settings
 from serving.encodings import decode_bytes
@@ -32,6 +34,7 @@ class Machine:
     def __init__(self, settings: Settings, config_file: str, shut_down: Callable[[ShutdownWish], bool]) -> None:
         self.settings = settings
         self._shut_down = shut_down
+        self._written_users = settings.user  # the `user` lines stay as their owner wrote them until a user changes
         self.facts = ProcessFacts(
             system=f"{platform.system()} {platform.release()} {platform.machine()}",
             process_id=os.getpid(),
@@ -71,13 +74,28 @@ class Machine:
         before = path.read_bytes()
         ending = "\r\n" if b"\r\n" in before else "\n"
         text = self.settings.rewrite(decode_bytes(before).replace("\r\n", "\n"))
+        if self.settings.user != self._written_users:
+            text = with_user_lines(text, self.settings.user)
+        self._replace(path, text.replace("\n", ending).encode(errors="surrogateescape"))
+        self._written_users = self.settings.user
+
+    def read_acl_file(self) -> bytes:
+        return Path(self.settings.aclfile).read_bytes()
+
+    def write_acl_file(self, content: bytes) -> None:
+        self._replace(Path(self.settings.aclfile).resolve(), content)
+
+    def _replace(self, path: Path, content: bytes) -> None:
+        """Give a file a new content, atomically and durably.  It keeps its permissions.  Raises OSError."""
         aside = path.with_name(f"{path.name}.{self.facts.process_id}")
         with open(os.open(aside, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
-            os.fchmod(file.fileno(), path.stat().st_mode & 0o777)
-            file.write(text.replace("\n", ending).encode(errors="surrogateescape"))
+            with contextlib.suppress(FileNotFoundError):
+                os.fchmod(file.fileno(), path.stat().st_mode & 0o777)
+            file.write(content)
             file.flush()
             os.fsync(file.fileno())
         aside.replace(path)
+        RealDisk().fsync_dir(str(path.parent))
 
 
 # -- settings that are the process's own ---------------------------------------------------------------------------------

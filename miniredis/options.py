@@ -19,7 +19,7 @@ from __future__ import annotations
 
 from functools import partial
 
-from miniredis.access import UserLine, password_of
+from miniredis.acl.files import UserLines, check_users
 from miniredis.option_kinds import (
     SHUTDOWN_MODES,
     Address,
@@ -40,7 +40,7 @@ from miniredis.option_kinds import (
     possible_shutdown,
 )
 from miniredis.option_kinds import memory_size as memory_size
-from serving.config import Option, SettingError, Settings, Table
+from serving.config import Option, Table
 from serving.kinds import (
     Choice,
     Choices,
@@ -133,7 +133,7 @@ TLS = [
 
 GENERAL = [
     Fixed("databases", Integer, 16, "Numbered databases, for SELECT.", minimum=1, maximum=INT_MAX),
-    Option("requirepass", Text, "", "Password that AUTH asks for; none when empty.", secret=True),
+    Option("requirepass", Text, "", "Password of the user `default`; none when empty.", secret=True),
     Option("loglevel", Choice, "notice", "How much is logged.", choices=LOG_LEVELS),
     Fixed("logfile", Text, "", "Where; standard output when empty."),
     Fixed("syslog-enabled", Flag, False, "Log to syslog as well."),
@@ -171,17 +171,16 @@ GENERAL = [
     Unused("ignore-warnings", Text, "", "Warnings of the kernel check to pass over."),
     Unused("jemalloc-bg-thread", Flag, True, "A thread of an allocator that we do not use."),
     Unused("locale-collate", Text, "", "Locale for SORT ALPHA; here bytes are compared."),
-    Fixed("aclfile", Text, "", "File of users; here there is one, `default`.",
-          lacking="there is no user but 'default' here: leave it out, and let requirepass protect the server"),
-    Unused("acl-pubsub-default", Choice, "resetchannels", "Channels a new user may use.",
+    Fixed("aclfile", Text, "", "A file of `user` lines, for ACL LOAD and ACL SAVE."),
+    Option("acl-pubsub-default", Choice, "resetchannels", "Channels a new user may use.",
            choices=("allchannels", "resetchannels")),
-    Unused("acllog-max-len", Integer, 128, "Denied commands remembered.", minimum=0, maximum=LONG_MAX),
+    Option("acllog-max-len", Integer, 128, "Denied commands remembered.", minimum=0, maximum=LONG_MAX),
     Option("rename-command", Renames, "", "Another name for a command; an empty one takes the command away.", hidden=True,
            multiple=True),
     Option("loadmodule", Words, "", "A module to load.", hidden=True, multiple=True,
            lacking="modules cannot be loaded here, so their commands and data would be missing: leave the line out if nobody "
            "needs them"),
-    Option("user", UserLine, "", "The user `default`, who may do everything, and his password.", hidden=True,
+    Option("user", UserLines, "", "A user: the name, and rules as ACL SETUSER takes them.", hidden=True,
            multiple=True, secret=True),
     Unused("lua-replicate-commands", Text, "yes", "Scripts are logged by what they did, as in Redis since 7.0.", hidden=True),
     Unused("watchdog-period", Milliseconds, 0, "Log where a command stands that takes so long.", minimum=0,
@@ -367,21 +366,7 @@ OURS = [
 ]  # fmt: skip
 
 
-def settle_password(settings: Settings) -> None:
-    """Make one password of what `user` and `requirepass` say.  Raises SettingError if they contradict each other.
-
-    The `user` line is true until CONFIG SET requirepass; CONFIG REWRITE then leaves it out.
-    """
-    if settings.user:
-        try:
-            password = password_of(settings.user, settings.requirepass)
-        except ValueError as error:
-            raise SettingError("user", "(secret)", settings.where["user"], str(error)) from None
-        setattr(settings, "requirepass", password)  # noqa: B010 — attributes of settings come from the table
-        settings.on_change(lambda changed: setattr(changed, "user", ()), "requirepass")
-
-
 OPTIONS = Table(
     [*NETWORK, *TLS, *GENERAL, *MEMORY, *ENCODINGS, *PERSISTENCE, *REPLICATION, *CLUSTER, *OBSERVATION, *OURS],
-    settle=settle_password,
+    settle=check_users,
 )

@@ -87,7 +87,7 @@ class Client(Connection):
         engine.stats.connections_received += 1
         if self.server.ending:
             self.hold(ENDING)
-        if engine.settings.protected_mode and not engine.settings.requirepass and not session.is_local:
+        if engine.settings.protected_mode and engine.acl.default.no_password and not session.is_local:
             self.write(encode_error(DENIED))
             self.close("protected mode")
 
@@ -231,6 +231,11 @@ class Server:
 
     async def start(self) -> None:
         """Listen, read the data in (clients are answered -LOADING meanwhile), begin the regular work."""
+        if self.settings.aclfile:  # before anybody can connect
+            try:
+                self.engine.acl.load_file()
+            except ValueError as error:
+                raise StartError(str(error)) from None
         await self.listener.start(self.endpoints if self.endpoints is not None else endpoints_of(self.settings))
         if self.admin is not None:
             await self.admin.start(self.settings.admin_bind, self.settings.admin_port)

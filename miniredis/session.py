@@ -4,7 +4,7 @@ Requests go in by `run`; replies collect in `out`, where the shell takes them af
 `run`.  Nearly every command of a nearly every client takes the fast one: look up, run, encode.  Whoever is in a
 transaction, subscribed, not yet authenticated, or talks to a server that is loading, full or watched by MONITOR, takes
 the careful one, which asks Redis's questions in Redis's order (`server.c`, processCommand), because the order decides
-which error is seen.
+which error is seen.  A request also takes the careful road if its user's permissions depend on its arguments.
 """
 
 from __future__ import annotations
@@ -13,8 +13,9 @@ from collections import deque
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any
 
+from miniredis.acl.users import User
 from miniredis.blocking import Wait
-from miniredis.command import Command, Flag, find
+from miniredis.command import Command, CommandTable, Flag, find
 from miniredis.errors import RedisError, unknown_command, unknown_subcommand, wrong_arity
 from miniredis.stats import rough
 from miniredis.wire.replies import NO_REPLY, QUEUED, SMALL_INTEGERS, STATUS_LINES, Status, encode2, encode3
@@ -54,8 +55,9 @@ class Session:
         self.database: Database = engine.databases[0]
         self.encode = encode2
         self.protocol = 2
-        self.authenticated = not engine.settings.requirepass  # asked only while there is a password
-        self.user = "default"
+        self.authenticated = not engine.acl.login_required  # asked only while a login is required
+        self.account = engine.acl.default  # the user whose permissions apply
+        self.fast_commands: CommandTable = {}  # the commands that may take the fast road now; see `settle`
 
         self.out: list[bytes] = []  # what is to be sent, in order
         self.output_limit = 0  # bytes that one turn may collect in `out`; 0 is no limit
@@ -108,7 +110,6 @@ class Session:
         out = self.out
         now_us = engine.clock.monotonic_us
         guards = engine.guards
-        by_name = engine.commands
         commands = engine.stats.commands
         ordinary_us = engine.ordinary_us
         started = now_us()
@@ -117,8 +118,8 @@ class Session:
         remaining = iter(requests)
         command = None
         for request in remaining:
-            command = by_name.get(request[0])
-            if self.careful or guards or command is None or not command.fewest <= len(request) <= command.most:
+            command = self.fast_commands.get(request[0])
+            if guards or command is None or not command.fewest <= len(request) <= command.most:
                 self._run_carefully(request)
                 if self.blocked or self.closing:
                     if self.blocked:
@@ -271,10 +272,11 @@ class Session:
                 "restart the server."
             )
         flags = command.flags
-        if not self.authenticated and engine.settings.requirepass and not flags & Flag.NO_AUTH:
+        if not self.authenticated and engine.acl.login_required and not flags & Flag.NO_AUTH:
             raise RedisError("NOAUTH Authentication required.")
         if self.in_transaction and flags & Flag.NO_MULTI:
             raise RedisError("ERR Command not allowed inside a transaction")
+        engine.acl.check(self, command, request)
         if engine.guards:
             engine.check_memory_and_disk(self, command)
         if self.protocol == 2 and self.subscriptions and command.name not in IN_SUBSCRIPTION:
@@ -405,7 +407,26 @@ class Session:
         self.closing = reason
         self.schedule()
 
+    def expel(self) -> None:
+        """Close the connection because its user has lost a permission.  Until it is closed, it may do and hear nothing."""
+        self.account = User(self.account.name)
+        self.engine.waiting.leave(self)
+        self.engine.stop_monitor(self)
+        self._leave_channels()
+        self.settle()
+        self.close("ACL")
+
     # -- state ----------------------------------------------------------------------------------------------------
+
+    @property
+    def user(self) -> str:
+        """The name of this client's user."""
+        return self.account.name.decode(errors="surrogateescape")
+
+    @property
+    def client(self) -> Session:
+        """The client on whose behalf this session runs commands: the caller if it is a script's session, else itself."""
+        return self.engine.scripts.caller if self.in_script else self
 
     @property
     def type(self) -> str:
@@ -437,6 +458,7 @@ class Session:
             or bool(self.subscriptions)
             or self.no_touch
         )
+        self.fast_commands = {} if self.careful else self.engine.acl.unchecked_commands(self.account)
 
     def _unsent(self) -> tuple[int, int]:
         return 0, sum(map(len, self.out))
@@ -455,7 +477,7 @@ class Session:
         if self.reply_mode != "skip":  # which ends with this very command
             self.reply_mode = "on"
         self.no_evict = self.no_touch = False
-        self.authenticated = not engine.settings.requirepass
+        self.account, self.authenticated = engine.acl.default, not engine.acl.login_required
         self.settle()
 
     def select(self, index: int) -> None:

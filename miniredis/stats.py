@@ -1,7 +1,7 @@
 """What a server counts: the figures behind INFO, and the ones CONFIG RESETSTAT sets back."""
 
 from bisect import bisect_left
-from collections import defaultdict, deque
+from collections import Counter, defaultdict, deque
 from collections.abc import Iterable
 from dataclasses import dataclass, field, fields
 from itertools import accumulate
@@ -93,6 +93,7 @@ class Stats:
     total_writes: int = 0
     unexpected_errors: int = 0
     failed_logins: int = 0
+    denials: Counter[str] = field(default_factory=Counter)  # by what access control denied: command, key, channel
 
     @property
     def calls(self) -> int:

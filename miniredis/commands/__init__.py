@@ -27,6 +27,7 @@ CHAPTERS = (
     "functions",
     "connection",
     "clients",
+    "acl",
     "databases",
     "server",
     "info",

@@ -5,7 +5,7 @@ Source: Redis 7.2 `networking.c`, clientCommand.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Sequence
 from typing import TYPE_CHECKING, Any
 
 from miniredis.command import ADMIN, LOADING, NOSCRIPT, STALE, command
@@ -224,14 +224,16 @@ def client_kill(session: Session, *words: bytes) -> Any:
             raise RedisError("ERR No such client")
         kill(victims[0], session)
         return OK
-    filters, skip_me = kill_filters(words)
+    filters, skip_me = kill_filters(words, session.engine.acl.users)
     victims = [one for one in everyone if all(fits(one) for fits in filters) and not (skip_me and one is session)]
     for victim in victims:
         kill(victim, session)
     return len(victims)
 
 
-def kill_filters(words: Sequence[bytes]) -> tuple[list[Callable[[Session], bool]], bool]:
+def kill_filters(
+    words: Sequence[bytes], users: Container[bytes] = (b"default",)
+) -> tuple[list[Callable[[Session], bool]], bool]:
     """What the victims must fit, and whether whoever asks is spared."""
     filters: list[Callable[[Session], bool]] = []
     skip_me = True
@@ -250,8 +252,9 @@ def kill_filters(words: Sequence[bytes]) -> tuple[list[Callable[[Session], bool]
         elif name == b"LADDR":
             filters.append(_is("local_address", text))
         elif name == b"USER":
-            if text != "default":
+            if value not in users:
                 raise RedisError(f"ERR No such user '{text}'")
+            filters.append(_is("user", value.decode(errors="surrogateescape")))
         elif name == b"SKIPME" and text.lower() in ("yes", "no"):
             skip_me = text.lower() == "yes"
         else:

@@ -11,6 +11,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from miniredis.command import COMMANDS, LOADING, STALE, Command, CommandTable, command, find
+from miniredis.command import named as named
 from miniredis.command_facts import (
     CATEGORIES,
     DEPRECATED,
@@ -42,13 +43,6 @@ def all_commands(commands: CommandTable = COMMANDS) -> list[Command]:
 
 def subcommands(row: Command) -> list[Command]:
     return list(dict.fromkeys(row.subcommands.values()))
-
-
-def named(name: bytes, commands: CommandTable = COMMANDS) -> Command | None:
-    """The command called `get` or `config|get`."""
-    first, bar, second = name.upper().partition(b"|")
-    row = commands.get(first)
-    return row.subcommands.get(second) if row is not None and bar else row
 
 
 @command("COMMAND", ASKING, since="2.8.13", group="server", arity=-1)

@@ -59,11 +59,15 @@ def config_set(session: Session, *words: bytes) -> Status:
         raise RedisError("LOADING Redis is loading the dataset in memory")
     protected = session.engine.settings.enable_protected_configs
     allowed = protected == "yes" or (protected == "local" and session.is_local)
+    default_user = session.engine.acl.default
     try:
         session.engine.settings.set(zip(texts[::2], texts[1::2], strict=True), protected=allowed)
     except UnknownOption as error:
         raise RedisError(f"ERR Unknown option or number of arguments for CONFIG SET - '{error.name}'") from None
     except SettingError as error:
+        session.engine.acl.put(
+            default_user
+        )  # putting the old requirepass back has removed the passwords of ACL SETUSER
         raise RedisError(
             f"ERR CONFIG SET failed (possibly related to argument '{error.name}') - {error.reason}"
         ) from None
@@ -83,6 +87,7 @@ def config_rewrite(session: Session) -> Status:
     host = session.engine.host
     if not host.facts.config_file:
         raise RedisError("ERR The server is running without a config file")
+    session.engine.acl.update_settings()
     try:
         host.rewrite_config()
     except OSError as error:

@@ -8,10 +8,10 @@ Source: Redis 7.2 `networking.c`, `acl.c`.
 
 from __future__ import annotations
 
-from hmac import compare_digest
 from typing import TYPE_CHECKING, Any
 
 from miniredis import REDIS_VERSION
+from miniredis.acl.selectors import Denial, Reason
 from miniredis.command import ALLOW_BUSY, FAST, LOADING, NO_AUTH, NOSCRIPT, STALE, command
 from miniredis.errors import RedisError, SyntaxFault, wrong_arity
 from miniredis.numbers import integer, parse_integer
@@ -93,10 +93,10 @@ def without_hello_password(request: Request) -> Request:
     redact=without_password,
 )
 def auth(session: Session, *words: bytes) -> Status:
-    """Log in with the password, as the user `default`, the only one there is.  O(1)."""
+    """Log in as a user; without a name, as the user `default`.  O(N) in the user's passwords."""
     if len(words) > 2:
         raise SyntaxFault
-    if len(words) == 1 and not session.engine.settings.requirepass:
+    if len(words) == 1 and session.engine.acl.default.no_password:
         raise RedisError(
             "ERR AUTH <password> called without any password configured for the default user. "
             "Are you sure your configuration is correct?"
@@ -105,14 +105,14 @@ def auth(session: Session, *words: bytes) -> Status:
     return OK
 
 
-def log_in(session: Session, user: bytes, password: bytes) -> None:
-    """Let `session` in.  Raises WRONGPASS; without a password set, any will do for `default`."""
-    expected = session.engine.settings.requirepass
-    fits = not expected or compare_digest(password, expected.encode("utf-8", "surrogateescape"))
-    if user != b"default" or not fits:
-        session.engine.stats.failed_logins += 1
+def log_in(session: Session, user: bytes, password: bytes, command_name: bytes = b"AUTH") -> None:
+    """Let `session` act as `user` from now on.  Raises WRONGPASS, which the ACL log notes under `command_name`."""
+    acl = session.engine.acl
+    account = acl.users.get(user)
+    if account is None or not account.accepts(password):
+        acl.log.add(session, Denial(Reason.AUTH, 0, command_name), user)
         raise RedisError("WRONGPASS invalid username-password pair or user is disabled.")
-    session.authenticated = True
+    session.account, session.authenticated = account, True
     session.settle()
 
 
@@ -145,7 +145,7 @@ def hello(session: Session, *words: bytes) -> dict[bytes, Any]:
         else:
             raise RedisError(f"ERR Syntax error in HELLO option '{words[at].decode('latin-1')}'")
     if login is not None:
-        log_in(session, *login)
+        log_in(session, *login, b"HELLO")
     if not session.authenticated:
         raise RedisError(
             "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO AUTH <user> <pass> "

@@ -266,9 +266,9 @@ def stats(engine: Engine) -> Fields:
                   "instantaneous_eventloop_cycles_per_sec", "instantaneous_eventloop_duration_usec"):  # fmt: skip
         yield field, counted.microseconds if field == "eventloop_duration_cmd_sum" else 0
     yield "acl_access_denied_auth", counted.failed_logins
-    yield "acl_access_denied_cmd", 0
-    yield "acl_access_denied_key", 0
-    yield "acl_access_denied_channel", 0
+    yield "acl_access_denied_cmd", counted.denials["command"]
+    yield "acl_access_denied_key", counted.denials["key"]
+    yield "acl_access_denied_channel", counted.denials["channel"]
 
 
 NOT_HERE = (

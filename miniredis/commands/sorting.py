@@ -16,8 +16,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
-from miniredis.command import DENYOOM, READONLY, WRITE, command
-from miniredis.errors import SyntaxFault, WrongType
+from miniredis.command import COMMANDS, DENYOOM, READONLY, WRITE, command
+from miniredis.errors import RedisError, SyntaxFault, WrongType
 from miniredis.numbers import float_number, integer
 from miniredis.values.hashes import Hash
 from miniredis.values.lists import List
@@ -100,6 +100,7 @@ def sort(session: Session, key: bytes, *words: bytes) -> Any:
     """Elements in order, or what other keys hold for them; answered, or stored as a list.  O(N*log N + M): the
     elements there are, and those in the answer."""
     db, options = session.database, _Options(words, may_store=True)
+    _check_patterns(session, options, (b"SORT", key, *words))
     found = _sorted(db, key, options, scripted=session.in_script)
     if options.destination is None:
         return found
@@ -115,7 +116,18 @@ def sort(session: Session, key: bytes, *words: bytes) -> Any:
 )
 def sort_ro(session: Session, key: bytes, *words: bytes) -> list[bytes | None]:
     """SORT without STORE, for replicas.  O(N*log N + M): the elements there are, and those in the answer."""
-    return _sorted(session.database, key, _Options(words, may_store=False), scripted=session.in_script)
+    options = _Options(words, may_store=False)
+    _check_patterns(session, options, (b"SORT_RO", key, *words))
+    return _sorted(session.database, key, options, scripted=session.in_script)
+
+
+def _check_patterns(session: Session, options: _Options, request: Request) -> None:
+    """Raise RedisError if BY or GET would read keys that `request` does not name, and the user may not read every key."""
+    option = "BY" if b"*" in (options.by or b"") else "GET" if options.get else None
+    if option is None or session.engine.loading:  # a command in the log was allowed when it was written
+        return
+    if not session.account.may_read_any_key(COMMANDS[request[0]], request):
+        raise RedisError(f"ERR {option} option of SORT denied due to insufficient ACL permissions.")
 
 
 def _store(db: Database, destination: bytes, elements: list[bytes]) -> int:

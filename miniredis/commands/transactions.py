@@ -52,7 +52,15 @@ def exec_(session: Session) -> Any:
     session.in_exec = True
     try:
         for row, request in queued:
-            session.reply(session.carry_out(row, request))
+            try:
+                session.engine.acl.check(session, row, request)  # the permissions may have changed since it was queued
+            except RedisError as error:
+                session.engine.stats.count_error(error.code)
+                if request is queued[-1][1]:  # Redis counts EXEC itself as failed only if the last command is denied
+                    session.engine.stats.commands["exec"].failed += 1
+                session.reply(error)
+            else:
+                session.reply(session.carry_out(row, request))
     finally:
         session.in_exec = False
     return NO_REPLY

@@ -169,7 +169,7 @@ class Scripts:
         if script.declared is not None:
             self._check_declared(script.declared, read_only)
         self.caller = caller
-        session.database = caller.database
+        session.database, session.account = caller.database, caller.account
         self.running = script
         self.wrote = self.kill_asked = self.busy = False
         self.old_errors = self.new_errors = 0
@@ -304,6 +304,8 @@ class Scripts:
         refused, changes, grows = _traits(command)
         if refused:
             raise RedisError("ERR This Redis command is not allowed from script")
+        if not self.engine.loading:  # the log of an old Redis holds scripts, which were allowed when they were written
+            self.engine.acl.check(self.session, command, request)
         if changes and self.read_only:
             raise RedisError("ERR Write commands are not allowed from read-only scripts.")
         if not self.wrote:  # once it has written, a script is not stopped half way
@@ -314,16 +316,17 @@ class Scripts:
             self.wrote = command.writes
 
     def _may_call(self, *words: Any) -> Any:
-        """redis.acl_check_cmd.  Every user may call every command here, so the answer is yes if the command exists."""
+        """redis.acl_check_cmd.  Returns whether the script's caller may run a request; or None and the text of an error."""
         if not words:
             return None, b"ERR Please specify at least one argument for this redis lib call"
         try:
-            command = find([word if type(word) is bytes else _argument(word) for word in words], self.engine.commands)
+            request = [word if type(word) is bytes else _argument(word) for word in words]
         except RedisError as error:
             return None, error.text.encode()
+        command = find(request, self.engine.commands)
         if command is None or (command.subcommands and len(words) > 1):
             return None, b"ERR Invalid command passed to redis.acl_check_cmd()"
-        return True
+        return self.session.account.check(command, request) is None
 
     def _tick(self, instructions: int) -> bytes | None:
         """Called by Lua every so many instructions; returns the error that ends the script, if it is to end."""

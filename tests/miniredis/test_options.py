@@ -115,7 +115,6 @@ def test_the_file_shipped_with_every_redis_starts_this_server(version):
 @pytest.mark.parametrize(
     ("line", "advice"),
     [
-        ("aclfile /etc/redis/users.acl", "let requirepass protect the server"),
         ("replicaof 127.0.0.1 6380", "this server cannot be a replica"),
         ("slaveof 127.0.0.1 6380", "this server cannot be a replica"),
         ("cluster-enabled yes", "leave it at no"),

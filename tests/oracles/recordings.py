@@ -21,7 +21,7 @@ from tests.oracles.comparer import Disagreement, Ours, judge, opening, requests_
 from tests.oracles.witnesses import EVENTS, Witnesses, events, log_of
 
 FOLDER = Path(__file__).parents[1] / "golden" / "redis"
-RECORDED = ("streams", "functions")
+RECORDED = ("streams", "functions", "acl")
 REQUESTS = 5000
 
 

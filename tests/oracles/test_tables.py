@@ -22,6 +22,7 @@ ROWS_OF_7_2 = {
         (name, "flags"): "scripts may call it"
         for name in ("wait", "blpop", "brpop", "blmove", "brpoplpush", "bzpopmin", "bzpopmax")
     },
+    **{(name, "tips"): "sent to all nodes" for name in ("acl|deluser", "acl|save", "acl|setuser")},
     ("msetnx", "tips"): "cannot be split over shards",
     ("randomkey", "tips"): "response policy named",
     ("scan", "tips"): "response policy named",

@@ -28,7 +28,11 @@ def _rows():  # type: ignore[no-untyped-def]
     return [
         (row, arguments_of(row.usage, 1 + row.name.count("|")))
         for name, row in sorted(rows.items())
-        if not row.flags & (WRITE | READONLY) and name not in LEFT_OUT and not name.endswith("|help") and row.usage
+        if not row.flags & (WRITE | READONLY)
+        and name not in LEFT_OUT
+        and not name.endswith("|help")
+        and row.usage
+        and not name.startswith(usage.COMPARED_WITH_7_2)
     ]
 
 

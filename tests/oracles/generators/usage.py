@@ -37,7 +37,7 @@ WAITING = {"blpop", "brpop", "blmove", "brpoplpush", "blmpop", "bzpopmin", "bzpo
 BESIDE = {"eval_ro", "evalsha_ro", "lolwut", "flushall", "flushdb", "swapdb", "copy", "move"}
 OF_7_2 = {"zrank", "zrevrank", "lpos"}
 """Commands that take or refuse other arguments in 7.2."""
-COMPARED_WITH_7_2 = ("x", "function", "fcall")
+COMPARED_WITH_7_2 = ("x", "function", "fcall", "acl", "client|tracking", "client|caching")
 """Commands that begin like this are spoiled by their own chapters."""
 
 UNORDERED = {b"SMEMBERS", b"SUNION", b"SINTER", b"SDIFF", b"HKEYS", b"HVALS", b"HGETALL"}

@@ -1,0 +1,217 @@
+"""A selector: one set of commands, keys and channels that may be used together.
+
+A selector begins with no permissions.  Rules are applied to it from left to right:
+
+    +get  -config|set     allow or forbid a command or a subcommand       ~cache:*     allow reading and writing these keys
+    +@read  -@dangerous   allow or forbid a category of commands          %R~log:*     allow reading them; %W~ writing
+    +select|0             allow a command with this first argument        &news.*      allow these channels
+
+No command has code of its own for this.  Its categories, and what it does to which of its arguments, are in command_facts.py.
+
+Source: Redis 7.2 `acl.c`; documentation, "ACL".  Next: users.py.
+"""
+
+from __future__ import annotations
+
+import enum
+import re
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field
+from functools import cache
+from typing import NamedTuple
+
+from miniredis.command import COMMANDS, Command, Flag, named
+from miniredis.command_facts import CATEGORIES, categories, keys_and_flags, names_keys
+from miniredis.glob import matches
+from miniredis.wire.requests import Request
+
+READ, WRITE = 1, 2
+KEY_PREFIXES = {READ: b"%R~", WRITE: b"%W~", READ | WRITE: b"~"}
+ALIASES = {b"allkeys": b"~*", b"allchannels": b"&*", b"allcommands": b"+@all", b"nocommands": b"-@all"}
+
+CHANNEL_ARGUMENTS = {
+    "publish": slice(1, 2), "spublish": slice(1, 2),
+    "subscribe": slice(1, None), "ssubscribe": slice(1, None), "psubscribe": slice(1, None),
+}  # fmt: skip
+
+ABSENT_COMMANDS = {
+    b"asking", b"cluster", b"failover", b"migrate", b"module", b"psync", b"readonly", b"readwrite", b"replconf",
+    b"replicaof", b"restore-asking", b"slaveof", b"sync",
+}  # fmt: skip
+"""Commands of Redis that this server does not have.  Rules may name them, so that the users of a real server can be
+loaded."""
+
+SYNTAX_ERROR = "Syntax error"
+UNKNOWN_NAME = "Unknown command or category name in ACL"
+AFTER_EVERYTHING = (
+    "Adding a pattern after the * pattern (or the 'all{0}' flag) is not valid and does not have any effect. "
+    "Try 'reset{0}' to start with an empty list of {1}"
+)
+
+
+class Reason(enum.IntEnum):
+    """Why a request is denied.  If several selectors deny it, the client is told the highest reason."""
+
+    COMMAND = 1
+    KEY = 2
+    AUTH = 3
+    CHANNEL = 4
+
+
+class Denial(NamedTuple):
+    """What a user may not use.  `name` is the command, key or channel; `position` says which of several it is."""
+
+    reason: Reason
+    position: int
+    name: bytes
+
+
+@dataclass(slots=True)
+class Selector:
+    """The permissions that a list of rules has given."""
+
+    all_channels: bool = False
+    channels: dict[bytes, None] = field(default_factory=dict)  # patterns, in the order of the rules
+    all_keys: bool = False
+    keys: dict[bytes, int] = field(default_factory=dict)  # pattern -> READ, WRITE or both
+    all_commands: bool = False  # the answer for a command that is not in `commands`
+    commands: dict[str, bool] = field(default_factory=dict)
+    first_arguments: dict[str, set[bytes]] = field(default_factory=dict)
+    command_rules: list[bytes] = field(default_factory=list)  # the rules since +@all or -@all, for `describe`
+
+    # -- applying rules -------------------------------------------------------------------------------------------
+
+    def apply(self, rule: bytes) -> None:
+        """Apply one rule.  Raises ValueError with the reason if it is not valid."""
+        word = ALIASES.get(rule.lower(), rule.lower())
+        if word in (b"~*", b"resetkeys"):
+            self.all_keys, self.keys = word == b"~*", {}
+        elif word in (b"&*", b"resetchannels"):
+            self.all_channels, self.channels = word == b"&*", {}
+        elif word in (b"+@all", b"-@all"):
+            self.all_commands, self.commands, self.first_arguments, self.command_rules = word == b"+@all", {}, {}, []
+        elif rule.startswith((b"~", b"%")):
+            self._allow_keys(rule)
+        elif rule.startswith(b"&"):
+            if self.all_channels:
+                raise ValueError(AFTER_EVERYTHING.format("channels", "channels"))
+            self.channels[_one_word(rule[1:])] = None
+        elif rule.startswith((b"+", b"-")):
+            self._apply_to_commands(word)
+        else:
+            raise ValueError(SYNTAX_ERROR)
+
+    def _allow_keys(self, rule: bytes) -> None:
+        if self.all_keys:
+            raise ValueError(AFTER_EVERYTHING.format("keys", "patterns"))
+        prefix, _, pattern = rule.partition(b"~")
+        access = {b"%R": READ, b"%W": WRITE, b"": READ | WRITE, b"%RW": READ | WRITE, b"%WR": READ | WRITE}.get(
+            prefix.upper()
+        )
+        if access is None:
+            raise ValueError(SYNTAX_ERROR)
+        self.keys[_one_word(pattern)] = self.keys.get(pattern, 0) | access
+
+    def _apply_to_commands(self, rule: bytes) -> None:
+        """Apply a rule in lower case that begins with + or -."""
+        allow, name = rule.startswith(b"+"), rule[1:]
+        head, _, argument = name.rpartition(b"|")
+        if name.startswith(b"@") and (category := name[1:].decode("latin-1")) in CATEGORIES:
+            self._set(commands_in(category), allow)
+        elif (row := named(name)) is not None:
+            self._set([row], allow)
+        elif allow and (row := named(head)) is not None:
+            if row.parent is not None:
+                raise ValueError("Allowing first-arg of a subcommand is not supported")
+            if not argument or row.subcommands:
+                raise ValueError(UNKNOWN_NAME if argument else SYNTAX_ERROR)
+            self.first_arguments.setdefault(row.name, set()).add(argument)
+        elif (head or name) not in ABSENT_COMMANDS or not re.fullmatch(rb"[a-z-]+", argument):
+            raise ValueError(UNKNOWN_NAME)
+        # The rule overrides the earlier ones for the same name and for its subcommands, so the list does not grow for ever.
+        kept = [old for old in self.command_rules if not (old[1:] + b"|").startswith(name + b"|")]
+        self.command_rules = [*kept, _one_word(rule)]
+
+    def _set(self, rows: Iterable[Command], allow: bool) -> None:
+        for row in rows:
+            self.first_arguments.pop(row.name, None)
+            for affected in (row, *row.subcommands.values()):
+                self.commands[affected.name] = allow
+
+    def describe(self) -> dict[str, bytes]:
+        """Return rules that would give these permissions: those for commands, those for keys, and those for channels."""
+        keys = [KEY_PREFIXES[access] + pattern for pattern, access in self.keys.items()]
+        return {
+            "commands": b" ".join([b"+@all" if self.all_commands else b"-@all", *self.command_rules]),
+            "keys": b"~*" if self.all_keys else b" ".join(keys),
+            "channels": b"&*" if self.all_channels else b" ".join(b"&" + pattern for pattern in self.channels),
+        }
+
+    # -- checking requests ----------------------------------------------------------------------------------------
+
+    def check(self, command: Command, request: Request) -> Denial | None:
+        """Return the first thing in `request` that this selector does not allow, or None if it allows everything."""
+        if not self._allows_command(command) and not (
+            len(request) > 1 and request[1].lower() in self.first_arguments.get(command.name, ())
+        ):
+            return Denial(Reason.COMMAND, 0, command.name.encode())
+        if not self.all_keys and names_keys(command):
+            for position, (key, flags) in enumerate(keys_and_flags(command, request)):
+                if not self._allows_key(key, _access_of(flags)):
+                    return Denial(Reason.KEY, position, key)
+        if command.name in CHANNEL_ARGUMENTS:
+            for position, channel in enumerate(request[CHANNEL_ARGUMENTS[command.name]]):
+                if not self.allows_channel(channel, is_pattern=command.name == "psubscribe"):
+                    return Denial(Reason.CHANNEL, position, channel)
+        return None
+
+    def always_allows(self, command: Command) -> bool:
+        """Return whether `command` is allowed whatever its arguments are."""
+        return (
+            self._allows_command(command)
+            and (self.all_keys or not names_keys(command))
+            and (self.all_channels or command.name not in CHANNEL_ARGUMENTS)
+        )
+
+    def allows_channel(self, channel: bytes, *, is_pattern: bool = False) -> bool:
+        """Return whether a channel is allowed.  A pattern of PSUBSCRIBE must be equal to an allowed pattern."""
+        if self.all_channels:
+            return True
+        return channel in self.channels if is_pattern else any(_fits(pattern, channel) for pattern in self.channels)
+
+    def _allows_command(self, command: Command) -> bool:
+        """Return whether the rules allow `command`.  AUTH and the like cannot be forbidden."""
+        return self.commands.get(command.name, self.all_commands) or bool(command.flags & Flag.NO_AUTH)
+
+    def _allows_key(self, key: bytes, needed: int) -> bool:
+        return any(access & needed == needed and _fits(pattern, key) for pattern, access in self.keys.items())
+
+
+def commands_in(category: str) -> Iterator[Command]:
+    """Yield the commands and subcommands of a category, such as `read`."""
+    for parent in dict.fromkeys(COMMANDS.values()):
+        for row in (parent, *dict.fromkeys(parent.subcommands.values())):
+            if f"@{category}" in categories(row):
+                yield row
+
+
+def has_spaces(word: bytes) -> bool:
+    """Return whether `word` has white space or a zero byte, so that it could not be read back from a file."""
+    return re.search(rb"[\s\0]", word) is not None
+
+
+def _fits(pattern: bytes, name: bytes) -> bool:
+    """Return whether a key or channel matches a pattern.  As in Redis, the empty name matches only the empty pattern."""
+    return matches(pattern, name) if name else not pattern
+
+
+def _one_word(word: bytes) -> bytes:
+    if has_spaces(word):
+        raise ValueError(SYNTAX_ERROR)
+    return word
+
+
+@cache
+def _access_of(flags: tuple[str, ...]) -> int:
+    """Return the permission that the flags of a key need.  A command such as STRLEN needs neither READ nor WRITE."""
+    return (READ if "access" in flags else 0) | (WRITE if {"insert", "update", "delete"} & set(flags) else 0)

@@ -1,0 +1,160 @@
+"""Permissions where one connection with random requests cannot look: other clients, pipelines, waiting, and the log."""
+
+from random import Random
+
+import pytest
+
+from miniredis.command import COMMANDS, READONLY, WRITE
+from miniredis.command_facts import keys_and_flags, names_keys
+from miniredis.usage import arguments_of
+from tests.miniredis.engine_fixtures import NOTHING, Redis
+from tests.miniredis.persistence.kept_engine import killed_and_started, new_disk, started
+from tests.oracles.generators import usage
+
+NO_KEY = "NOPERM No permissions to access a key"
+NO_AUTH = "NOAUTH Authentication required."
+
+
+@pytest.fixture
+def redis():
+    return Redis()
+
+
+def alice(redis, rules="+@all ~* &*"):
+    client = redis.connect()
+    assert (redis.ask(f"ACL SETUSER alice on >pw {rules}"), redis.ask("AUTH alice pw", client=client)) == ("OK", "OK")
+    return client
+
+
+@pytest.mark.parametrize("change", [b"AUTH alice pw", b"ACL SETUSER default resetkeys"])
+def test_a_change_holds_for_the_next_request_of_the_same_pipeline(redis, change):
+    alice(redis, "+@all ~a")
+    redis.client.run([[b"GET", b"k"], change.split(), [b"GET", b"k"], [b"gEt", b"k"]])
+    assert redis.heard(redis.client) == (None, "OK", NO_KEY, NO_KEY)
+
+
+@pytest.mark.parametrize(("change", "heard"), [("SETUSER alice resetkeys", NO_KEY), ("DELUSER alice", NOTHING)])
+def test_a_waiting_client_gets_nothing_after_it_has_lost_the_permission(redis, change, heard):
+    client = alice(redis)
+    redis.ask("BLPOP jobs 0", client=client)
+    redis.ask(f"ACL {change}")
+    redis.ask("RPUSH jobs wash")
+    assert (redis.heard(client), redis.ask("LLEN jobs")) == (heard, 1)
+
+
+def test_the_client_of_a_removed_user_does_not_become_a_new_user_of_that_name(redis):
+    client = alice(redis)
+    redis.ask("ACL DELUSER alice")
+    alice(redis)
+    redis.ask("SET k v", client=client)
+    assert (client.closing, redis.ask("GET k")) == ("ACL", None)
+
+
+@pytest.mark.parametrize(
+    ("line", "closing"),
+    [
+        ("SUBSCRIBE news", None),
+        ("SUBSCRIBE x", "ACL"),
+        ("SSUBSCRIBE x", "ACL"),
+        ("PSUBSCRIBE n*", None),
+        ("PSUBSCRIBE *", "ACL"),
+    ],
+)
+def test_a_subscriber_is_closed_when_its_channel_is_taken_away(redis, line, closing):
+    client = alice(redis)
+    redis.ask(line, client=client)
+    redis.ask("ACL SETUSER alice resetchannels &n*")
+    assert (client.closing, redis.ask("PUBLISH x secret")) == (closing, 0)
+
+
+@pytest.mark.parametrize("rule", ["off", ">pw"])
+def test_closing_the_default_user_concerns_new_and_reset_connections(redis, rule):
+    redis.ask("ACL SETUSER default", rule)
+    assert redis.ask("PING", client=redis.connect()) == NO_AUTH
+    assert [redis.ask(line) for line in ("PING", "RESET", "PING")] == ["PONG", "RESET", NO_AUTH]
+
+
+def test_a_config_set_that_fails_leaves_the_passwords_as_they_were(redis):
+    def refuse(settings):
+        if settings.port == 1:
+            raise ValueError("taken")
+
+    redis.engine.settings.on_change(refuse)
+    redis.ask("ACL SETUSER default >pw")
+    before = redis.ask("ACL LIST")
+    assert redis.ask("CONFIG SET requirepass other port 1").endswith("taken")
+    assert redis.ask("ACL LIST") == before
+
+
+def test_a_function_has_the_permissions_of_its_caller(redis):
+    redis.ask(
+        "FUNCTION LOAD", "#!lua name=l\nredis.register_function('f', function() return redis.pcall('incr', 'n') end)"
+    )
+    assert (
+        redis.ask("FCALL f 0", client=alice(redis, "+@all"))
+        == "ERR ACL failure in script: No permissions to access a key"
+    )
+    assert redis.ask("FCALL f 0") == 1
+
+
+def test_a_rule_holds_for_a_renamed_command():
+    redis = Redis(rename_command=(("GET", "FETCH"),))
+    reply = redis.ask("FETCH k", client=alice(redis, "+@all ~* -get"))
+    assert reply == "NOPERM User alice has no permissions to run the 'get' command"
+
+
+@pytest.mark.parametrize(
+    "line",
+    ["GEORADIUS a 0 0 1 km STORE a STORE b", "SORT a STORE a STORE b", "XREADGROUP NOACK GROUP a streams STREAMS b >"],
+)
+def test_a_repeated_keyword_hides_no_key(redis, line):
+    assert redis.ask(line, client=alice(redis, "+@all ~a ~STREAMS")) == NO_KEY
+
+
+def test_no_command_looks_at_a_key_that_access_control_does_not_see(redis):
+    """SORT is left out, because it checks its patterns itself."""
+    looked_at = set()
+
+    class Watched(dict):
+        def get(self, key):
+            looked_at.add(key)
+            return super().get(key)
+
+    redis.client.database.values, redis.client.in_exec = Watched(), True  # inside EXEC no command waits
+    random = Random(1)
+    rows = {row.name: row for parent in COMMANDS.values() for row in (parent, *parent.subcommands.values())}
+    for row in rows.values():
+        if row.flags & (READONLY | WRITE) and "key" in row.usage.split() and not row.name.startswith("sort"):
+            assert names_keys(row), row.name
+            for _ in range(30):
+                request = usage.spoiled(random, row, arguments_of(row.usage, 1 + row.name.count("|")))
+                looked_at.clear()
+                if row.accepts(len(request)):
+                    redis.client.carry_out(row, request)
+                    assert looked_at <= {key for key, _ in keys_and_flags(row, request)}, request
+
+
+async def test_the_log_is_replayed_whatever_the_default_user_may_do():
+    server = await started(new_disk(), appendonly=True)
+    for line in ("RPUSH ids 1", "SET name:1 Ada", "SORT ids GET name:* STORE names"):
+        server.ask(line)
+    server = await killed_and_started(server, appendonly=True, user=(("default", "off"),))
+    assert list(server.data()[0][b"names"]) == [b"Ada"]
+
+
+def test_the_acl_log_is_bounded_and_counts_repetitions_within_a_minute():
+    redis = Redis(acllog_max_len=2)
+    for name, pause_ms in (("a", 0), ("b", 60_000), ("b", 60_001), ("b", 0)):
+        redis.ask(f"AUTH {name} wrong")
+        redis.advance(pause_ms)
+    assert [(entry[9], entry[1]) for entry in redis.ask("ACL LOG")] == [("b", 1), ("b", 2)]
+
+
+def test_the_slow_log_shows_no_password():
+    redis = Redis(slowlog_log_slower_than=0)
+    redis.ask("ACL SETUSER alice >pw")
+    assert redis.ask("SLOWLOG GET")[0][3] == ["ACL", "SETUSER", "(redacted)", "(redacted)"]
+
+
+def test_generated_passwords_do_not_follow_from_the_seed_of_the_engine():
+    assert Redis().ask("ACL GENPASS") != Redis().ask("ACL GENPASS")
