@@ -181,7 +181,11 @@ class Waiting:
                 break  # the clients before this one took all, or the key has expired
             blocked = self.sessions.get(session)
             if blocked is not None and (type(value) is blocked.wait.kind or blocked.wait.needs_keys):
+                session.held_pushes = []
                 self._try_again(session, blocked)
+                session.release_pushes()
+                if session.out:
+                    session.schedule()
 
     def _try_again(self, session: Session, blocked: Blocked) -> None:
         engine = self.engine

@@ -83,7 +83,9 @@ class Command:
         "most",
         "name",
         "parent",
+        "reads",
         "redact",
+        "runs_program",
         "since",
         "subcommands",
         "takes_session",
@@ -97,6 +99,8 @@ class Command:
         self.usage = ""
         self.flags = Flag(0)
         self.writes = False  # WRITE in flags, for the hot path: a look at an IntFlag takes 0.3 µs
+        self.reads = False  # READONLY in flags
+        self.runs_program = name.startswith(("eval", "fcall"))
         self.since = "1.0.0"
         self.arity = -2  # n exactly, -n at least, the name included
         self.fewest, self.most = 1, 0  # the same for the hot path; nothing is between them for a container
@@ -176,7 +180,7 @@ def command(
                     child.parent = row
             _register(COMMANDS, row, words[0].encode())
         row.usage, row.flags, row.since = usage, flags, since
-        row.writes = bool(flags & Flag.WRITE)
+        row.writes, row.reads = bool(flags & Flag.WRITE), bool(flags & Flag.READONLY)
         row.arity = arity_of(usage) if arity is None else arity
         if not row.subcommands:
             row.fewest, row.most = abs(row.arity), row.arity if row.arity > 0 else 2**31

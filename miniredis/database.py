@@ -4,7 +4,7 @@ Every command reaches its data through here, so four duties are met in one place
 
     expiry      a key whose time has come is gone for whoever looks, whether or not it was removed yet
     recency     each look-up stamps the key, for OBJECT IDLETIME and for eviction
-    watching    a change marks the transactions that WATCH the key
+    watching    a change marks the transactions that WATCH the key, and reaches the clients that have cached it
     telling     a change counts as dirty, goes to keyspace subscribers and wakes who waits for the key
 
 Reading and writing look-ups differ in what they count: only reading makes hits and misses.
@@ -214,9 +214,8 @@ class Database:
         engine = self.engine
         values, touched, stamp = self.values, self.touched, engine.first_stamp
         keys = pairs[::2]
-        if (
-            self.expires or self.watchers or self.blocked or engine.weighing or engine.notifying or engine.counting_uses
-        ):  # fmt: skip
+        observed = engine.weighing or engine.notifying or engine.counting_uses or engine.tracked
+        if observed or self.expires or self.watchers or self.blocked:
             for key, value in zip(keys, pairs[1::2], strict=True):
                 self.store(key, value)
                 self.changed(key, "set")
@@ -276,8 +275,8 @@ class Database:
         """Tell that `key` was changed: `event` as keyspace notifications call it, `count` for the save points."""
         engine = self.engine
         engine.dirty += count
-        if self.watchers and key in self.watchers:
-            self.touch_watchers(key)
+        if self.watchers or engine.tracked:
+            self.invalidate(key)
         if engine.weighing:
             engine.weigh(self, key)
         if engine.notifying:
@@ -286,7 +285,7 @@ class Database:
     def metadata_changed(self, key: bytes, event: str | None = None, count: int = 1) -> None:
         """Note a change to the groups or counters of the stream at `key`.
 
-        The change must be saved like any other.  But the entries are the same, so it does not break WATCH.
+        The change must be saved like any other.  But the entries are the same, so it concerns neither WATCH nor caches.
         """
         engine = self.engine
         engine.dirty += count
@@ -295,10 +294,15 @@ class Database:
         if engine.notifying and event is not None:
             engine.notify(event, key, self.index)
 
-    def invalidate(self, key: bytes) -> None:
-        """Tell the clients that rely on what they have read of `key` that it is out of date."""
+    def invalidate(self, key: bytes, *, expired: bool = False) -> None:
+        """Tell the clients that rely on what they have read of `key` that it is out of date.
+
+        If the key has `expired`, the change does not count as the work of the client whose command is running.
+        """
         if self.watchers:
             self.touch_watchers(key)
+        if self.engine.tracked:
+            self.engine.tracking.invalidate(key, None if expired else self.engine.session)
 
     def wake(self, key: bytes) -> None:
         """Let the commands that wait for `key` try again when the running command has ended."""
@@ -392,7 +396,7 @@ class Database:
         engine = self.engine
         self.delete(key)
         engine.expired_keys += 1
-        self.invalidate(key)
+        self.invalidate(key, expired=True)
         if engine.notifying:
             engine.notify("expired", key, self.index)
         engine.propagate(self.index, (self._name_of_expiry(), key))

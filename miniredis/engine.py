@@ -36,6 +36,7 @@ from miniredis.pubsub import PubSub
 from miniredis.scripting.functions import Functions
 from miniredis.slowlog import Slowlog
 from miniredis.stats import EXACT_US, Rates, Stats
+from miniredis.tracking import Tracking
 from miniredis.wire.replies import Status
 from miniredis.wire.requests import Request
 from serving.clock import Clock
@@ -93,6 +94,7 @@ class Engine:
         self.dirty = 0  # changes since the last snapshot
         self.pending: Unit = []
         self.request: Request = ()  # what the client said, while a command runs on the careful road
+        self.session: Session | None = None  # who said it
         self.replaced = False  # the running command said itself what is to be written down
         self.propagate_to: Callable[[Unit], None] | None = None  # the append-only file, once it is open
 
@@ -103,6 +105,8 @@ class Engine:
         self.waiting = Waiting(self)
         self.to_flush: list[Session] = []
         self.pubsub = PubSub(self)
+        self.tracking = Tracking(self)
+        self.tracked = False  # whether `tracking` must hear of reads and changes
         self.notifications = Notifications(self)
         self.slowlog = Slowlog(self)
         self.latency = LatencyMonitor(self)
@@ -126,6 +130,7 @@ class Engine:
         self.serve_while_busy: Callable[[], None] = lambda: None  # the shell: answer others while a script runs
         self.take_settings(settings)
         settings.on_change(self.take_settings)
+        settings.on_change(lambda _: self.tracking.end_turn(), "tracking-table-max-keys")
         settings.on_change(lambda _: self.eviction.configure(), "maxmemory", "maxmemory-policy")
 
     @cached_property
@@ -169,6 +174,7 @@ class Engine:
         dirty = self.dirty
         database = session.database
         self.replaced = False
+        outer_session, self.session = self.session, session  # calls nest in EXEC and in scripts
         try:
             skip = 2 if command.parent is not None else 1
             reply = command.handler(session if command.takes_session else database, *request[skip:])  # type: ignore[misc]
@@ -176,6 +182,11 @@ class Engine:
             reply = error
         except Exception as error:
             reply = self.fault(command, error)
+        self.session = outer_session
+        if (
+            self.tracked and command.reads and not command.runs_program
+        ):  # of a program, the commands that it calls count
+            self.tracking.note_read(session.client, command.keys(request))
         if self.monitors and not (session.blocked or command.flags & (Flag.SKIP_MONITOR | Flag.ADMIN)):
             self.feed_monitors(session, command.shown(request))
         if self.dirty != dirty and not self.replaced and command.writes:
@@ -220,6 +231,13 @@ class Engine:
         unit, self.pending = self.pending, []
         if self.propagate_to is not None:
             self.propagate_to(unit)
+
+    def take_scheduled(self) -> list[Session]:
+        """Return the sessions that have something to send at the end of this turn, and begin a new list."""
+        if self.tracked:
+            self.tracking.end_turn()
+        sessions, self.to_flush = self.to_flush, []
+        return sessions
 
     def abandon_unit(self) -> None:
         """Forget what the running script has written, and write nothing down from now on: the server ends."""

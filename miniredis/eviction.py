@@ -54,6 +54,7 @@ EXPIRY_OVERHEAD = 90
 ELEMENT_OVERHEAD = 8  # a pointer in a deque; what a dict takes, its getsizeof tells
 SCORED_OVERHEAD = 8 + 56 + 24  # of a sorted set: a place in the list, the pair, the score
 SAMPLES = 5
+EMPTY_BYTES = 16  # the least that a server uses: `maxmemory 1` is the usual way to make an empty Redis refuse writes
 
 # A dict that maps a million keys to a million distinct ints holds 28 MB of ints; weights in steps of 16 are shared.
 STEPS = [step * 16 for step in range(4096)]
@@ -137,10 +138,10 @@ class Eviction:
     def used(self) -> int:
         """Bytes of data: as booked while `maxmemory` is set, else by a sample of keys from each database."""
         databases = self.engine.databases
-        expiries = sum(len(database.expires) for database in databases) * EXPIRY_OVERHEAD
+        others = sum(len(database.expires) for database in databases) * EXPIRY_OVERHEAD + self.engine.functions.weight
         if self.engine.weighing:
-            return self.booked + expiries
-        return expiries + sum(self._sampled(database) for database in databases if database.values)
+            return max(self.booked + others, EMPTY_BYTES)
+        return others + sum(self._sampled(database) for database in databases if database.values)
 
     def _sampled(self, database: Database) -> int:
         count = len(database.values)

@@ -215,7 +215,7 @@ MEMORY = [
     Unused("active-defrag-threshold-upper", Integer, 100, "Per cent of waste for full effort.", minimum=0,
            maximum=1000),
     Unused("active-defrag-max-scan-fields", Integer, 1000, "Elements moved at once.", minimum=1, maximum=LONG_MAX),
-    Unused("tracking-table-max-keys", Integer, 1000000, "Keys that clients may track.", minimum=0,
+    Option("tracking-table-max-keys", Integer, 1000000, "Keys whose readers are remembered; 0 is no limit.", minimum=0,
            maximum=LONG_MAX),
 ]  # fmt: skip
 

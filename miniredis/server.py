@@ -432,8 +432,7 @@ class Server:
         """Send what sessions have to say that were not asked, and let those go on that were served."""
         engine = self.engine
         while engine.to_flush:
-            sessions, engine.to_flush = engine.to_flush, []
-            for session in sessions:
+            for session in engine.take_scheduled():
                 session.wake.flush_session()
 
     def close_after_answer(self, client: Client) -> None:

@@ -2,9 +2,10 @@
 
 Requests go in by `run`; replies collect in `out`, where the shell takes them after each turn.  Two roads lead through
 `run`.  Nearly every command of a nearly every client takes the fast one: look up, run, encode.  Whoever is in a
-transaction, subscribed, not yet authenticated, or talks to a server that is loading, full or watched by MONITOR, takes
-the careful one, which asks Redis's questions in Redis's order (`server.c`, processCommand), because the order decides
-which error is seen.  A request also takes the careful road if its user's permissions depend on its arguments.
+transaction, subscribed, tracking keys, not yet authenticated, or talks to a server that is loading, full or watched by
+MONITOR, takes the careful one, which asks Redis's questions in Redis's order (`server.c`, processCommand), because the
+order decides which error is seen.  A request also takes the careful road if its user's permissions depend on its
+arguments.
 """
 
 from __future__ import annotations
@@ -24,6 +25,7 @@ from miniredis.wire.requests import Request
 if TYPE_CHECKING:
     from miniredis.database import Database
     from miniredis.engine import Engine
+    from miniredis.tracking import Tracker
 
 SUBSCRIBING = {"subscribe", "ssubscribe", "psubscribe", "unsubscribe", "sunsubscribe", "punsubscribe"}
 """What answers by pushes, one per channel."""
@@ -79,6 +81,7 @@ class Session:
         self.patterns: dict[bytes, None] = {}
         self.shard_channels: dict[bytes, None] = {}
 
+        self.tracker: Tracker | None = None  # after CLIENT TRACKING ON
         self.held_pushes: list[bytes] | None = None  # while a command runs: what follows its reply
         self.reply_mode = "on"  # CLIENT REPLY: on, off, skip (this one), skip next, skip both
         self.name = b""
@@ -186,7 +189,7 @@ class Session:
     def _run_carefully(self, request: Request) -> None:
         engine = self.engine
         command = find(request, engine.commands)
-        if command is not None and command.name.startswith(("eval", "fcall")):
+        if command is not None and command.runs_program:
             command = engine.scripts.declared(command, request)  # a `#!lua flags=` line says what the script does
         self.last_command = "NULL" if command is None or unknown_below(command, request) else command.name
         try:
@@ -206,11 +209,11 @@ class Session:
         else:
             self._perform(command, request)
         if not self.blocked:
-            self._end_skip()
+            self._end_command()
 
     def _perform(self, command: Command, request: Request) -> None:
         engine = self.engine
-        if self.subscriptions or self.in_transaction:
+        if self.subscriptions or self.in_transaction or self.tracker:
             self.held_pushes = []
         if self.no_touch and command.name != "touch":
             engine.touching = False
@@ -224,9 +227,13 @@ class Session:
             self.reply(reply)  # before those whom this command serves: their replies are later in time
             engine.end_unit()
         if self.held_pushes is not None:
-            for push in self.held_pushes:
-                self._say(push)
-            self.held_pushes = None
+            self.release_pushes()
+
+    def release_pushes(self) -> None:
+        """Send the pushes that were held back until the reply of this client's own command."""
+        held, self.held_pushes = self.held_pushes, None
+        for push in held or ():
+            self._say(push)
 
     def carry_out(self, command: Command, request: Request) -> Any:
         """Run a command that may run, and enter it into the statistics.  Returns the reply's value, or a Wait.
@@ -254,7 +261,7 @@ class Session:
             self.transaction_failed = True
         self.engine.stats.count_error(error.code)
         self.reply(error)
-        self._end_skip()
+        self._end_command()
 
     def _check(self, command: Command | None, request: Request) -> None:
         """Whether `request` may be carried out, or queued, now.  Raises the error that Redis would give first."""
@@ -356,8 +363,10 @@ class Session:
                 return
         out.append(data)
 
-    def _end_skip(self) -> None:
-        """A command is over: CLIENT REPLY SKIP concerns the one after it, and that one alone."""
+    def _end_command(self) -> None:
+        """A command is over: CLIENT REPLY SKIP and CLIENT CACHING concern the one after them, and that one alone."""
+        if self.tracker and not self.in_transaction and not self.last_command.startswith("client|"):
+            self.tracker.caching_said = False
         if self.reply_mode in ("skip next", "skip both"):
             self.reply_mode = "skip"
         elif self.reply_mode == "skip":
@@ -398,8 +407,7 @@ class Session:
         """A command that waited has its reply; what came meanwhile is carried out at the end of this turn."""
         self.blocked = False
         self.reply(reply)
-        if self.reply_mode != "on":
-            self._end_skip()
+        self._end_command()
         self.schedule()
 
     def close(self, reason: str) -> None:
@@ -412,6 +420,7 @@ class Session:
         self.account = User(self.account.name)
         self.engine.waiting.leave(self)
         self.engine.stop_monitor(self)
+        self.engine.tracking.stop(self)
         self._leave_channels()
         self.settle()
         self.close("ACL")
@@ -457,6 +466,7 @@ class Session:
             or bool(self.output_limit)
             or bool(self.subscriptions)
             or self.no_touch
+            or self.tracker is not None
         )
         self.fast_commands = {} if self.careful else self.engine.acl.unchecked_commands(self.account)
 
@@ -471,6 +481,7 @@ class Session:
         if self.monitoring:
             self.monitoring = False
             engine.stop_monitor(self)
+        engine.tracking.stop(self)
         self.select(0)
         self.speak(2)
         self.name = b""
@@ -525,6 +536,7 @@ class Session:
         self.end_transaction()
         self._leave_channels()
         engine.stop_monitor(self)
+        engine.tracking.forget(self)
         engine.sessions.pop(self.id, None)
 
     def _leave_channels(self) -> None:

@@ -27,6 +27,7 @@ CHAPTERS = (
     "functions",
     "connection",
     "clients",
+    "tracking",
     "acl",
     "databases",
     "server",

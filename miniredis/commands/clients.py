@@ -69,13 +69,26 @@ def client_setinfo(session: Session, attribute: bytes, value: bytes) -> Status:
 @command("CLIENT GETREDIR", CALM, since="6.0.0", group="connection")
 def client_getredir(session: Session) -> int:
     """Which client gets the invalidation messages; -1: tracking is off.  O(1)."""
-    return -1
+    return -1 if session.tracker is None else session.tracker.redirect
 
 
 @command("CLIENT TRACKINGINFO", CALM, since="6.2.0", group="connection")
 def client_trackinginfo(session: Session) -> dict[bytes, Any]:
-    """How this connection tracks keys: not at all.  O(1)."""
-    return {b"flags": SetReply([b"off"]), b"redirect": -1, b"prefixes": []}
+    """Describe how this connection tracks keys.  O(N) in its prefixes."""
+    tracker = session.tracker
+    if tracker is None:
+        return {b"flags": SetReply([b"off"]), b"redirect": -1, b"prefixes": []}
+    flags = {
+        b"on": True,
+        b"bcast": tracker.broadcast,
+        b"optin": tracker.opt_in,
+        b"caching-yes": tracker.opt_in and tracker.caching_said,
+        b"optout": tracker.opt_out,
+        b"caching-no": tracker.opt_out and tracker.caching_said,
+        b"noloop": tracker.no_loop,
+        b"broken_redirect": tracker.redirect_broken,
+    }
+    return {b"flags": SetReply(filter(flags.get, flags)), b"redirect": tracker.redirect, b"prefixes": tracker.prefixes}
 
 
 @command("CLIENT REPLY <ON | OFF | SKIP>", CALM, since="3.2.0", group="connection")
@@ -158,6 +171,9 @@ def flags_of(session: Session) -> str:
         ("P", session.subscriptions),
         ("x", session.in_transaction),
         ("b", session.blocked),
+        ("t", session.tracker),
+        ("R", session.tracker and session.tracker.redirect_broken),
+        ("B", session.tracker and session.tracker.broadcast),
         ("d", session.transaction_broken),
         ("c", session.closing),
         ("U", session.address.endswith(":0")),
@@ -198,7 +214,7 @@ def line_of(session: Session) -> str:
         "events": "rw" if unsent else "r",
         "cmd": session.last_command,
         "user": session.user,
-        "redir": -1,
+        "redir": client_getredir(session),
         "resp": session.protocol,
         "lib-name": session.library_name.decode(),
         "lib-ver": session.library_version.decode(),

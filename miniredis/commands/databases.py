@@ -29,6 +29,7 @@ def flushdb(db: Database, *how: bytes) -> Status:
     _check_how(how)
     dirty = db.engine.dirty
     db.engine.dirty += db.clear()
+    db.engine.tracking.invalidate_all()
     _write_down(db, (b"FLUSHDB", *how), dirty)
     return OK
 
@@ -39,6 +40,7 @@ def flushall(db: Database, *how: bytes) -> Status:
     _check_how(how)
     engine, dirty = db.engine, db.engine.dirty
     engine.dirty += sum(database.clear() for database in engine.databases)
+    engine.tracking.invalidate_all()
     engine.persistence.everything_removed()
     _write_down(db, (b"FLUSHALL", *how), dirty)
     return OK
@@ -71,6 +73,7 @@ def swapdb(session: Session, index1: bytes, index2: bytes) -> Status:
     engine.dirty += 1
     if first != second:
         engine.databases[first].swap_data(engine.databases[second])
+        engine.tracking.invalidate_all()
     return OK
 
 

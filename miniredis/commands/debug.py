@@ -259,6 +259,13 @@ def log(session: Session, text: bytes) -> Status:
     return OK
 
 
+@subcommand("SET-DISABLE-DENY-SCRIPTS", 1)
+def set_disable_deny_scripts(session: Session, switch: bytes) -> Status:
+    """Allow (1) or forbid (0) scripts to call DEBUG PROTOCOL and DEBUG SLEEP, which test suites need."""
+    session.engine.scripts.may_debug = bool(parse_integer(switch))
+    return OK
+
+
 @subcommand("PROTOCOL", 1)
 def protocol(session: Session, kind: bytes) -> Any:
     """Answer with a value of this RESP type."""

@@ -104,7 +104,7 @@ def clients(engine: Engine) -> Fields:
     yield "client_recent_max_input_buffer", max((unread for unread, _ in measured), default=0)
     yield "client_recent_max_output_buffer", max((unsent for _, unsent in measured), default=0)
     yield "blocked_clients", sum(session.blocked for session in engine.sessions.values())
-    yield "tracking_clients", 0
+    yield "tracking_clients", sum(session.tracker is not None for session in engine.tracking.keys_of)
     yield "clients_in_timeout_table", sum(blocked.timer is not None for blocked in engine.waiting.sessions.values())
     yield "total_blocking_keys", len(waiting)
     yield "total_blocking_keys_on_nokey", len(engine.waiting.needed_keys)
@@ -254,6 +254,9 @@ def stats(engine: Engine) -> Fields:
     yield "total_forks", engine.persistence.state.forks
     for field in NOT_HERE:
         yield field, 0
+    yield "tracking_total_keys", len(engine.tracking.readers)
+    yield "tracking_total_items", sum(map(len, engine.tracking.keys_of.values()))
+    yield "tracking_total_prefixes", len(engine.tracking.listeners)
     yield "unexpected_error_replies", counted.unexpected_errors
     yield "total_error_replies", counted.error_replies
     yield "dump_payload_sanitizations", 0
@@ -274,7 +277,6 @@ def stats(engine: Engine) -> Fields:
 NOT_HERE = (
     "migrate_cached_sockets", "slave_expires_tracked_keys", "active_defrag_hits", "active_defrag_misses",
     "active_defrag_key_hits", "active_defrag_key_misses", "total_active_defrag_time", "current_active_defrag_time",
-    "tracking_total_keys", "tracking_total_items", "tracking_total_prefixes",
 )  # fmt: skip
 """Figures of what this server does not do."""
 

@@ -81,7 +81,7 @@ def memory_use(engine: Engine) -> MemoryUse:
         lua=0 if scripts is None else scripts.lua_bytes(),
         scripts=0 if scripts is None else sum(len(script.text) for script in scripts.scripts.values()),
         functions_lua=engine.functions.lua_bytes(),
-        functions=sum(map(len, engine.functions.codes())),
+        functions=engine.functions.weight,
     )
 
 

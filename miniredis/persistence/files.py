@@ -522,6 +522,7 @@ class FilePersistence:
 
     def _read_again(self, steps: Iterator[None], flush: bool) -> bool:
         engine = self.engine
+        engine.tracking.invalidate_all()
         engine.loading = True
         try:
             if flush:

@@ -63,6 +63,7 @@ class Functions:
         self.engine = engine
         self.libraries: dict[bytes, Library] = {}
         self.by_name: dict[bytes, Function] = {}  # in lower case: FCALL ignores the case
+        self.weight = 0  # the bytes of their texts, which `maxmemory` counts
         self._sandbox: Sandbox | None = None
         self._deadline_us: int | None = None  # while a client's library is being run
 
@@ -103,13 +104,16 @@ class Functions:
     def delete(self, name: bytes) -> bool:
         """Remove a library with its functions.  Returns whether it existed."""
         library = self.libraries.pop(name, None)
-        for function_name in library.functions if library else ():
+        if library is None:
+            return False
+        for function_name in library.functions:
             del self.by_name[function_name]
-        return library is not None
+        self.weight -= len(library.code)
+        return True
 
     def flush(self) -> None:
         """Remove all libraries, and everything that they have left in Lua."""
-        self.libraries, self.by_name, self._sandbox = {}, {}, None
+        self.libraries, self.by_name, self.weight, self._sandbox = {}, {}, 0, None
 
     def load_is_overdue(self) -> bool:
         """Return whether the text of a library is being run, and has used up its time."""
@@ -127,6 +131,7 @@ class Functions:
             self.delete(name)
         self.libraries |= new
         self.by_name |= functions
+        self.weight += sum(len(library.code) for library in new.values())
 
     def _compile(self, code: bytes, taken: Collection[bytes]) -> Library:
         """Run the text of a library whose name must not be `taken`, and return the library.  Raises RedisError."""

@@ -80,6 +80,7 @@ class Scripts:
         self.function_request: Request = ()  # the FCALL that is running, for FUNCTION STATS
         self.caller = self.session  # whose script is running
         self.read_only = False
+        self.may_debug = False  # DEBUG SET-DISABLE-DENY-SCRIPTS
         self.memory_full = False  # when the script began
         self.wrote = False
         self.old_errors = self.new_errors = 0  # in the reply: those of commands, and those of the script itself
@@ -302,7 +303,9 @@ class Scripts:
         if command.handler is None or not command.accepts(len(request)):
             raise RedisError("ERR Wrong number of args calling Redis command from script")
         refused, changes, grows = _traits(command)
-        if refused:
+        if refused and not (
+            self.may_debug and command.name == "debug" and request[1].upper() in (b"PROTOCOL", b"SLEEP")
+        ):
             raise RedisError("ERR This Redis command is not allowed from script")
         if not self.engine.loading:  # the log of an old Redis holds scripts, which were allowed when they were written
             self.engine.acl.check(self.session, command, request)

@@ -80,8 +80,7 @@ class Redis:
     def turn(self) -> None:
         """The end of a turn, as the server does it: clients that were served go on with what they had sent."""
         while self.engine.to_flush:
-            flush, self.engine.to_flush = self.engine.to_flush, []
-            for session in flush:
+            for session in self.engine.take_scheduled():
                 session.scheduled = False
                 session.go_on()
 

@@ -21,6 +21,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
+from io import BytesIO
 from itertools import islice
 from pathlib import Path
 from random import Random
@@ -28,7 +29,7 @@ from types import ModuleType
 
 from serving.clock import SystemClock
 from tests.miniredis.engine_fixtures import Redis
-from tests.oracles.real_redis import RawClient, real_redis
+from tests.oracles.real_redis import RawClient, read_through_pushes, real_redis
 from tests.oracles.witnesses import OPTIONS as WITNESSED
 from tests.oracles.witnesses import Witnesses
 
@@ -68,7 +69,9 @@ def known_differences() -> list[Difference]:
 class Ours:
     """Our engine in this process, on the machine's clock."""
 
-    def __init__(self) -> None:
+    def __init__(self, pushes: bool = False) -> None:
+        self.pushes = pushes  # as in RawClient
+        self.unread = b""
         self.redis = Redis(enable_debug_command="yes")
         self.redis.engine.clock = SystemClock()
 
@@ -77,6 +80,9 @@ class Ours:
         if not reply:  # it waits for a key, which nobody is there to make: let its time run out
             self.redis.advance(1000)
             reply = self.redis.said(self.redis.client)
+        if self.pushes:
+            file = BytesIO(self.unread + reply)
+            reply, self.unread = read_through_pushes(file), file.read()
         return reply
 
 
@@ -120,6 +126,7 @@ def judge(chapter: ModuleType) -> Iterator[RawClient]:
         if hasattr(chapter, "NEEDS_7_2") and b"redis_version:7.2.4\r" not in real.call(b"INFO", b"server"):
             raise SystemExit("This chapter is compared with Redis 7.2.4: put its redis-server first on the PATH.")
         real.call(b"DEBUG", b"SET-ACTIVE-EXPIRE", b"0")
+        real.pushes = hasattr(chapter, "PUSHES")
         yield real
 
 
@@ -133,6 +140,11 @@ def requests_of(chapter: ModuleType, random: Random) -> Iterator[list[bytes]]:
     return chapter.requests(random) if hasattr(chapter, "requests") else iter(lambda: chapter.generate(random), None)
 
 
+def shown(chapter: ModuleType, words: Sequence[bytes], reply: bytes) -> bytes:
+    """Return as much of a reply as both servers must have in common."""
+    return chapter.masked(words, reply) if hasattr(chapter, "masked") else reply
+
+
 def compare(
     chapter: ModuleType, seed: int, count: int, real: RawClient, protocol: int = 2, *, count_each: bool = False
 ) -> int:
@@ -142,13 +154,12 @@ def compare(
     on the protocol.  The counters are compared at the end; with `count_each` they are compared after each request, which
     is slow and tells which request was counted differently.
     """
-    random, ours, known = Random(seed), Ours(), known_differences()
+    random, ours, known = Random(seed), Ours(hasattr(chapter, "PUSHES")), known_differences()
     unordered: set[bytes] = getattr(chapter, "UNORDERED", set())
     unordered_events: set[bytes] = unordered | getattr(chapter, "UNORDERED_EVENTS", set())
     takes_time: Callable[[Sequence[bytes]], bool] = getattr(chapter, "takes_time", lambda _: False)
     history: list[Sequence[bytes]] = []
     admitted = 0
-    masked = getattr(chapter, "masked", lambda _, reply: reply)
     for start in opening(chapter, protocol):
         real.call(*start)
         ours.call(*start)
@@ -156,7 +167,7 @@ def compare(
     try:
         for number, words in enumerate(islice(requests_of(chapter, random), count)):
             name = words[0].upper()
-            theirs, mine = masked(words, real.call(*words)), masked(words, ours.call(*words))
+            theirs, mine = shown(chapter, words, real.call(*words)), shown(chapter, words, ours.call(*words))
             if theirs != mine and not (name in unordered and ordered(theirs) == ordered(mine)):
                 if not any(one.covers(b" ".join(words), theirs, mine) for one in known):
                     raise Disagreement(seed, number, words, theirs, mine, history)

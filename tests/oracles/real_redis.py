@@ -14,6 +14,7 @@ import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from typing import BinaryIO
 
 
 class NoRealRedis(RuntimeError):
@@ -93,6 +94,7 @@ class RawClient:
     """Sends a request, returns the reply's bytes as they came."""
 
     process: subprocess.Popen[str]
+    pushes = False  # whether `call` returns the pushes that come before a reply together with it
 
     def __init__(self, port: int) -> None:
         self.port = port
@@ -101,29 +103,41 @@ class RawClient:
 
     def call(self, *words: bytes) -> bytes:
         self.send(words)
-        return self.reply()
+        return read_through_pushes(self.file) if self.pushes else self.reply()
 
     def send(self, words: Sequence[bytes]) -> None:
         self.socket.sendall(request(words))
 
     def reply(self) -> bytes:
         """One whole reply, nested ones included."""
-        line = self.file.readline()
-        if not line:
-            raise ConnectionError("the server closed the connection")
-        kind, rest = line[:1], line[1:-2]
-        if kind in b"$=" and rest != b"-1":
-            return line + self.file.read(int(rest) + 2)
-        if kind in b"*~>" and rest != b"-1":
-            return line + b"".join(self.reply() for _ in range(int(rest)))
-        if kind in b"%|":
-            whole = line + b"".join(self.reply() for _ in range(2 * int(rest)))
-            return whole + self.reply() if kind == b"|" else whole
-        return line
+        return read_value(self.file)
 
     def close(self) -> None:
         self.file.close()
         self.socket.close()
+
+
+def read_value(file: BinaryIO) -> bytes:
+    line = file.readline()
+    if not line:
+        raise ConnectionError("the server closed the connection")
+    kind, rest = line[:1], line[1:-2]
+    if kind in b"$=" and rest != b"-1":
+        return line + file.read(int(rest) + 2)
+    if kind in b"*~>" and rest != b"-1":
+        return line + b"".join(read_value(file) for _ in range(int(rest)))
+    if kind in b"%|":
+        whole = line + b"".join(read_value(file) for _ in range(2 * int(rest)))
+        return whole + read_value(file) if kind == b"|" else whole
+    return line
+
+
+def read_through_pushes(file: BinaryIO) -> bytes:
+    """Return the next reply, and the pushes before it."""
+    values = [read_value(file)]
+    while values[-1].startswith(b">"):
+        values.append(read_value(file))
+    return b"".join(values)
 
 
 def request(words: Sequence[bytes]) -> bytes:

@@ -17,11 +17,11 @@ from itertools import islice
 from pathlib import Path
 from random import Random
 
-from tests.oracles.comparer import Disagreement, Ours, judge, opening, requests_of
+from tests.oracles.comparer import Disagreement, Ours, judge, opening, requests_of, shown
 from tests.oracles.witnesses import EVENTS, Witnesses, events, log_of
 
 FOLDER = Path(__file__).parents[1] / "golden" / "redis"
-RECORDED = ("streams", "functions", "acl")
+RECORDED = ("streams", "functions", "acl", "tracking")
 REQUESTS = 5000
 
 
@@ -41,7 +41,7 @@ def record(name: str, protocol: int) -> None:
             real.call(*words)
         with closing(Witnesses(real, Ours().redis)) as witnesses:
             for words in islice(requests_of(chapter, Random(protocol)), REQUESTS):
-                reply = chapter.masked(words, real.call(*words))
+                reply = shown(chapter, words, real.call(*words))
                 published, logged = witnesses.real_effects()
                 print(json.dumps(as_text(words, [reply], published, timeless(logged))), file=file)
 
@@ -49,7 +49,7 @@ def record(name: str, protocol: int) -> None:
 def replay(name: str, protocol: int) -> int:
     """Send a recording's requests to our server, and return their number.  Raises Disagreement at the first difference."""
     chapter = importlib.import_module(f"tests.oracles.generators.{name}")
-    ours, history = Ours(), []
+    ours, history = Ours(hasattr(chapter, "PUSHES")), []
     for words in opening(chapter, protocol):
         ours.call(*words)
     listener = ours.redis.connect()
@@ -59,7 +59,7 @@ def replay(name: str, protocol: int) -> int:
     with lzma.open(FOLDER / f"{name}.resp{protocol}.jsonl.xz", "rt") as file:
         for request, *theirs in map(json.loads, file):
             words = [word.encode("latin-1") for word in request]
-            reply = chapter.masked(words, ours.call(*words))
+            reply = shown(chapter, words, ours.call(*words))
             mine = as_text([reply], events(ours.redis.said(listener)), timeless(log_of(ours.redis)))
             if mine != theirs:
                 raise Disagreement(protocol, len(history), words, theirs, mine, history)

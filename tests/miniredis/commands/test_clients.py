@@ -136,14 +136,13 @@ def test_no_touch_leaves_no_trace():
     assert redis("OBJECT", "IDLETIME", "k") == b":0\r\n"
 
 
-def test_tracking_is_off_and_cannot_be_switched_on_yet():
+def test_tracking_is_off_at_first():
     redis = Redis()
     redis("HELLO", 3)
     assert redis("CLIENT", "TRACKINGINFO") == (
         b"%3\r\n$5\r\nflags\r\n~1\r\n$3\r\noff\r\n$8\r\nredirect\r\n:-1\r\n$8\r\nprefixes\r\n*0\r\n"
     )
     assert redis("CLIENT", "GETREDIR") == b":-1\r\n"
-    assert redis("CLIENT", "TRACKING", "on") == b"-ERR unknown subcommand 'TRACKING'. Try CLIENT HELP.\r\n"
 
 
 def test_help_lists_the_subcommands_and_itself_last():
