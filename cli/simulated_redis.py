@@ -11,6 +11,7 @@ are where a server is most easily wrong, so both are made here, from outside:
 import asyncio
 import sys
 from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 from random import Random
 from typing import Any, cast
@@ -20,6 +21,7 @@ from miniredis.host import NoHost, ShutdownWish
 from miniredis.options import OPTIONS
 from miniredis.persistence.snapshotter import StepSnapshotter
 from miniredis.server import Server
+from scenarios.redis import Plan
 from serving.connection import Link
 from serving.open_connections import OpenConnections
 from serving.readers import read_arguments
@@ -29,6 +31,12 @@ from simulation.world import Host
 PORT = 6379
 REST_S = 0.01  # of virtual time, between two slices of reading in
 BUSY_CHANCE = 0.3  # that a script is found to be busy after one of its commands
+
+
+def streaming_plan(plan: Plan, random: Random) -> Plan:
+    """Return `plan` with SHUTDOWN among its faults, and with clients that use streams, consumer groups and functions."""
+    faults = plan.faults if "shutdown" in plan.faults else (*plan.faults, "shutdown")
+    return replace(plan, faults=faults, private_writers=1, sharing_writers=0, stream_writers=random.randint(2, 4))
 
 
 class Interruption:

@@ -243,6 +243,8 @@ class Engine:
         """Forget what the running script has written, and write nothing down from now on: the server ends."""
         self.pending = []
         self.propagate_to = None
+        for session in list(self.waiting.sessions):  # or they would be handed what the script has written
+            self.waiting.leave(session)
         self.stop_scripts()
 
     def check_memory_and_disk(self, session: Session, command: Command) -> None:

@@ -5,6 +5,7 @@
             ├─ sharing writers   counter, set, list, queues for all (redis_errands.py): nothing acknowledged may be
             │                    missing, nothing may appear twice or out of nowhere, no job may be in two places
             ├─ cache writers     keys that may be evicted, while memory is short (redis_cache.py)
+            ├─ stream writers    producers and consumers of shared streams, and functions (redis_streams.py)
             └─ nemesis           kill -9, power failure, SHUTDOWN, pause, cut, failing disk; a start; a check; and again
 
 A client that loses its connection never learns what became of its last commands, so it ends its *session* there and
@@ -30,6 +31,7 @@ from scenarios.redis_cache import CacheWriter
 from scenarios.redis_checker import DATABASES, Claim, History, Session, Unit
 from scenarios.redis_errands import Errands
 from scenarios.redis_model import Model, draw
+from scenarios.redis_streams import StreamWriter
 from scenarios.resp import Client, Command, PatientReader, Reply, ReplyError, Streams
 
 # Seconds of acknowledged writes that a power failure may take; everysec waits up to two for a slow fsync to end.
@@ -80,6 +82,8 @@ class ServerWithShutdown(Server, Protocol):
 
 
 Deed = Callable[[], Awaitable[None]]
+Role = Callable[[Client, int, int, Random], Awaitable[None]]
+"""What a writer does with one connection.  It is given its own number, and the number of the connection."""
 
 
 @dataclass(frozen=True)
@@ -102,6 +106,7 @@ class Plan:
     idle_crash_chance: float = 0.1  # that it dies once more before anybody has written again
     start_deadline_s: float = 60.0
     recovery_deadline_s: float = 30.0  # from a mended disk to writes
+    stream_writers: int = 0
 
 
 @dataclass
@@ -151,9 +156,16 @@ class Arena:
         """The whole scenario, against a server that has been started; leaves it running."""
         await self._until_ready()
         self._gate.set()
+        plan = self.plan
+        roles = (
+            [self._private_session] * plan.private_writers
+            + [self._sharing_session] * plan.sharing_writers
+            + [self._cache_session] * plan.cache_writers
+            + [self._stream_session] * plan.stream_writers
+        )
         writers = [
-            asyncio.create_task(self._writer(number, Random(self._random.getrandbits(64))))
-            for number in range(self.plan.private_writers + self.plan.sharing_writers + self.plan.cache_writers)
+            asyncio.create_task(self._writer(role, number, Random(self._random.getrandbits(64))))
+            for number, role in enumerate(roles)
         ]
         try:
             await self._nemesis(Random(self._random.getrandbits(64)))
@@ -347,7 +359,7 @@ class Arena:
 
     # The writers
 
-    async def _writer(self, number: int, random: Random) -> None:
+    async def _writer(self, role: Role, number: int, random: Random) -> None:
         turn = 0
         while not self._stopped:
             await self._gate.wait()
@@ -356,12 +368,7 @@ class Arena:
                 client = await asyncio.wait_for(Client.connected(self.server.connect), self.plan.request_deadline_s)
                 self._connected += 1
                 try:
-                    if number < self.plan.private_writers:
-                        await self._private_session(client, number, turn, random)
-                    elif number >= self.plan.private_writers + self.plan.sharing_writers:
-                        await self._cache_session(client, number, turn, random)
-                    else:
-                        await self._sharing_session(client, number, turn, random)
+                    await role(client, number, turn, random)
                 finally:
                     await client.close()
                     self._connected -= 1
@@ -450,6 +457,19 @@ class Arena:
                 return
             await asyncio.sleep(random.uniform(0, self.plan.think_s))
 
+    async def _stream_session(self, client: Client, number: int, turn: int, random: Random) -> None:
+        writer = StreamWriter(client, self.history.streams, b"writer_%d_%d" % (number, turn), random, self._now)
+        serial = 0
+        while self._gate.is_set():
+            serial += 1
+            try:
+                async with asyncio.timeout(self.plan.request_deadline_s):
+                    await writer.act(b"%d-%d-%d" % (number, turn, serial))
+            except ReplyError as error:
+                if not is_refusal([error]):
+                    raise
+            await asyncio.sleep(random.uniform(0, self.plan.think_s))
+
     def _tally(self) -> None:
         units = [unit for session in self.history.sessions for unit in session.units]
         history = self.history
@@ -459,6 +479,7 @@ class Arena:
         self.report.acknowledged = sum(at is not None for at in outcomes)
         self.report.unknown = len(outcomes) - self.report.acknowledged - refused - self.report.refused
         self.report.refused += refused
+        self.report.acknowledged += history.streams.acknowledged
         self.report.lost, self.report.violations = self.history.lost, self.history.violations
 
 

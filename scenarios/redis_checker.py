@@ -16,6 +16,7 @@ from typing import cast
 
 from scenarios.redis_cache import Cache
 from scenarios.redis_model import Model, in_order, reads
+from scenarios.redis_streams import StreamHistory
 from scenarios.resp import Client, Command, Reply
 
 DATABASES = 3
@@ -99,6 +100,7 @@ class History:
     power_failures: list[tuple[float, float]] = field(default_factory=list)  # struck, and last reply delivered
     violations: list[str] = field(default_factory=list)
     lost: int = 0  # acknowledged and not found by the last check, whether or not that was allowed
+    streams: StreamHistory = field(default_factory=StreamHistory)
 
     def must_stand(self, acknowledged_at: float | None) -> bool:
         """Whether every fault so far has to have spared a write acknowledged then."""
@@ -123,6 +125,7 @@ class History:
         await self._check_leases(client)
         read_at = self.now() if nothing_in_flight and self.pin else None
         self.violations += await self.cache.check(client, self.must_stand, read_at)
+        self.violations += await self.streams.check(client, self.must_stand)
 
     async def _read(self, client: Client, session: Session) -> list[Reply]:
         replies = await client.pipeline([(b"MULTI",), *reads(session.prefix), (b"EXEC",)])
