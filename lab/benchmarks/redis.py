@@ -8,6 +8,7 @@ when the load generator is the slower half: unpipelined, redis-benchmark and a s
     persistence off    -P 1 and -P 16    all four servers
     AOF everysec       -P 1 and -P 16    redis-server and ours
     bulk load          redis-cli --pipe, a million SETs, then private memory (smaps_rollup)
+    streams            -P 1, redis-server and ours; and the memory of a million entries, then of as many pending ones
 
 Next: redis_tables.py prints what was measured beside what was aimed at.
 """
@@ -24,6 +25,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from lab import peers
+from lab.benchmarks import redis_streams
 from lab.child import ChildError
 from lab.peers import Peer, PeerMissing
 from scenarios.resp import Command, encode
@@ -46,13 +48,14 @@ class Contestant:
     share: float = 1.0
     pipelines: bool = True
     takes_directives: bool = True
+    streams: bool = False
 
     def started(self, directives: Iterable[str]) -> AbstractContextManager[Peer]:
         return self.start(*directives) if self.takes_directives else self.start()
 
 
-REAL = Contestant("redis-server", peers.redis_server)
-OURS = Contestant("mini", peers.mini_redis)
+REAL = Contestant("redis-server", peers.redis_server, streams=True)
+OURS = Contestant("mini", peers.mini_redis, streams=True)
 FLOOR = Contestant("floor", peers.floor_server, takes_directives=False)
 FAKE = Contestant("fakeredis", peers.fakeredis_server, share=0.05, pipelines=False, takes_directives=False)
 
@@ -97,6 +100,11 @@ TESTS = (
     ),
 )
 
+XADD = Test("XADD", command=("XADD", "events", "*", "sensor", "1234", "value", "19.8"))
+XRANGE = Test("XRANGE_100", share=0.2, keeps_data=True, command=("XRANGE", "events", "-", "+", "COUNT", "100"))
+CONSUME = Test("XREADGROUP+XACK")  # each of the two counts as a request
+STREAM_TESTS = (XADD, XRANGE, CONSUME)
+
 
 @dataclass
 class Figures:
@@ -135,6 +143,9 @@ class Results:
     figures: dict[Key, Figures] = field(default_factory=dict)
     loads: dict[str, Load] = field(default_factory=dict)
     absent: dict[str, str] = field(default_factory=dict)
+    stream_mb: dict[str, tuple[float, float]] = field(
+        default_factory=dict
+    )  # for the entries, and for their being pending
 
 
 @dataclass(frozen=True)
@@ -158,6 +169,7 @@ def run(size: Size, note: Callable[[str], None] = lambda _: None) -> Results:
     measure_rates(results, "off", OFF, (REAL, OURS, FLOOR, FAKE), size, note)
     measure_rates(results, "everysec", EVERYSEC, (REAL, OURS), size, note)
     measure_loads(results, (REAL, OURS, FLOOR), size, note)
+    measure_stream_memory(results, (REAL, OURS), size, note)
     return results
 
 
@@ -180,11 +192,13 @@ def measure_rates(
         for turn in range(1, size.rounds + 1):
             for depth in (1, 16):
                 note(f"persistence {persistence}, -P {depth}, round {turn} of {size.rounds}")
-                for test in TESTS:
+                for test in TESTS + STREAM_TESTS if depth == 1 else TESTS:
                     if depth == 1 and test.pipelined_only:
                         continue
                     for contestant, peer in fleet:
-                        if depth > 1 and not contestant.pipelines:
+                        if (depth > 1 and not contestant.pipelines) or (
+                            test in STREAM_TESTS and not contestant.streams
+                        ):
                             continue
                         requests = int(size.requests * (5 if depth > 1 else 1) * test.share * contestant.share)
                         rate, cpu_us = measure(peer, test, depth, max(requests, CLIENTS * depth))
@@ -197,6 +211,10 @@ def measure_rates(
 def measure(peer: Peer, test: Test, depth: int, requests: int) -> tuple[float, float]:
     """One run of redis-benchmark: requests per second, server CPU in µs per request."""
     say(peer.port, *([] if test.keeps_data else [(b"FLUSHALL",)]), *test.before)
+    if test is CONSUME:
+        redis_streams.fill(peer.port, requests // 2)
+        before_us = cpu_us(peer)
+        return redis_streams.consume(peer.port, CLIENTS, requests // 2), (cpu_us(peer) - before_us) / requests
     options = ["-p", str(peer.port), "-c", str(CLIENTS), "-n", str(requests), "-P", str(depth), "--csv"]
     before_us = cpu_us(peer)
     finished = subprocess.run(
@@ -263,6 +281,22 @@ def load_once(load: Load, contestant: Contestant, requests: str, keys: int) -> N
         load.rates.append(keys / seconds)
         load.private_mb.append(private_kb / 1024)
         load.resident_mb.append(resident_kb / 1024)
+
+
+def measure_stream_memory(
+    results: Results, contestants: tuple[Contestant, ...], size: Size, note: Callable[[str], None]
+) -> None:
+    """Measure how much the private memory of a new server grows for one long stream, and then for its pending entries."""
+    note(f"a stream of {size.keys:,} entries")
+    for contestant in contestants:
+        if contestant.name not in results.absent:
+            with contestant.started(OFF) as peer:
+                empty_kb, _ = memory_kb(peer)
+                redis_streams.fill(peer.port, size.keys)
+                filled_kb, _ = memory_kb(peer)
+                redis_streams.make_pending(peer.port, size.keys)
+                pending_kb, _ = memory_kb(peer)
+            results.stream_mb[contestant.name] = (filled_kb - empty_kb) / 1024, (pending_kb - filled_kb) / 1024
 
 
 def write_sets(path: str, keys: int) -> None:

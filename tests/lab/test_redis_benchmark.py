@@ -20,7 +20,7 @@ def test_each_test_runs_on_the_real_server_and_on_the_floor():
     unpipelined = {
         (1, test.name, name) for test in redis.TESTS if not test.pipelined_only for name in ("redis-server", "floor")
     }
-    assert measured == everywhere | unpipelined
+    assert measured == everywhere | unpipelined | {(1, test.name, "redis-server") for test in redis.STREAM_TESTS}
     assert all(figures.rate > 0 for figures in results.figures.values())
 
 
@@ -58,11 +58,15 @@ def judged(test, depth, ours, real, floor):
 
 def test_medians_ratios_and_aims_stand_in_the_table():
     assert "100.0" in judged("GET", 1, 90_000, 100_000, 100_000)
-    assert "0.9 of redis-server ok" in judged("GET", 1, 90_000, 100_000, 50_000)
-    assert "0.9 of redis-server SHORT" in judged("GET", 1, 89_000, 100_000, 50_000)
-    assert "0.6 of floor ok" in judged("SET", 16, 60_000, 900_000, 100_000)
-    assert "0.45 of floor SHORT" in judged("ZADD", 16, 44_000, 900_000, 100_000)
-    assert "0.3 of redis-server ok" in judged("MSET", 16, 30_000, 100_000, 900_000)
+    assert "0.95 of redis-server ok" in judged("GET", 1, 95_000, 100_000, 50_000)
+    assert "0.95 of redis-server SHORT" in judged("GET", 1, 94_000, 100_000, 50_000)
+    assert "0.35 of redis-server ok" in judged("SET", 16, 35_000, 100_000, 900_000)
+    assert "0.6 of redis-server SHORT" in judged("XADD", 1, 59_000, 100_000, 100_000)
+
+
+def test_the_memory_of_a_stream_is_judged_against_the_real_server():
+    results = Results(1, 10, stream_mb={"redis-server": (20, 100), "mini": (40, 201)})
+    assert redis_tables.lines(results)[-1].endswith("201 MB more when all are pending   twice redis-server OVER")
 
 
 def test_memory_and_load_are_judged_too():

@@ -10,6 +10,8 @@ from pathlib import Path
 
 import pytest
 import redis
+from redis.cache import CacheConfig
+from redis.connection import CacheProxyConnection
 from redis.lock import Lock
 
 from lab.peers import mini_redis, tool
@@ -86,6 +88,27 @@ def test_a_blocked_client_gets_what_comes(client, port):
     client.rpush("jobs", "wash")
     waiting.join(DEADLINE_S)
     assert got == [("jobs", "wash")]
+
+
+def test_redis_py_consumes_a_stream_in_a_group(client):
+    client.xgroup_create("s", "g", mkstream=True)
+    entry_id = client.xadd("s", {"job": "wash"}, maxlen=10)
+    client.xreadgroup("g", "first", {"s": ">"})
+    assert client.xautoclaim("s", "g", "second", 0) == ["0-0", [(entry_id, {"job": "wash"})], []]
+    assert client.xpending("s", "g")["consumers"] == [{"name": "second", "pending": 1}]
+    assert (client.xack("s", "g", entry_id), client.xinfo_groups("s")[0]["lag"]) == (1, 0)
+
+
+def test_redis_py_answers_from_its_cache_until_the_key_changes(client, port, monkeypatch):
+    """redis-py refuses its cache for every server before 7.4, although it uses nothing that 7.2 lacks."""
+    monkeypatch.setattr(CacheProxyConnection, "MIN_ALLOWED_VERSION", "7.2.0")
+    client.set("k", "old")
+    client.config_resetstat()
+    with redis.Redis(port=port, protocol=3, cache_config=CacheConfig()) as caching:
+        assert [caching.get("k") for _ in range(3)] == [b"old"] * 3
+        assert client.info("commandstats")["cmdstat_get"]["calls"] == 1
+        client.set("k", "new")
+        until("the new value", lambda: caching.get("k") == b"new")
 
 
 def test_locks_and_registered_scripts(client):
