@@ -282,6 +282,8 @@ def keys_and_flags(row: Command, request: Request) -> list[tuple[bytes, tuple[st
     if not row.accepts(len(request)):
         return []
     specs = key_specs(row)
+    if row.first_key == row.last_key == len(specs) == 1 and row.name not in VARIABLE:  # most commands
+        return [(request[1], specs[0].flags)]
     if specs and specs[0].limit:  # the keyword may also occur as a name, which only the command itself can tell
         return [(key, specs[0].flags) for key in row.keys(request)]
     try:

@@ -115,6 +115,7 @@ class Engine:
         self.monitors: dict[Session, None] = {}  # while there are any, "monitor" stands in guards
 
         self.loading = False
+        self.cron_paused = False  # DEBUG PAUSE-CRON
         self.interrupted = False  # a script takes too long and lets other clients in, in the middle of its unit
         self.expiring_paused = False  # DEBUG SET-DISABLE-DENY, CLIENT PAUSE: an expired key is unseen, not removed
         self.guards: set[str] = set()  # why every command has to go the careful way

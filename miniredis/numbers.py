@@ -30,12 +30,9 @@ def parse_integer(text: bytes | bytearray) -> int | None:
     size = len(text)
     if size < 19 and text.isdigit() and (text[0] != 0x30 or size == 1):
         return int(text)
-    if size > LONGEST_INTEGER:
+    if size > LONGEST_INTEGER or not text.removeprefix(b"-").isdigit():
         return None
-    try:
-        number = int(text)
-    except ValueError:
-        return None
+    number = int(text)
     if b"%d" % number == text and INT64_MIN <= number <= INT64_MAX:
         return number
     return None

@@ -298,7 +298,7 @@ class Server:
 
     def _cron(self) -> None:
         """The regular work, `hz` times a second."""
-        if self.ending:
+        if self.ending or self.engine.cron_paused:
             return
         engine = self.engine
         period_ms = 1000 // self.settings.hz

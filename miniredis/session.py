@@ -19,7 +19,17 @@ from miniredis.blocking import Wait
 from miniredis.command import Command, CommandTable, Flag, find
 from miniredis.errors import RedisError, unknown_command, unknown_subcommand, wrong_arity
 from miniredis.stats import rough
-from miniredis.wire.replies import NO_REPLY, QUEUED, SMALL_INTEGERS, STATUS_LINES, Status, encode2, encode3
+from miniredis.wire.replies import (
+    BULK_FORMATS,
+    NO_REPLY,
+    OK,
+    QUEUED,
+    SMALL_INTEGERS,
+    STATUS_LINES,
+    Status,
+    encode2,
+    encode3,
+)
 from miniredis.wire.requests import Request
 
 if TYPE_CHECKING:
@@ -112,17 +122,16 @@ class Session:
         engine = self.engine
         out = self.out
         now_us = engine.clock.monotonic_us
-        guards = engine.guards
-        commands = engine.stats.commands
-        ordinary_us = engine.ordinary_us
         started = now_us()
         if started > engine.refresh_at_us:
             engine.refresh_time()
         remaining = iter(requests)
         command = None
         for request in remaining:
+            # Choose the road.
+            count = len(request)
             command = self.fast_commands.get(request[0])
-            if guards or command is None or not command.fewest <= len(request) <= command.most:
+            if engine.guards or command is None or not command.fewest <= count <= command.most:
                 self._run_carefully(request)
                 if self.blocked or self.closing:
                     if self.blocked:
@@ -132,28 +141,44 @@ class Session:
                 if started > engine.refresh_at_us:
                     engine.refresh_time()
                 continue
+
+            # Run the command.  CPython calls a function much faster if the arguments are spelled out.
             dirty = engine.dirty
+            handler: Any = command.handler
+            target = self if command.takes_session else self.database
             try:
-                if command.takes_session:
-                    reply = command.handler(self, *request[1:])  # type: ignore[misc]
+                if count == 2:
+                    reply = handler(target, request[1])
+                elif count == 3:
+                    reply = handler(target, request[1], request[2])
+                elif count == 4:
+                    reply = handler(target, request[1], request[2], request[3])
+                elif count == 1:
+                    reply = handler(target)
                 else:
-                    reply = command.handler(self.database, *request[1:])  # type: ignore[misc]
+                    reply = handler(target, *request[1:])
             except RedisError as error:
                 reply = error
             except Exception as error:
                 reply = engine.fault(command, error)
+
+            # Log what it has changed, and serve the clients that waited for that.
             if engine.propagate_to is not None and engine.dirty != dirty and command.writes and not engine.replaced:
                 engine.pending.append((self.database.index, request))
             engine.replaced = False
             if engine.pending or engine.ready:
                 engine.end_unit()
+
+            # Encode the reply, the most frequent kinds without a call.
             kind = type(reply)
             if kind is bytes:
-                out.append(b"$%d\r\n%b\r\n" % (len(reply), reply))
-            elif kind is Status:
-                out.append(STATUS_LINES[reply])
+                out.append(BULK_FORMATS[size] % reply if (size := len(reply)) < 1024 else self.encode(reply))
+            elif reply is OK:
+                out.append(b"+OK\r\n")
             elif kind is int:
                 out.append(SMALL_INTEGERS[reply] if 0 <= reply < 1024 else b":%d\r\n" % reply)
+            elif kind is Status:
+                out.append(STATUS_LINES[reply])
             elif kind is Wait:
                 engine.waiting.block(self, command, request, reply)
                 self.queue.extend(remaining)
@@ -161,12 +186,14 @@ class Session:
             elif reply is not NO_REPLY:
                 out.append(self.encode(reply))
                 if isinstance(reply, RedisError):
-                    commands[command.name].failed += 1
+                    engine.stats.commands[command.name].failed += 1
                     engine.stats.count_error(reply.code)
+
+            # Count the call.  Its end is the start of the next one, so the clock is read once for each.
             ended = now_us()
             spent = ended - started
-            if spent < ordinary_us:
-                commands[command.name][spent] += 1
+            if spent < engine.ordinary_us:
+                engine.stats.commands[command.name][spent] += 1
             else:
                 self._note_slow(command, request, spent)
             started = ended

@@ -83,6 +83,13 @@ def sleep(session: Session, seconds: bytes) -> Any:
     return Wait((), milliseconds, timeout_reply=OK)
 
 
+@subcommand("PAUSE-CRON", 1)
+def pause_cron(session: Session, switch: bytes) -> Status:
+    """Stop (1) or resume (0) the regular work: expiry, save points, and the fsync of everysec."""
+    session.engine.cron_paused = bool(parse_integer(switch))
+    return OK
+
+
 @subcommand("SET-ACTIVE-EXPIRE", 1)
 def set_active_expire(session: Session, switch: bytes) -> Status:
     """Switch the search for expired keys off (0) or on (1)."""

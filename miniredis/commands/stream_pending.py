@@ -36,9 +36,13 @@ def xack(db: Database, key: bytes, name: bytes, *id_texts: bytes) -> int:
     stream = db.read(key, Stream)
     if stream is None or name not in stream.groups:
         return 0
-    ids = list(map(parse_id, id_texts))  # an invalid id must stop the command before anything is acknowledged
-    if acknowledged := sum(map(stream.groups[name].acknowledge, ids)):
-        db.metadata_changed(key, count=acknowledged)
+    group, acknowledged = stream.groups[name], 0
+    for entry_id in [
+        parse_id(text) for text in id_texts
+    ]:  # an invalid id must stop the command before its first change
+        acknowledged += group.acknowledge(entry_id)
+    if acknowledged:
+        db.metadata_changed(key, None, acknowledged)
     return acknowledged
 
 

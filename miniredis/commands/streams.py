@@ -137,7 +137,7 @@ def xadd(db: Database, key: bytes, *words: bytes) -> bytes | None:
         raise wrong_arity("xadd")
     if not highest:
         raise RedisError("ERR The ID specified in XADD must be greater than 0-0")
-    if sum(map(len, fields)) > LISTPACK_MAX:
+    if (size := sum(map(len, fields))) > LISTPACK_MAX:
         raise RedisError("ERR Elements are too large to be stored")
 
     # Choose the id.  It grows even if the clock goes back.
@@ -151,7 +151,7 @@ def xadd(db: Database, key: bytes, *words: bytes) -> bytes | None:
         raise RedisError("ERR The ID specified in XADD is equal or smaller than the target stream top item")
 
     # Append, trim, and tell the log and the waiting readers.
-    id_text = stream.append(entry_id, fields, engine.settings)
+    id_text = stream.append(entry_id, fields, size, engine.settings)
     db.changed(key, "xadd")
     if options.strategy and options.apply(db, stream):
         db.changed(key, "xtrim", 0)

@@ -270,7 +270,10 @@ def _increment(db: Database, key: bytes, amount: int) -> int:
     number += amount
     if not INT64_MIN <= number <= INT64_MAX:
         raise RedisError("ERR increment or decrement would overflow")
-    db.store(key, b"%d" % number, keep_ttl=True)
+    if value is None:
+        db.store(key, b"%d" % number)
+    else:
+        db.values[key] = b"%d" % number  # the look-up has checked the deadline and stamped the key already
     db.changed(key, "incrby")
     return number
 

@@ -6,7 +6,7 @@ are the same in RESP2 and RESP3.  The answer to XRANGE is then a slice of a list
     *2\r\n  $3\r\n 1-0\r\n  *2\r\n  $4\r\n room\r\n  $7\r\n kitchen\r\n
 
 These bytes repeat much, and each Python object costs 40 bytes more.  So a block that is not expected to change is
-*packed*: its two lists are serialized by `marshal` and compressed by LZ4.  The blocks that were read last stay unpacked
+*packed*: its two lists are serialized by `marshal` and compressed by Zstandard.  The blocks that were read last stay unpacked
 in a small cache.
 
 Redis stores a block as a listpack, and begins a new block when the listpack is full.  Clients can see where the blocks
@@ -20,11 +20,11 @@ import marshal
 from collections.abc import Sequence
 from functools import lru_cache
 
-from cramjam import lz4
+from cramjam import zstd
 
 from miniredis.persistence.listpack import EMPTY_SIZE, entry_size, integer_size
 from miniredis.values.stream_ids import PART_MAX, SEQUENCE_BITS, StreamId
-from miniredis.wire.replies import decode_nested
+from miniredis.wire.replies import BULK_FORMATS, decode_nested, encode_bulk
 
 Entry = bytes
 """An id with its fields and values, encoded as a reply."""
@@ -42,7 +42,7 @@ def encode_entry(id_text: bytes, fields: Sequence[bytes]) -> Entry:
     """Return the entry with this id.  `fields` holds names and values in turn."""
     parts = [b"*2\r\n$%d\r\n%b\r\n*%d\r\n" % (len(id_text), id_text, len(fields))]
     for word in fields:
-        parts.append(b"$%d\r\n%b\r\n" % (len(word), word))
+        parts.append(BULK_FORMATS[size] % word if (size := len(word)) < 1024 else encode_bulk(word))
     return b"".join(parts)
 
 
@@ -98,9 +98,13 @@ class Block:
         # The listpack would hold: flags, the id, the fields, and the number of these elements.
         ms, sequence = distance(entry_id, self.first_id)
         if fields[::2] == self.names:
-            size = sum(map(entry_size, fields[1::2])) + integer_size(len(fields) // 2 + 3)
+            stored = fields[1::2]
+            size = integer_size(len(stored) + 3)
         else:
-            size = integer_size(len(fields) // 2) + sum(map(entry_size, fields)) + integer_size(len(fields) + 4)
+            stored = fields
+            size = integer_size(len(fields) // 2) + integer_size(len(fields) + 4)
+        for word in stored:
+            size += entry_size(word)
         self.listpack_bytes += 2 + integer_size(ms) + integer_size(sequence) + size
 
     def remove(self, start: int, stop: int) -> None:
@@ -121,7 +125,7 @@ class Block:
         """Compress the entries, unless they are compressed already or too large."""
         if not isinstance(self._content, bytes) and self.weight <= PACKED_MAX:
             # The output of version 2 does not depend on reference counts, so a simulation repeats it exactly.
-            self._content = bytes(lz4.compress_block(marshal.dumps(self._content, 2)))
+            self._content = bytes(zstd.compress(marshal.dumps(self._content, 2), level=1))
             self.weight = BLOCK_BYTES + len(self._content)
 
     def _unpack(self) -> Content:
@@ -136,5 +140,5 @@ class Block:
 @lru_cache(maxsize=CACHED_BLOCKS)
 def _unpacked(packed: bytes) -> Content:
     """Return the content of a packed block.  `marshal` only ever reads what `Block.pack` has written in this process."""
-    content: Content = marshal.loads(bytes(lz4.decompress_block(packed)))
+    content: Content = marshal.loads(bytes(zstd.decompress(packed)))
     return content

@@ -83,14 +83,17 @@ class Stream:
 
     # -- adding ---------------------------------------------------------------------------------------------------
 
-    def append(self, entry_id: StreamId, fields: tuple[bytes, ...], limits: BlockLimits) -> bytes:
-        """Add an entry whose id is greater than `last_id`, and return the id as text.  `fields`: names and values in turn."""
+    def append(self, entry_id: StreamId, fields: tuple[bytes, ...], size: int, limits: BlockLimits) -> bytes:
+        """Add an entry whose id is greater than `last_id`, and return the id as text.
+
+        `fields` holds names and values in turn, and `size` is the sum of their lengths.
+        """
         block = self.blocks[-1] if self.blocks else None
         if (
             block is None
             or 0 < limits.stream_node_max_entries <= block.added
-            or (size := block.listpack_bytes + sum(map(len, fields))) >= LISTPACK_MAX
-            or 0 < limits.stream_node_max_bytes <= size
+            or 0 < limits.stream_node_max_bytes <= block.listpack_bytes + size
+            or block.listpack_bytes + size >= LISTPACK_MAX
         ):
             block = Block(entry_id, fields[::2])
             self.append_block(block)
@@ -139,12 +142,15 @@ class Stream:
         found: list[Entry] = []
         blocks = self.blocks
         index = bisect_left(blocks, start, key=_LAST_ID)
-        while len(found) < count and index < len(blocks) and blocks[index].first_id <= end:
-            ids, entries = blocks[index].read()
+        while count > 0 and index < len(blocks) and (block := blocks[index]).first_id <= end:
+            ids, entries = block.read()
             low = bisect_left(ids, start)
-            high = min(bisect_right(ids, end), low + count - len(found))
+            high = len(ids) if block.last_id <= end else bisect_right(ids, end, low)
+            if high > low + count:
+                high = low + count
             found_ids += ids[low:high]
             found += entries[low:high]
+            count -= high - low
             index += 1
         return found_ids, found
 

@@ -106,6 +106,8 @@ NO_REPLY = Encoded(b"")
 """For a command that has said all it has to say by itself (SUBSCRIBE), or must not answer (CLIENT REPLY OFF)."""
 
 SMALL_INTEGERS = [b":%d\r\n" % number for number in range(1024)]
+BULK_FORMATS = [b"$%d\r\n%%b\r\n" % size for size in range(1024)]
+"""`BULK_FORMATS[len(data)] % data` is a bulk string.  Printing the length each time would take longer than all the rest."""
 
 
 def encode_integer(number: int) -> bytes:
@@ -164,9 +166,16 @@ def _array(values: Iterable[Any], count: int, sign: bytes, encode: Callable[[Any
         return b"%b%b%b\r\n" % (parts[0], header, (b"\r\n" + header).join(values))
     for value in values:
         if type(value) is bytes:
-            parts.append(b"$%d\r\n%b\r\n" % (len(value), value))
+            parts.append(BULK_FORMATS[size] % value if (size := len(value)) < 1024 else encode_bulk(value))
         else:
             parts.append(encode(value))
+    return b"".join(parts)
+
+
+def _nested_map(pairs: NestedMap, header: bytes, before_pair: bytes, encode: Callable[[Any], bytes]) -> bytes:
+    parts = [header % len(pairs)]
+    for key, value in pairs:
+        parts += (before_pair, encode_bulk(key), value if type(value) is Encoded else encode(value))
     return b"".join(parts)
 
 
@@ -211,7 +220,7 @@ RESP2.update(
         SetReply: lambda value: _array(value, len(value), b"*", encode2),
         Pairs: lambda value: _array(_flat(value), 2 * len(value), b"*", encode2),
         MapReply: lambda value: _array(_flat(value), 2 * len(value), b"*", encode2),
-        NestedMap: lambda value: _array(value, len(value), b"*", encode2),
+        NestedMap: lambda value: _nested_map(value, b"*%d\r\n", b"*2\r\n", encode2),
         Push: lambda value: _array(value, len(value), b"*", encode2),
         _NullArray: lambda _: b"*-1\r\n",
         Verbatim: encode_text,
@@ -233,7 +242,7 @@ RESP3.update(
         SetReply: lambda value: _array(value, len(value), b"~", encode3),
         Pairs: lambda value: _array(value, len(value), b"*", encode3),
         MapReply: lambda value: _array(_flat(value), len(value), b"%", encode3),
-        NestedMap: lambda value: _array(_flat(value), len(value), b"%", encode3),
+        NestedMap: lambda value: _nested_map(value, b"%%%d\r\n", b"", encode3),
         Push: lambda value: _array(value, len(value), b">", encode3),
         _NullArray: lambda _: b"_\r\n",
         Verbatim: lambda text: _verbatim(text),

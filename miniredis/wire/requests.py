@@ -71,6 +71,7 @@ class RequestReader:
 
     def receive(self, data: bytes) -> list[Request]:
         """The requests that `data` completes, in order."""
+        tokens = None
         if self._pieces:
             self._pieces.append(data)
             self._pending += len(data)
@@ -84,13 +85,15 @@ class RequestReader:
             tokens = data.split(b"\r\n")  # one whole request: what a client sends that waits for each reply
             count = COUNTS.get(tokens[0])
             if count is not None and len(tokens) == 2 * count + 2 and not tokens[-1]:
-                request = tokens[2:-1:2]
-                if list(map(LENGTHS.get, tokens[1:-1:2])) == list(map(len, request)):
-                    return [request]
+                at = 2 * count
+                while at and LENGTHS.get(tokens[at - 1]) == len(tokens[at]):  # quicker than `map` for a few words
+                    at -= 2
+                if not at:
+                    return [tokens[2::2]]
         requests: list[Request] = []
         if self.error is not None:
             return requests
-        end = self._read_rows(data, requests) if self.authenticated else 0
+        end = self._read_rows(data, tokens or data.split(b"\r\n"), requests) if self.authenticated else 0
         if end < len(data):
             try:
                 end = self._read_carefully(data, end, requests)
@@ -111,9 +114,8 @@ class RequestReader:
             return self.receive(b"")
         return []
 
-    def _read_rows(self, data: bytes, requests: list[Request]) -> int:
-        """Append what can be proved by token lengths; returns where the proof ended."""
-        tokens = data.split(b"\r\n")
+    def _read_rows(self, data: bytes, tokens: list[bytes], requests: list[Request]) -> int:
+        """Append what can be proved by the lengths of `tokens`, the lines of `data`; returns where the proof ended."""
         whole = len(tokens) - 1  # the last one has no CRLF behind it
         count = COUNTS.get(tokens[0])
         if count is None:
@@ -144,6 +146,8 @@ class RequestReader:
                 break
             requests.append(request)
             position = end
+        if position == whole:
+            return len(data) - len(tokens[-1])
         rest = tokens[position:]
         return len(data) - sum(map(len, rest)) - 2 * (len(rest) - 1)
 

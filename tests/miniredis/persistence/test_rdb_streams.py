@@ -10,6 +10,7 @@ from lab.peers import mini_redis
 from miniredis.persistence.crc64 import crc64
 from miniredis.persistence.dump import dump
 from miniredis.persistence.rdb_writer import Encoding
+from tests.lab.waiting import until
 from tests.miniredis.engine_fixtures import Redis, decoded
 from tests.miniredis.persistence.kept_engine import killed_and_started, new_disk, started
 from tests.oracles.generators import streams
@@ -60,6 +61,19 @@ def test_we_open_the_files_of_the_real_server(tmp_path, appendonly):
         real.call(b"SAVE")
         expected = contents(real.call)
     with mini_redis("--dir", str(tmp_path), "--appendonly", appendonly) as peer:
+        assert contents(RawClient(peer.port).call) == expected
+
+
+def test_we_open_a_log_that_the_real_server_has_rewritten_as_commands(tmp_path):
+    options = ("--appendonly", "yes", "--aof-use-rdb-preamble", "no")
+    with real_redis(*options, folder=tmp_path) as real:
+        fill(real.call)
+        real.call(b"XGROUP", b"CREATE", b"never used", b"g", b"0", b"MKSTREAM")
+        real.call(b"BGREWRITEAOF")
+        until(lambda: b"aof_rewrite_in_progress:0" in real.call(b"INFO"))
+    with real_redis(*options, folder=tmp_path) as real:
+        expected = contents(real.call)
+    with mini_redis("--dir", str(tmp_path), *options) as peer:
         assert contents(RawClient(peer.port).call) == expected
 
 
