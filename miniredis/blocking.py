@@ -190,7 +190,6 @@ class Waiting:
     def _try_again(self, session: Session, blocked: Blocked) -> None:
         engine = self.engine
         started = engine.clock.monotonic_us()
-        reply: Any
         try:
             engine.acl.check(session, blocked.command, blocked.request)
             if engine.guards:
@@ -198,9 +197,13 @@ class Waiting:
                 if engine.pause.holds(session, blocked.command):
                     self._hold(session)
                     return
-            reply = engine.call(session, blocked.command, blocked.request)
         except RedisError as error:
-            reply = error
+            engine.stats.commands[blocked.command.name].rejected += 1
+            engine.stats.count_error(error.code)
+            self.leave(session)
+            session.unblock(error)
+            return
+        reply = engine.call(session, blocked.command, blocked.request)
         if engine.pending:
             engine.hand_on()
         if isinstance(reply, Wait):

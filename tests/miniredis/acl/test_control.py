@@ -40,6 +40,7 @@ def test_a_waiting_client_gets_nothing_after_it_has_lost_the_permission(redis, c
     redis.ask(f"ACL {change}")
     redis.ask("RPUSH jobs wash")
     assert (redis.heard(client), redis.ask("LLEN jobs")) == (heard, 1)
+    assert redis.engine.stats.commands["blpop"].rejected == (heard == NO_KEY)
 
 
 def test_the_client_of_a_removed_user_does_not_become_a_new_user_of_that_name(redis):
