@@ -181,7 +181,7 @@ class Waiting:
                 break  # the clients before this one took all, or the key has expired
             blocked = self.sessions.get(session)
             if blocked is not None and (type(value) is blocked.wait.kind or blocked.wait.needs_keys):
-                session.held_pushes = []
+                session.held_pushes = []  # what its own command causes must follow the reply
                 self._try_again(session, blocked)
                 session.release_pushes()
                 if session.out:

@@ -94,7 +94,7 @@ class Engine:
         self.dirty = 0  # changes since the last snapshot
         self.pending: Unit = []
         self.request: Request = ()  # what the client said, while a command runs on the careful road
-        self.session: Session | None = None  # who said it
+        self.session: Session | None = None  # whose command is running, on the careful road
         self.replaced = False  # the running command said itself what is to be written down
         self.propagate_to: Callable[[Unit], None] | None = None  # the append-only file, once it is open
 
@@ -184,9 +184,8 @@ class Engine:
         except Exception as error:
             reply = self.fault(command, error)
         self.session = outer_session
-        if (
-            self.tracked and command.reads and not command.runs_program
-        ):  # of a program, the commands that it calls count
+        # A script is tracked by the commands that it calls, and not by the keys that it declares.
+        if self.tracked and command.reads and not command.runs_program:
             self.tracking.note_read(session.client, command.keys(request))
         if self.monitors and not (session.blocked or command.flags & (Flag.SKIP_MONITOR | Flag.ADMIN)):
             self.feed_monitors(session, command.shown(request))

@@ -11,7 +11,7 @@ hears of every changed key that begins with one of its prefixes.  Both modes go 
 An invalidation must never overtake the reply that it invalidates, or the client would keep the old value for ever.  So what a
 client's own command causes is sent after that command's reply (`Session.held_pushes`).
 
-Source: Redis 7.2 `tracking.c`; documentation, "Client-side caching reference".  Next: commands/tracking.py.
+Source: Redis 7.2 `tracking.c`.  Next: commands/tracking.py.
 """
 
 from __future__ import annotations

@@ -143,9 +143,8 @@ class Results:
     figures: dict[Key, Figures] = field(default_factory=dict)
     loads: dict[str, Load] = field(default_factory=dict)
     absent: dict[str, str] = field(default_factory=dict)
-    stream_mb: dict[str, tuple[float, float]] = field(
-        default_factory=dict
-    )  # for the entries, and for their being pending
+    # MB for the entries of a stream, and MB more when all of them are pending.
+    stream_mb: dict[str, tuple[float, float]] = field(default_factory=dict)
 
 
 @dataclass(frozen=True)

@@ -8,7 +8,7 @@ A selector begins with no permissions.  Rules are applied to it from left to rig
 
 No command has code of its own for this.  Its categories, and what it does to which of its arguments, are in command_facts.py.
 
-Source: Redis 7.2 `acl.c`; documentation, "ACL".  Next: users.py.
+Source: Redis 7.2 `acl.c`.  Next: users.py.
 """
 
 from __future__ import annotations

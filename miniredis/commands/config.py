@@ -65,9 +65,8 @@ def config_set(session: Session, *words: bytes) -> Status:
     except UnknownOption as error:
         raise RedisError(f"ERR Unknown option or number of arguments for CONFIG SET - '{error.name}'") from None
     except SettingError as error:
-        session.engine.acl.put(
-            default_user
-        )  # putting the old requirepass back has removed the passwords of ACL SETUSER
+        # Putting the old requirepass back has removed the passwords of ACL SETUSER.
+        session.engine.acl.put(default_user)
         raise RedisError(
             f"ERR CONFIG SET failed (possibly related to argument '{error.name}') - {error.reason}"
         ) from None

@@ -37,9 +37,8 @@ def xack(db: Database, key: bytes, name: bytes, *id_texts: bytes) -> int:
     if stream is None or name not in stream.groups:
         return 0
     group, acknowledged = stream.groups[name], 0
-    for entry_id in [
-        parse_id(text) for text in id_texts
-    ]:  # an invalid id must stop the command before its first change
+    # An invalid id must stop the command before its first change.
+    for entry_id in [parse_id(text) for text in id_texts]:
         acknowledged += group.acknowledge(entry_id)
     if acknowledged:
         db.metadata_changed(key, None, acknowledged)
@@ -137,9 +136,8 @@ def xclaim(db: Database, key: bytes, name: bytes, consumer_name: bytes, min_idle
     db.engine.propagate_instead(db.index)
     moves = claim.last_id > group.last_id
     if moves and db.engine.loading and ids == [claim.last_id]:
-        stream.advance(
-            group, claim.last_id
-        )  # this is a logged XREADGROUP: count the entry, so that the lag stays right
+        # This is a logged XREADGROUP: count the entry, so that the lag stays right.
+        stream.advance(group, claim.last_id)
     elif moves:
         group.last_id = claim.last_id
     consumer = seen_consumer(db, key, group, consumer_name)
@@ -205,7 +203,6 @@ def xautoclaim(
         if cursor is None or len(claim.claimed) + len(claim.deleted) == count:
             break
         claim.attempt(db, key, stream, group, consumer, cursor)
-        cursor = next(
-            group.pending_ids.irange(cursor + 1), None
-        )  # a new search, as the attempt may have changed the list
+        # A new search, as the attempt may have changed the list.
+        cursor = next(group.pending_ids.irange(cursor + 1), None)
     return [format_id(cursor or 0), claim.claimed, claim.deleted]

@@ -10,7 +10,7 @@ Only the text of a library is saved.  Loading runs the text, which can do little
 run by scripts.py, as a script is.  The sandbox is the same too, but in a second instance, so that SCRIPT FLUSH does not
 affect it.
 
-Source: Redis 7.2 `functions.c`; documentation, "Redis functions".  Next: registration.lua.
+Source: Redis 7.2 `functions.c`.  Next: registration.lua.
 """
 
 from __future__ import annotations

@@ -9,7 +9,7 @@ A delivered entry is *pending* until XACK.  If its consumer dies, another consum
 processed at least once.  Kafka's groups keep only one offset for each partition; a group here tracks each entry, so any
 number of consumers can share one stream and acknowledge in any order.
 
-Source: Redis documentation, "Redis Streams", section "Consumer groups".
+Source: Redis 7.2 `t_stream.c`.
 """
 
 from __future__ import annotations

@@ -3,7 +3,7 @@
 Both parts have 64 bits.  Here they are one integer of 128 bits, with the time in the upper half.  So ids compare as integers
 do, and the next possible id is `id + 1`.
 
-Source: Redis documentation, "Redis Streams", section "Entry IDs".  Next: stream_blocks.py.
+Source: Redis 7.2 `t_stream.c`.  Next: stream_blocks.py.
 """
 
 import re

@@ -12,6 +12,7 @@ from miniredis.command_facts import CATEGORIES
 from tests.oracles.generators import usage
 
 NEEDS_7_2 = True
+OPTIONS = ("--loglevel", "nothing")  # a warning for each `+select|0` would fill the pipe that nobody reads
 USERS = [b"alice", b"bob", b"Bob"]
 OPENING = [
     [b"ACL", b"DELUSER", *USERS],
