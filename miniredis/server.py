@@ -447,6 +447,7 @@ class Server:
             return
         self.rescuing = engine.interrupted = True
         try:
+            self._answer_those_before(engine.scripts.caller.wake)
             self.rescue.look(engine.scripts.caller.wake)
             self.flush_sessions()
         finally:
@@ -454,6 +455,18 @@ class Server:
         if not self._handing_over:
             self._handing_over = True
             self.loop.call_soon(self._hand_over)
+
+    def _answer_those_before(self, caller: Client) -> None:
+        """Answer the clients that were served in this turn before the script began.
+
+        The turn does not end while the script runs, and a client that waits for its reply cannot send SCRIPT KILL.
+        """
+        for client in list(self.answering):
+            if client is not caller and not client.closing and not client.transport.is_closing():
+                client.transport.set_write_buffer_limits(high=0)  # or uvloop would write only at the end of the turn
+                self._answer_now(client)
+                if not client.closing:
+                    client.use_limits(client.limits)
 
     def _hand_over(self) -> None:
         self._handing_over = False

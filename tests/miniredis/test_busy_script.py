@@ -157,3 +157,16 @@ async def test_after_shutdown_nobody_is_told_ok():
         client.call("MGET", "a", "b", "c")
         c = b"$1\r\n3\r\n" if told else b"$-1\r\n"
         assert await client.receive(b"*3\r\n$1\r\n1\r\n$-1\r\n" + c) == b"*3\r\n$1\r\n1\r\n$-1\r\n" + c
+
+
+async def test_a_client_that_was_served_just_before_the_script_is_answered_while_it_runs():
+    async with live_server(busy_reply_threshold=0) as live:
+        engine = live.server.engine
+        with socket.create_connection(("127.0.0.1", live.port), timeout=10) as early:
+            await live.until(lambda: len(engine.sessions) == 1)
+            await live.dial()
+            await live.until(lambda: len(engine.sessions) == 2)
+            first, second = (session.wake for session in engine.sessions.values())
+            first.data_received(b"PING\r\n")
+            second.data_received(b'EVAL "for i = 1, 1000000 do end" 0\r\n')
+            assert early.recv(100) == b"+PONG\r\n"  # the event loop has had no turn since the PING
