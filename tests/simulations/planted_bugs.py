@@ -204,14 +204,6 @@ def keys_are_evicted_within_transactions_and_scripts(self, command, request):
 # A script that lets others in
 
 
-@bug(Engine, "end_unit", seeds=40, told="no number of them explains", stress="scripts")
-def others_end_the_unit_of_a_busy_script(self):
-    if self.pending:
-        self.hand_on()
-    if self.ready:
-        self.waiting.serve_ready()
-
-
 @bug(Engine, "abandon_unit", seeds=40, told="no number of them explains", stress="scripts")
 def half_of_a_script_is_kept_at_the_end(self):
     self.stop_scripts()

@@ -63,7 +63,15 @@ def log_xadd_as_it_came(engine, database, *requests, honest=Engine.propagate_ins
         honest(engine, database, *requests)
 
 
+def end_unit_even_in_a_script(engine):
+    if engine.pending:
+        engine.hand_on()
+    if engine.ready:
+        engine.waiting.serve_ready()
+
+
 BUGS = {
+    "others end the unit of a busy function": ((Engine, "end_unit", end_unit_even_in_a_script), "only half"),
     "a rewrite forgets the last id of an empty stream": (saved_after(forget_the_last_id), "is used again"),
     "a rewrite loses a pending entry": (saved_after(forget_a_pending_entry), "is lost: nobody has acknowledged"),
     "a rewrite sets a group back": (saved_after(stand_at_the_last_pending_entry), "has gone back"),
