@@ -7,7 +7,7 @@ REAL_KAFKA := .real-kafka
 ROOT   := $(if $(filter 0,$(shell id -u)),,sudo)
 
 .DEFAULT_GOAL := help
-.PHONY: help setup up test check test-java test-page bench simulate format peers plots real-kafka record-kafka bench-kafka \
+.PHONY: help setup up test check test-java test-redis-node test-page bench simulate format peers plots real-kafka record-kafka bench-kafka \
         real-rabbit record-rabbit bench-rabbit bench-kv bench-lb clean
 
 help:           ## list what can be made
@@ -38,10 +38,14 @@ test: setup peers $(VENV)/riak  ## all tests, the comparison with the real serve
 	$(BIN)/pytest -q -n 2 --dist loadfile
 
 # Not a part of `make test`: dozens of JVMs, one after the other.  The JDK compiles the program of ours among them.
-FETCHED := tests/java/kafkajs/node_modules tests/java/amqplib/node_modules tests/java/amqp-client/jars
+FETCHED := tests/java/kafkajs/node_modules tests/java/amqplib/node_modules tests/java/amqp-client/jars \
+           tests/java/redis/node_modules
 test-java: setup real-kafka $(FETCHED)  ## Kafka's and RabbitMQ's clients for Java and Node.js against our brokers
 	@command -v javac >/dev/null || { echo "a JDK is needed: apt-get install openjdk-17-jdk-headless" >&2; exit 1; }
 	$(BIN)/pytest -q -m java tests/java
+
+test-redis-node: setup tests/java/redis/node_modules  ## node-redis and BullMQ against miniredis; needs Node.js but no Java
+	$(BIN)/pytest -q -m java tests/java/test_redis_clients.py
 
 tests/java/%/node_modules: tests/java/%/package.json
 	@command -v node >/dev/null && command -v npm >/dev/null || { \

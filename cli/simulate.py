@@ -27,7 +27,7 @@ from cli.simulate_lb import lb
 from cli.simulate_rabbit import rabbit
 from cli.simulate_raft import raft
 from cli.simulate_ratelimit import ratelimit
-from cli.simulated_redis import PORT, Interruption
+from cli.simulated_redis import PORT, Interruption, streaming_plan
 from cli.simulated_redis import miniredis as miniredis
 from scenarios import redis as scenario
 from scenarios.redis_errands import LEASES
@@ -44,8 +44,9 @@ STRIKES = (
     (8, "appendonlydir"),
 )  # how many changes ahead, and of which files
 STRIKE_WITHIN_S = 0.3
-STRESSES = ("crashes", "scripts", "memory")
-"""What a seed puts a server under: crashes alone; scripts that take too long, and SHUTDOWN as well; and too little memory."""
+STRESSES = ("crashes", "scripts", "memory", "streams")
+"""What a seed puts a server under: crashes alone; scripts that take too long, and SHUTDOWN as well; too little memory;
+and the faults of "scripts" while clients use streams, consumer groups and functions."""
 MEMORY = (4_000, 8_000, 12_000, 30_000, 0)  # bytes; one of them at each start, less than before or more
 LAST_BREATH_S = 5.0  # longer than a server takes to end; also than the slowest fsync
 
@@ -208,6 +209,8 @@ async def judge_miniredis(world: World, appendfsync: str, stress: str | None = N
     if stress == "memory":
         plan = evicting_plan(plan, random)
         software = partial(software, maxmemory=lambda: random.choice(MEMORY))
+    elif stress == "streams":
+        plan = streaming_plan(plan, random)
     return await redis_run(world, software, plan, interruption)
 
 

@@ -20,7 +20,9 @@ from miniredis.wire.requests import Request
 # -- groups and categories ------------------------------------------------------------------------------------------
 
 GROUPS = {"keys": "generic", "strings": "string", "lists": "list", "sets": "set", "hashes": "hash",
-          "sorted_sets": "sorted-set", "bitmaps": "bitmap", "dump": "generic", "sorting": "generic"}  # fmt: skip
+          "sorted_sets": "sorted-set", "bitmaps": "bitmap", "dump": "generic", "sorting": "generic",
+          "streams": "stream", "stream_groups": "stream", "stream_reading": "stream", "stream_pending": "stream",
+          "stream_info": "stream", "functions": "scripting", "acl": "server"}  # fmt: skip
 """Our chapter -> the group of the documentation, where the two differ."""
 
 GROUP_CATEGORIES = {"generic": "keyspace", "string": "string", "list": "list", "set": "set", "hash": "hash",
@@ -89,16 +91,18 @@ def flag_names(row: Command) -> list[str]:
 TIPS = {
     "nondeterministic_output":
         "client|info client|list dump hrandfield hscan lastsave object|encoding object|freq object|idletime "
-        "object|refcount pttl spop srandmember sscan time ttl zrandmember zscan",
+        "object|refcount pttl spop srandmember sscan time ttl zrandmember zscan "
+        "xadd xautoclaim xclaim xinfo|consumers xpending xtrim",
     "nondeterministic_output_order":
-        "command command|docs command|info command|list hgetall hkeys hvals sdiff sinter smembers sunion",
+        "command command|docs command|info command|list function|list hgetall hkeys hvals sdiff sinter smembers sunion",
     "request_policy:all_nodes response_policy:all_succeeded":
-        "client|setinfo config|set latency|reset script|flush script|load slowlog|reset",
+        "acl|deluser acl|save acl|setuser client|setinfo config|set latency|reset script|flush script|load slowlog|reset",
     "request_policy:all_shards response_policy:agg_sum": "dbsize",
     "request_policy:multi_shard response_policy:agg_sum": "del exists touch unlink",
-    "request_policy:all_shards response_policy:all_succeeded": "flushall flushdb memory|purge ping",
+    "request_policy:all_shards response_policy:all_succeeded":
+        "flushall flushdb function|delete function|flush function|load function|restore memory|purge ping",
     "nondeterministic_output request_policy:all_shards response_policy:special":
-        "info memory|doctor memory|malloc-stats memory|stats",
+        "function|stats info memory|doctor memory|malloc-stats memory|stats",
     "request_policy:all_shards nondeterministic_output_order": "keys",
     "nondeterministic_output request_policy:all_nodes response_policy:special":
         "latency|doctor latency|graph latency|histogram latency|history latency|latest",
@@ -107,7 +111,7 @@ TIPS = {
     "request_policy:all_shards response_policy:special nondeterministic_output": "randomkey",
     "nondeterministic_output request_policy:special response_policy:special": "scan",
     "request_policy:all_shards response_policy:agg_logical_and": "script|exists",
-    "request_policy:all_shards response_policy:one_succeeded": "script|kill",
+    "request_policy:all_shards response_policy:one_succeeded": "function|kill script|kill",
     "request_policy:all_nodes nondeterministic_output": "slowlog|get",
     "request_policy:all_nodes response_policy:agg_sum nondeterministic_output": "slowlog|len",
     "request_policy:all_shards response_policy:agg_min": "wait waitaof",
@@ -126,13 +130,14 @@ KEY_SPECS = {
         "bitcount bitfield_ro bitpos dump expiretime geodist geohash geopos georadius_ro georadiusbymember_ro "
         "geosearch get getbit getrange hget hgetall hkeys hmget hrandfield hscan hvals lindex lpos lrange pexpiretime "
         "pttl smembers smismember srandmember sscan substr ttl zcount zlexcount zmscore zrandmember zrange "
-        "zrangebylex zrangebyscore zrank zrevrange zrevrangebylex zrevrangebyscore zrevrank zscan zscore",
+        "zrangebylex zrangebyscore zrank zrevrange zrevrangebylex zrevrangebyscore zrevrank zscan zscore "
+        "xpending xrange xrevrange",
     "1 RW access update":
         "decr decrby getset hincrby hincrbyfloat incr incrby incrbyfloat move setbit zincrby",
-    "1 RW update": "expire expireat geoadd hmset hset lset persist pexpire pexpireat setrange zadd",
+    "1 RW update": "expire expireat geoadd hmset hset lset persist pexpire pexpireat setrange xack xclaim xsetid zadd",
     "1 RW insert": "append hsetnx linsert lpush lpushx pfadd rpush rpushx sadd",
-    "1 RO": "hexists hlen hstrlen llen scard sismember strlen type zcard",
-    "1 RW delete": "hdel lrem ltrim srem zrem zremrangebylex zremrangebyrank zremrangebyscore",
+    "1 RO": "hexists hlen hstrlen llen scard sismember strlen type xlen zcard",
+    "1 RW delete": "hdel lrem ltrim srem xautoclaim xdel xtrim zrem zremrangebylex zremrangebyrank zremrangebyscore",
     "1 RW access delete": "getdel lpop rpop spop zpopmax zpopmin",
     "1 RW access delete; 2 RW insert": "blmove brpoplpush lmove rpoplpush smove",
     "2 RO": "memory|usage object|encoding object|freq object|idletime object|refcount",
@@ -152,8 +157,8 @@ KEY_SPECS = {
     "1 not_key": "spublish",
     "2 OW update; 3..-1 RO access": "bitop",
     "1 RO access; 2 OW update": "copy",
-    "2# RW access update !a script may do anything": "eval",
-    "2# RO access !a script may read anything": "eval_ro",
+    "2# RW access update !a script may do anything": "eval fcall",
+    "2# RO access !a script may read anything": "eval_ro fcall_ro",
     "2# RW access update": "evalsha",
     "2# RO access": "evalsha_ro",
     "1 RO access; STORE>6 OW update; STOREDIST>6 OW update": "georadius",
@@ -168,6 +173,13 @@ KEY_SPECS = {
     "1 RW access delete; 2 OW update": "rename",
     "1 RW access delete; 2 OW insert": "renamenx",
     "1 OW insert": "setnx",
+    "1 RW update !it may trim the stream too": "xadd",
+    "2 RW insert": "xgroup|create xgroup|createconsumer",
+    "2 RW update": "xgroup|setid",
+    "2 RW delete": "xgroup|delconsumer xgroup|destroy",
+    "2 RO access": "xinfo|consumers xinfo|groups xinfo|stream",
+    "STREAMS>1/2 RO access": "xread",
+    "STREAMS>4/2 RO access": "xreadgroup",
     "1 RW update; 2..-1 RO access": "sinterstore",
     "1 RO access; ? RO access !of BY and GET: names made of elements; ? OW update !of STORE: anywhere": "sort",
     "1 RO access; ? RO access !of BY and GET: names made of elements": "sort_ro",
@@ -176,6 +188,7 @@ KEY_SPECS = {
 
     1            the word at position 1        1..-1    from there to the last     1..-1/2   every second of them
     2#           a count at 2, the keys behind STORE>6  behind the word STORE, looked for from position 6
+    STREAMS>1/2  the first half of the words behind STREAMS
     ?            not to be told from the words alone
     RO RW OW RM  reads, reads and writes, overwrites, removes; access update insert delete: what of the value
     !            a remark
@@ -194,6 +207,7 @@ class KeySpec:
     last: int = 0  # relative to the first, or negative: from the end
     step: int = 1
     counted: bool = False  # a count stands at the beginning
+    limit: int = 0  # 2: only the first half of the words up to `last` are keys
 
     def description(self) -> dict[str, Any]:
         """As COMMAND INFO shows it."""
@@ -211,17 +225,16 @@ class KeySpec:
         elif begin["type"] == "unknown":
             find = begin
         else:
-            find = {"type": "range", "spec": {"lastkey": self.last, "keystep": self.step, "limit": 0}}
+            find = {"type": "range", "spec": {"lastkey": self.last, "keystep": self.step, "limit": self.limit}}
         return {**shown, "begin_search": begin, "find_keys": find}
 
     def positions(self, request: Request) -> Sequence[int]:
         """Where the keys of `request` stand; none where that cannot be told.  Raises ValueError when a count of keys
         is not one."""
-        begin = self.index
-        if self.keyword:
-            words = [word.upper() for word in request]
+        if self.keyword:  # every occurrence counts, or a second STORE could name a key that access control does not see
             word = self.keyword.encode()
-            begin = words.index(word, self.start_from) + 1 if word in words[self.start_from :] else None
+            return [at + 1 for at in range(self.start_from, len(request) - 1) if request[at].upper() == word]
+        begin = self.index
         if begin is None or begin >= len(request):
             return ()
         if self.counted:
@@ -247,7 +260,10 @@ def _parse(text: str) -> KeySpec:
         return KeySpec(tuple(flags), note)
     if ">" in place:
         keyword, start = place.split(">")
-        return KeySpec(tuple(flags), note, keyword=keyword, start_from=int(start))
+        start, _, limit = start.partition("/")
+        return KeySpec(
+            tuple(flags), note, keyword=keyword, start_from=int(start), last=-1 if limit else 0, limit=int(limit or 0)
+        )
     if place.endswith("#"):
         return KeySpec(tuple(flags), note, int(place[:-1]), counted=True)
     place, _, step = place.partition("/")
@@ -255,6 +271,7 @@ def _parse(text: str) -> KeySpec:
     return KeySpec(tuple(flags), note, int(first), last=int(last or 0), step=int(step or 1))
 
 
+@cache
 def names_keys(row: Command) -> bool:
     """Whether requests of `row` can name keys at all; channels are not."""
     return any("not_key" not in spec.flags for spec in key_specs(row))
@@ -262,7 +279,13 @@ def names_keys(row: Command) -> bool:
 
 def keys_and_flags(row: Command, request: Request) -> list[tuple[bytes, tuple[str, ...]]]:
     """The keys of `request` in order, each with what is done to it; none when they cannot be told."""
+    if not row.accepts(len(request)):
+        return []
     specs = key_specs(row)
+    if row.first_key == row.last_key == len(specs) == 1 and row.name not in VARIABLE:  # most commands
+        return [(request[1], specs[0].flags)]
+    if specs and specs[0].limit:  # the keyword may also occur as a name, which only the command itself can tell
+        return [(key, specs[0].flags) for key in row.keys(request)]
     try:
         found = {place: spec.flags for spec in specs for place in spec.positions(request)}
     except ValueError:
@@ -285,7 +308,10 @@ def _set_flags(request: Request) -> tuple[str, ...]:
 
 
 def _bitfield_flags(request: Request) -> tuple[str, ...]:
-    writes = any(word.upper() in (b"SET", b"INCRBY") for word in request[2:])
+    at = 2
+    while at < len(request) and (width := {b"GET": 3, b"OVERFLOW": 2}.get(request[at].upper())):
+        at += width
+    writes = at != len(request)  # anything that is not plainly a read counts as a write
     return ("RW", "access", "update") if writes else ("RO", "access")
 
 

@@ -17,9 +17,10 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable
 from functools import cached_property
-from random import Random
+from random import Random, SystemRandom
 from typing import TYPE_CHECKING, Any, Protocol
 
+from miniredis.acl.control import AccessControl
 from miniredis.blocking import Waiting
 from miniredis.command import Command, Flag, commands_of
 from miniredis.database import Database
@@ -32,8 +33,10 @@ from miniredis.notifications import EVENT_CLASSES, Notifications
 from miniredis.pausing import Pause
 from miniredis.persistence.contract import NoPersistence, Persistence
 from miniredis.pubsub import PubSub
+from miniredis.scripting.functions import Functions
 from miniredis.slowlog import Slowlog
 from miniredis.stats import EXACT_US, Rates, Stats
+from miniredis.tracking import Tracking
 from miniredis.wire.replies import Status
 from miniredis.wire.requests import Request
 from serving.clock import Clock
@@ -65,6 +68,7 @@ class Engine:
         self.settings = settings
         self.clock = clock
         self.random = random
+        self.secret_random: Random = SystemRandom()  # for ACL GENPASS: clients can learn the state of `random`
         self.call_later = call_later  # seconds, callback
         self.bucket_seed = random.getrandbits(63)
         self.run_id = f"{random.getrandbits(160):040x}"
@@ -77,7 +81,9 @@ class Engine:
 
         self.commands = commands_of(settings.rename_command)  # by the names that clients and scripts may use
         self.databases = [Database(self, index) for index in range(settings.databases)]
+        self.functions = Functions(self)
         self.sessions: dict[int, Session] = {}
+        self.acl = AccessControl(self)
         self.next_session_id = 1
         self.stats = Stats()
         self.rates = Rates()
@@ -88,6 +94,7 @@ class Engine:
         self.dirty = 0  # changes since the last snapshot
         self.pending: Unit = []
         self.request: Request = ()  # what the client said, while a command runs on the careful road
+        self.session: Session | None = None  # whose command is running, on the careful road
         self.replaced = False  # the running command said itself what is to be written down
         self.propagate_to: Callable[[Unit], None] | None = None  # the append-only file, once it is open
 
@@ -98,6 +105,8 @@ class Engine:
         self.waiting = Waiting(self)
         self.to_flush: list[Session] = []
         self.pubsub = PubSub(self)
+        self.tracking = Tracking(self)
+        self.tracked = False  # whether `tracking` must hear of reads and changes
         self.notifications = Notifications(self)
         self.slowlog = Slowlog(self)
         self.latency = LatencyMonitor(self)
@@ -106,6 +115,7 @@ class Engine:
         self.monitors: dict[Session, None] = {}  # while there are any, "monitor" stands in guards
 
         self.loading = False
+        self.cron_paused = False  # DEBUG PAUSE-CRON
         self.interrupted = False  # a script takes too long and lets other clients in, in the middle of its unit
         self.expiring_paused = False  # DEBUG SET-DISABLE-DENY, CLIENT PAUSE: an expired key is unseen, not removed
         self.guards: set[str] = set()  # why every command has to go the careful way
@@ -121,6 +131,7 @@ class Engine:
         self.serve_while_busy: Callable[[], None] = lambda: None  # the shell: answer others while a script runs
         self.take_settings(settings)
         settings.on_change(self.take_settings)
+        settings.on_change(lambda _: self.tracking.end_turn(), "tracking-table-max-keys")
         settings.on_change(lambda _: self.eviction.configure(), "maxmemory", "maxmemory-policy")
 
     @cached_property
@@ -164,6 +175,7 @@ class Engine:
         dirty = self.dirty
         database = session.database
         self.replaced = False
+        outer_session, self.session = self.session, session  # calls nest in EXEC and in scripts
         try:
             skip = 2 if command.parent is not None else 1
             reply = command.handler(session if command.takes_session else database, *request[skip:])  # type: ignore[misc]
@@ -171,6 +183,10 @@ class Engine:
             reply = error
         except Exception as error:
             reply = self.fault(command, error)
+        self.session = outer_session
+        # A script is tracked by the commands that it calls, and not by the keys that it declares.
+        if self.tracked and command.reads and not command.runs_program:
+            self.tracking.note_read(session.client, command.keys(request))
         if self.monitors and not (session.blocked or command.flags & (Flag.SKIP_MONITOR | Flag.ADMIN)):
             self.feed_monitors(session, command.shown(request))
         if self.dirty != dirty and not self.replaced and command.writes:
@@ -216,10 +232,19 @@ class Engine:
         if self.propagate_to is not None:
             self.propagate_to(unit)
 
+    def take_scheduled(self) -> list[Session]:
+        """Return the sessions that have something to send at the end of this turn, and begin a new list."""
+        if self.tracked:
+            self.tracking.end_turn()
+        sessions, self.to_flush = self.to_flush, []
+        return sessions
+
     def abandon_unit(self) -> None:
         """Forget what the running script has written, and write nothing down from now on: the server ends."""
         self.pending = []
         self.propagate_to = None
+        for session in list(self.waiting.sessions):  # or they would be handed what the script has written
+            self.waiting.leave(session)
         self.stop_scripts()
 
     def check_memory_and_disk(self, session: Session, command: Command) -> None:

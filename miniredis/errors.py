@@ -59,6 +59,10 @@ class Busy(RedisError):
     text = "BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE."
 
 
+class BusyWithFunction(Busy):
+    text = "BUSY Redis is busy running a script. You can only call FUNCTION KILL or SHUTDOWN NOSAVE."
+
+
 class StringTooLong(RedisError):
     text = "ERR string exceeds maximum allowed size (proto-max-bulk-len)"
 
@@ -101,6 +105,11 @@ def unknown_subcommand(request: Request) -> RedisError:
 
 
 SHOWN_MAX = 128
+
+
+def printed_whole(word: bytes) -> str:
+    """Return `word` as C prints it in an error without a limit: up to the first zero byte."""
+    return printed(word, len(word))
 
 
 def printed(word: bytes, limit: int = SHOWN_MAX) -> str:

@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING, Any
 import miniredis.commands  # noqa: F401  fills the command table
 from durable.disk import Disk
 from miniredis.engine import Engine
-from miniredis.errors import Busy, RedisError
+from miniredis.errors import RedisError
 from miniredis.host import Host, ShutdownWish
 from miniredis.listening import endpoints_of as endpoints_of
 from miniredis.persistence.files import FilePersistence, LoadFailed
@@ -87,7 +87,7 @@ class Client(Connection):
         engine.stats.connections_received += 1
         if self.server.ending:
             self.hold(ENDING)
-        if engine.settings.protected_mode and not engine.settings.requirepass and not session.is_local:
+        if engine.settings.protected_mode and engine.acl.default.no_password and not session.is_local:
             self.write(encode_error(DENIED))
             self.close("protected mode")
 
@@ -231,6 +231,11 @@ class Server:
 
     async def start(self) -> None:
         """Listen, read the data in (clients are answered -LOADING meanwhile), begin the regular work."""
+        if self.settings.aclfile:  # before anybody can connect
+            try:
+                self.engine.acl.load_file()
+            except ValueError as error:
+                raise StartError(str(error)) from None
         await self.listener.start(self.endpoints if self.endpoints is not None else endpoints_of(self.settings))
         if self.admin is not None:
             await self.admin.start(self.settings.admin_bind, self.settings.admin_port)
@@ -259,7 +264,7 @@ class Server:
         logged, because it is only a part.  Raises Busy for any other wish.
         """
         if self.rescuing and wish.save is not False:
-            raise Busy
+            raise self.engine.scripts.busy_error()
         if not self.persistence.prepare_stop(wish) and not wish.force:
             return False
         if self.rescuing:
@@ -293,7 +298,7 @@ class Server:
 
     def _cron(self) -> None:
         """The regular work, `hz` times a second."""
-        if self.ending:
+        if self.ending or self.engine.cron_paused:
             return
         engine = self.engine
         period_ms = 1000 // self.settings.hz
@@ -427,8 +432,7 @@ class Server:
         """Send what sessions have to say that were not asked, and let those go on that were served."""
         engine = self.engine
         while engine.to_flush:
-            sessions, engine.to_flush = engine.to_flush, []
-            for session in sessions:
+            for session in engine.take_scheduled():
                 session.wake.flush_session()
 
     def close_after_answer(self, client: Client) -> None:
@@ -443,6 +447,7 @@ class Server:
             return
         self.rescuing = engine.interrupted = True
         try:
+            self._answer_those_before(engine.scripts.caller.wake)
             self.rescue.look(engine.scripts.caller.wake)
             self.flush_sessions()
         finally:
@@ -450,6 +455,18 @@ class Server:
         if not self._handing_over:
             self._handing_over = True
             self.loop.call_soon(self._hand_over)
+
+    def _answer_those_before(self, caller: Client) -> None:
+        """Answer the clients that were served in this turn before the script began.
+
+        The turn does not end while the script runs, and a client that waits for its reply cannot send SCRIPT KILL.
+        """
+        for client in list(self.answering):
+            if client is not caller and not client.closing and not client.transport.is_closing():
+                client.transport.set_write_buffer_limits(high=0)  # or uvloop would write only at the end of the turn
+                self._answer_now(client)
+                if not client.closing:
+                    client.use_limits(client.limits)
 
     def _hand_over(self) -> None:
         self._handing_over = False

@@ -2,9 +2,10 @@
 
 Requests go in by `run`; replies collect in `out`, where the shell takes them after each turn.  Two roads lead through
 `run`.  Nearly every command of a nearly every client takes the fast one: look up, run, encode.  Whoever is in a
-transaction, subscribed, not yet authenticated, or talks to a server that is loading, full or watched by MONITOR, takes
-the careful one, which asks Redis's questions in Redis's order (`server.c`, processCommand), because the order decides
-which error is seen.
+transaction, subscribed, tracking keys, not yet authenticated, or talks to a server that is loading, full or watched by
+MONITOR, takes the careful one, which asks Redis's questions in Redis's order (`server.c`, processCommand), because the
+order decides which error is seen.  A request also takes the careful road if its user's permissions depend on its
+arguments.
 """
 
 from __future__ import annotations
@@ -13,16 +14,28 @@ from collections import deque
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any
 
+from miniredis.acl.users import User
 from miniredis.blocking import Wait
-from miniredis.command import Command, Flag, find
+from miniredis.command import Command, CommandTable, Flag, find
 from miniredis.errors import RedisError, unknown_command, unknown_subcommand, wrong_arity
 from miniredis.stats import rough
-from miniredis.wire.replies import NO_REPLY, QUEUED, SMALL_INTEGERS, STATUS_LINES, Status, encode2, encode3
+from miniredis.wire.replies import (
+    BULK_FORMATS,
+    NO_REPLY,
+    OK,
+    QUEUED,
+    SMALL_INTEGERS,
+    STATUS_LINES,
+    Status,
+    encode2,
+    encode3,
+)
 from miniredis.wire.requests import Request
 
 if TYPE_CHECKING:
     from miniredis.database import Database
     from miniredis.engine import Engine
+    from miniredis.tracking import Tracker
 
 SUBSCRIBING = {"subscribe", "ssubscribe", "psubscribe", "unsubscribe", "sunsubscribe", "punsubscribe"}
 """What answers by pushes, one per channel."""
@@ -54,8 +67,9 @@ class Session:
         self.database: Database = engine.databases[0]
         self.encode = encode2
         self.protocol = 2
-        self.authenticated = not engine.settings.requirepass  # asked only while there is a password
-        self.user = "default"
+        self.authenticated = not engine.acl.login_required  # asked only while a login is required
+        self.account = engine.acl.default  # the user whose permissions apply
+        self.fast_commands: CommandTable = {}  # the commands that may take the fast road now; see `settle`
 
         self.out: list[bytes] = []  # what is to be sent, in order
         self.output_limit = 0  # bytes that one turn may collect in `out`; 0 is no limit
@@ -77,6 +91,7 @@ class Session:
         self.patterns: dict[bytes, None] = {}
         self.shard_channels: dict[bytes, None] = {}
 
+        self.tracker: Tracker | None = None  # after CLIENT TRACKING ON
         self.held_pushes: list[bytes] | None = None  # while a command runs: what follows its reply
         self.reply_mode = "on"  # CLIENT REPLY: on, off, skip (this one), skip next, skip both
         self.name = b""
@@ -107,18 +122,16 @@ class Session:
         engine = self.engine
         out = self.out
         now_us = engine.clock.monotonic_us
-        guards = engine.guards
-        by_name = engine.commands
-        commands = engine.stats.commands
-        ordinary_us = engine.ordinary_us
         started = now_us()
         if started > engine.refresh_at_us:
             engine.refresh_time()
         remaining = iter(requests)
         command = None
         for request in remaining:
-            command = by_name.get(request[0])
-            if self.careful or guards or command is None or not command.fewest <= len(request) <= command.most:
+            # Choose the road.
+            count = len(request)
+            command = self.fast_commands.get(request[0])
+            if engine.guards or command is None or not command.fewest <= count <= command.most:
                 self._run_carefully(request)
                 if self.blocked or self.closing:
                     if self.blocked:
@@ -128,32 +141,44 @@ class Session:
                 if started > engine.refresh_at_us:
                     engine.refresh_time()
                 continue
+
+            # Run the command.  CPython calls a function much faster if the arguments are spelled out.
             dirty = engine.dirty
+            handler: Any = command.handler
+            target = self if command.takes_session else self.database
             try:
-                if command.takes_session:
-                    reply = command.handler(self, *request[1:])  # type: ignore[misc]
+                if count == 2:
+                    reply = handler(target, request[1])
+                elif count == 3:
+                    reply = handler(target, request[1], request[2])
+                elif count == 4:
+                    reply = handler(target, request[1], request[2], request[3])
+                elif count == 1:
+                    reply = handler(target)
                 else:
-                    reply = command.handler(self.database, *request[1:])  # type: ignore[misc]
+                    reply = handler(target, *request[1:])
             except RedisError as error:
                 reply = error
-                engine.replaced = False
             except Exception as error:
                 reply = engine.fault(command, error)
-            if engine.dirty != dirty:
-                if engine.propagate_to is not None and command.writes and not engine.replaced:
-                    engine.pending.append((self.database.index, request))
-                engine.replaced = False
-                if engine.pending or engine.ready:
-                    engine.end_unit()
-            elif engine.pending:
+
+            # Log what it has changed, and serve the clients that waited for that.
+            if engine.propagate_to is not None and engine.dirty != dirty and command.writes and not engine.replaced:
+                engine.pending.append((self.database.index, request))
+            engine.replaced = False
+            if engine.pending or engine.ready:
                 engine.end_unit()
+
+            # Encode the reply, the most frequent kinds without a call.
             kind = type(reply)
             if kind is bytes:
-                out.append(b"$%d\r\n%b\r\n" % (len(reply), reply))
-            elif kind is Status:
-                out.append(STATUS_LINES[reply])
+                out.append(BULK_FORMATS[size] % reply if (size := len(reply)) < 1024 else self.encode(reply))
+            elif reply is OK:
+                out.append(b"+OK\r\n")
             elif kind is int:
                 out.append(SMALL_INTEGERS[reply] if 0 <= reply < 1024 else b":%d\r\n" % reply)
+            elif kind is Status:
+                out.append(STATUS_LINES[reply])
             elif kind is Wait:
                 engine.waiting.block(self, command, request, reply)
                 self.queue.extend(remaining)
@@ -161,12 +186,14 @@ class Session:
             elif reply is not NO_REPLY:
                 out.append(self.encode(reply))
                 if isinstance(reply, RedisError):
-                    commands[command.name].failed += 1
+                    engine.stats.commands[command.name].failed += 1
                     engine.stats.count_error(reply.code)
+
+            # Count the call.  Its end is the start of the next one, so the clock is read once for each.
             ended = now_us()
             spent = ended - started
-            if spent < ordinary_us:
-                commands[command.name][spent] += 1
+            if spent < engine.ordinary_us:
+                engine.stats.commands[command.name][spent] += 1
             else:
                 self._note_slow(command, request, spent)
             started = ended
@@ -189,7 +216,7 @@ class Session:
     def _run_carefully(self, request: Request) -> None:
         engine = self.engine
         command = find(request, engine.commands)
-        if command is not None and command.name.startswith("eval"):
+        if command is not None and command.runs_program:
             command = engine.scripts.declared(command, request)  # a `#!lua flags=` line says what the script does
         self.last_command = "NULL" if command is None or unknown_below(command, request) else command.name
         try:
@@ -209,11 +236,11 @@ class Session:
         else:
             self._perform(command, request)
         if not self.blocked:
-            self._end_skip()
+            self._end_command()
 
     def _perform(self, command: Command, request: Request) -> None:
         engine = self.engine
-        if self.subscriptions or self.in_transaction:
+        if self.subscriptions or self.in_transaction or self.tracker:
             self.held_pushes = []
         if self.no_touch and command.name != "touch":
             engine.touching = False
@@ -227,9 +254,13 @@ class Session:
             self.reply(reply)  # before those whom this command serves: their replies are later in time
             engine.end_unit()
         if self.held_pushes is not None:
-            for push in self.held_pushes:
-                self._say(push)
-            self.held_pushes = None
+            self.release_pushes()
+
+    def release_pushes(self) -> None:
+        """Send the pushes that were held back until the reply of this client's own command."""
+        held, self.held_pushes = self.held_pushes, None
+        for push in held or ():
+            self._say(push)
 
     def carry_out(self, command: Command, request: Request) -> Any:
         """Run a command that may run, and enter it into the statistics.  Returns the reply's value, or a Wait.
@@ -257,7 +288,7 @@ class Session:
             self.transaction_failed = True
         self.engine.stats.count_error(error.code)
         self.reply(error)
-        self._end_skip()
+        self._end_command()
 
     def _check(self, command: Command | None, request: Request) -> None:
         """Whether `request` may be carried out, or queued, now.  Raises the error that Redis would give first."""
@@ -275,10 +306,11 @@ class Session:
                 "restart the server."
             )
         flags = command.flags
-        if not self.authenticated and engine.settings.requirepass and not flags & Flag.NO_AUTH:
+        if not self.authenticated and engine.acl.login_required and not flags & Flag.NO_AUTH:
             raise RedisError("NOAUTH Authentication required.")
         if self.in_transaction and flags & Flag.NO_MULTI:
             raise RedisError("ERR Command not allowed inside a transaction")
+        engine.acl.check(self, command, request)
         if engine.guards:
             engine.check_memory_and_disk(self, command)
         if self.protocol == 2 and self.subscriptions and command.name not in IN_SUBSCRIPTION:
@@ -289,7 +321,7 @@ class Session:
         if engine.loading and not self.flags_of(command) & Flag.LOADING:
             raise RedisError("LOADING Redis is loading the dataset in memory")
         if "busy" in engine.guards and not flags & Flag.ALLOW_BUSY:
-            raise RedisError("BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.")
+            raise engine.scripts.busy_error()
         if self.monitoring and flags & (Flag.WRITE | Flag.READONLY | Flag.MAY_REPLICATE):
             raise RedisError("ERR Replica can't interact with the keyspace")
 
@@ -358,8 +390,10 @@ class Session:
                 return
         out.append(data)
 
-    def _end_skip(self) -> None:
-        """A command is over: CLIENT REPLY SKIP concerns the one after it, and that one alone."""
+    def _end_command(self) -> None:
+        """A command is over: CLIENT REPLY SKIP and CLIENT CACHING concern the one after them, and that one alone."""
+        if self.tracker and not self.in_transaction and not self.last_command.startswith("client|"):
+            self.tracker.caching_said = False
         if self.reply_mode in ("skip next", "skip both"):
             self.reply_mode = "skip"
         elif self.reply_mode == "skip":
@@ -400,8 +434,7 @@ class Session:
         """A command that waited has its reply; what came meanwhile is carried out at the end of this turn."""
         self.blocked = False
         self.reply(reply)
-        if self.reply_mode != "on":
-            self._end_skip()
+        self._end_command()
         self.schedule()
 
     def close(self, reason: str) -> None:
@@ -409,7 +442,27 @@ class Session:
         self.closing = reason
         self.schedule()
 
+    def expel(self) -> None:
+        """Close the connection because its user has lost a permission.  Until it is closed, it may do and hear nothing."""
+        self.account = User(self.account.name)
+        self.engine.waiting.leave(self)
+        self.engine.stop_monitor(self)
+        self.engine.tracking.stop(self)
+        self._leave_channels()
+        self.settle()
+        self.close("ACL")
+
     # -- state ----------------------------------------------------------------------------------------------------
+
+    @property
+    def user(self) -> str:
+        """The name of this client's user."""
+        return self.account.name.decode(errors="surrogateescape")
+
+    @property
+    def client(self) -> Session:
+        """The client on whose behalf this session runs commands: the caller if it is a script's session, else itself."""
+        return self.engine.scripts.caller if self.in_script else self
 
     @property
     def type(self) -> str:
@@ -440,7 +493,9 @@ class Session:
             or bool(self.output_limit)
             or bool(self.subscriptions)
             or self.no_touch
+            or self.tracker is not None
         )
+        self.fast_commands = {} if self.careful else self.engine.acl.unchecked_commands(self.account)
 
     def _unsent(self) -> tuple[int, int]:
         return 0, sum(map(len, self.out))
@@ -453,13 +508,14 @@ class Session:
         if self.monitoring:
             self.monitoring = False
             engine.stop_monitor(self)
+        engine.tracking.stop(self)
         self.select(0)
         self.speak(2)
         self.name = b""
         if self.reply_mode != "skip":  # which ends with this very command
             self.reply_mode = "on"
         self.no_evict = self.no_touch = False
-        self.authenticated = not engine.settings.requirepass
+        self.account, self.authenticated = engine.acl.default, not engine.acl.login_required
         self.settle()
 
     def select(self, index: int) -> None:
@@ -507,6 +563,7 @@ class Session:
         self.end_transaction()
         self._leave_channels()
         engine.stop_monitor(self)
+        engine.tracking.forget(self)
         engine.sessions.pop(self.id, None)
 
     def _leave_channels(self) -> None:

@@ -5,7 +5,7 @@ Source: Redis 7.2 `networking.c`, clientCommand.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Sequence
 from typing import TYPE_CHECKING, Any
 
 from miniredis.command import ADMIN, LOADING, NOSCRIPT, STALE, command
@@ -69,13 +69,26 @@ def client_setinfo(session: Session, attribute: bytes, value: bytes) -> Status:
 @command("CLIENT GETREDIR", CALM, since="6.0.0", group="connection")
 def client_getredir(session: Session) -> int:
     """Which client gets the invalidation messages; -1: tracking is off.  O(1)."""
-    return -1
+    return -1 if session.tracker is None else session.tracker.redirect
 
 
 @command("CLIENT TRACKINGINFO", CALM, since="6.2.0", group="connection")
 def client_trackinginfo(session: Session) -> dict[bytes, Any]:
-    """How this connection tracks keys: not at all.  O(1)."""
-    return {b"flags": SetReply([b"off"]), b"redirect": -1, b"prefixes": []}
+    """Describe how this connection tracks keys.  O(N) in its prefixes."""
+    tracker = session.tracker
+    if tracker is None:
+        return {b"flags": SetReply([b"off"]), b"redirect": -1, b"prefixes": []}
+    flags = {
+        b"on": True,
+        b"bcast": tracker.broadcast,
+        b"optin": tracker.opt_in,
+        b"caching-yes": tracker.opt_in and tracker.caching_said,
+        b"optout": tracker.opt_out,
+        b"caching-no": tracker.opt_out and tracker.caching_said,
+        b"noloop": tracker.no_loop,
+        b"broken_redirect": tracker.redirect_broken,
+    }
+    return {b"flags": SetReply(filter(flags.get, flags)), b"redirect": tracker.redirect, b"prefixes": tracker.prefixes}
 
 
 @command("CLIENT REPLY <ON | OFF | SKIP>", CALM, since="3.2.0", group="connection")
@@ -158,6 +171,9 @@ def flags_of(session: Session) -> str:
         ("P", session.subscriptions),
         ("x", session.in_transaction),
         ("b", session.blocked),
+        ("t", session.tracker),
+        ("R", session.tracker and session.tracker.redirect_broken),
+        ("B", session.tracker and session.tracker.broadcast),
         ("d", session.transaction_broken),
         ("c", session.closing),
         ("U", session.address.endswith(":0")),
@@ -198,7 +214,7 @@ def line_of(session: Session) -> str:
         "events": "rw" if unsent else "r",
         "cmd": session.last_command,
         "user": session.user,
-        "redir": -1,
+        "redir": client_getredir(session),
         "resp": session.protocol,
         "lib-name": session.library_name.decode(),
         "lib-ver": session.library_version.decode(),
@@ -224,14 +240,16 @@ def client_kill(session: Session, *words: bytes) -> Any:
             raise RedisError("ERR No such client")
         kill(victims[0], session)
         return OK
-    filters, skip_me = kill_filters(words)
+    filters, skip_me = kill_filters(words, session.engine.acl.users)
     victims = [one for one in everyone if all(fits(one) for fits in filters) and not (skip_me and one is session)]
     for victim in victims:
         kill(victim, session)
     return len(victims)
 
 
-def kill_filters(words: Sequence[bytes]) -> tuple[list[Callable[[Session], bool]], bool]:
+def kill_filters(
+    words: Sequence[bytes], users: Container[bytes] = (b"default",)
+) -> tuple[list[Callable[[Session], bool]], bool]:
     """What the victims must fit, and whether whoever asks is spared."""
     filters: list[Callable[[Session], bool]] = []
     skip_me = True
@@ -250,8 +268,9 @@ def kill_filters(words: Sequence[bytes]) -> tuple[list[Callable[[Session], bool]
         elif name == b"LADDR":
             filters.append(_is("local_address", text))
         elif name == b"USER":
-            if text != "default":
+            if value not in users:
                 raise RedisError(f"ERR No such user '{text}'")
+            filters.append(_is("user", value.decode(errors="surrogateescape")))
         elif name == b"SKIPME" and text.lower() in ("yes", "no"):
             skip_me = text.lower() == "yes"
         else:

@@ -83,6 +83,13 @@ def sleep(session: Session, seconds: bytes) -> Any:
     return Wait((), milliseconds, timeout_reply=OK)
 
 
+@subcommand("PAUSE-CRON", 1)
+def pause_cron(session: Session, switch: bytes) -> Status:
+    """Stop (1) or resume (0) the regular work: expiry, save points, and the fsync of everysec."""
+    session.engine.cron_paused = bool(parse_integer(switch))
+    return OK
+
+
 @subcommand("SET-ACTIVE-EXPIRE", 1)
 def set_active_expire(session: Session, switch: bytes) -> Status:
     """Switch the search for expired keys off (0) or on (1)."""
@@ -212,11 +219,12 @@ def htstats(session: Session, index: bytes, *full: bytes) -> Verbatim:
 
 @subcommand("RELOAD", 0, None)
 def reload(session: Session, *options: bytes) -> Status:
-    """Write a snapshot and read it again; NOSAVE, NOFLUSH and MERGE leave out a step."""
+    """Write a snapshot and read it again; NOSAVE and NOFLUSH leave out a step, and MERGE replaces what is there."""
     given = {option.upper() for option in options}
     if given - {b"NOSAVE", b"NOFLUSH", b"MERGE"}:
         raise RedisError("ERR DEBUG RELOAD only supports the MERGE, NOFLUSH and NOSAVE options.")
-    if not session.engine.persistence.reload(save=b"NOSAVE" not in given, flush=b"NOFLUSH" not in given):
+    save, flush = b"NOSAVE" not in given, b"NOFLUSH" not in given
+    if not session.engine.persistence.reload(save=save, flush=flush, merge=b"MERGE" in given):
         raise RedisError("ERR Error trying to load the RDB dump, check server logs.")
     return OK
 
@@ -255,6 +263,13 @@ def error(session: Session, text: bytes) -> Any:
 @subcommand("LOG", 1)
 def log(session: Session, text: bytes) -> Status:
     """Accepted, as by a server whose log is silent."""
+    return OK
+
+
+@subcommand("SET-DISABLE-DENY-SCRIPTS", 1)
+def set_disable_deny_scripts(session: Session, switch: bytes) -> Status:
+    """Allow (1) or forbid (0) scripts to call DEBUG PROTOCOL and DEBUG SLEEP, which test suites need."""
+    session.engine.scripts.may_debug = bool(parse_integer(switch))
     return OK
 
 

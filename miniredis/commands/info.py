@@ -104,10 +104,10 @@ def clients(engine: Engine) -> Fields:
     yield "client_recent_max_input_buffer", max((unread for unread, _ in measured), default=0)
     yield "client_recent_max_output_buffer", max((unsent for _, unsent in measured), default=0)
     yield "blocked_clients", sum(session.blocked for session in engine.sessions.values())
-    yield "tracking_clients", 0
+    yield "tracking_clients", sum(session.tracker is not None for session in engine.tracking.keys_of)
     yield "clients_in_timeout_table", sum(blocked.timer is not None for blocked in engine.waiting.sessions.values())
     yield "total_blocking_keys", len(waiting)
-    yield "total_blocking_keys_on_nokey", 0
+    yield "total_blocking_keys_on_nokey", len(engine.waiting.needed_keys)
 
 
 def memory(engine: Engine) -> Fields:
@@ -135,14 +135,14 @@ def memory(engine: Engine) -> Fields:
     yield "used_memory_lua_human", human(use.lua)
     yield "used_memory_scripts_eval", use.scripts
     yield "number_of_cached_scripts", len(scripts.scripts) if scripts is not None else 0
-    yield "number_of_functions", 0
-    yield "number_of_libraries", 0
-    yield "used_memory_vm_functions", 0
-    yield "used_memory_vm_total", use.lua
-    yield "used_memory_vm_total_human", human(use.lua)
-    yield "used_memory_functions", 0
-    yield "used_memory_scripts", use.scripts
-    yield "used_memory_scripts_human", human(use.scripts)
+    yield "number_of_functions", len(engine.functions.by_name)
+    yield "number_of_libraries", len(engine.functions.libraries)
+    yield "used_memory_vm_functions", use.functions_lua
+    yield "used_memory_vm_total", use.lua + use.functions_lua
+    yield "used_memory_vm_total_human", human(use.lua + use.functions_lua)
+    yield "used_memory_functions", use.functions
+    yield "used_memory_scripts", use.scripts + use.functions
+    yield "used_memory_scripts_human", human(use.scripts + use.functions)
     yield "maxmemory", limit
     yield "maxmemory_human", human(limit)
     yield "maxmemory_policy", engine.settings.maxmemory_policy
@@ -254,6 +254,9 @@ def stats(engine: Engine) -> Fields:
     yield "total_forks", engine.persistence.state.forks
     for field in NOT_HERE:
         yield field, 0
+    yield "tracking_total_keys", len(engine.tracking.readers)
+    yield "tracking_total_items", sum(map(len, engine.tracking.keys_of.values()))
+    yield "tracking_total_prefixes", len(engine.tracking.listeners)
     yield "unexpected_error_replies", counted.unexpected_errors
     yield "total_error_replies", counted.error_replies
     yield "dump_payload_sanitizations", 0
@@ -266,15 +269,14 @@ def stats(engine: Engine) -> Fields:
                   "instantaneous_eventloop_cycles_per_sec", "instantaneous_eventloop_duration_usec"):  # fmt: skip
         yield field, counted.microseconds if field == "eventloop_duration_cmd_sum" else 0
     yield "acl_access_denied_auth", counted.failed_logins
-    yield "acl_access_denied_cmd", 0
-    yield "acl_access_denied_key", 0
-    yield "acl_access_denied_channel", 0
+    yield "acl_access_denied_cmd", counted.denials["command"]
+    yield "acl_access_denied_key", counted.denials["key"]
+    yield "acl_access_denied_channel", counted.denials["channel"]
 
 
 NOT_HERE = (
     "migrate_cached_sockets", "slave_expires_tracked_keys", "active_defrag_hits", "active_defrag_misses",
     "active_defrag_key_hits", "active_defrag_key_misses", "total_active_defrag_time", "current_active_defrag_time",
-    "tracking_total_keys", "tracking_total_items", "tracking_total_prefixes",
 )  # fmt: skip
 """Figures of what this server does not do."""
 

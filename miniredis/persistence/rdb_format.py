@@ -2,6 +2,7 @@
 
     "REDIS" "0010"                       magic, version in four digits
     FA name value                        aux fields: who wrote this, when
+    F5 text                              a library of functions
     FE 0                                 select database 0
     FB 3 1                               it has 3 keys, 1 of them expires: a hint for sizing tables
     FC time-ms                           the next key expires then
@@ -61,11 +62,8 @@ STREAM_3 = 21
 REFUSED = {
     MODULE_OLD: "a module's value",
     MODULE: "a module's value",
-    STREAM: "a stream",
-    STREAM_2: "a stream",
-    STREAM_3: "a stream",
 }
-"""Values that are real Redis but not (or not yet) ours: a file that holds one is refused, not read without it."""
+"""Values that are real Redis but not ours: a file that holds one is refused, not read without it."""
 
 # -- opcodes -----------------------------------------------------------------------------------
 

@@ -27,6 +27,7 @@ from miniredis.persistence import rdb_format as rdb
 from miniredis.persistence.damage import Damaged
 from miniredis.persistence.rdb_format import Limits, RdbError, RdbRefused
 from miniredis.persistence.rdb_source import Source
+from miniredis.persistence.rdb_streams import read_stream
 from miniredis.persistence.rdb_values import make_hash, make_list, make_set, make_sorted_set
 
 STEP = 1024  # elements of one collection between two places to stop
@@ -52,6 +53,12 @@ class Aux(NamedTuple):
     value: bytes
 
 
+class LibraryCode(NamedTuple):
+    """The text of a library of functions."""
+
+    code: bytes
+
+
 class Notice(NamedTuple):
     """Something that was left out, or not checked: a line for the log."""
 
@@ -66,7 +73,7 @@ class TableSizes(NamedTuple):
     expiring: int
 
 
-Event = Entry | Aux | Notice | TableSizes | None
+Event = Entry | Aux | LibraryCode | Notice | TableSizes | None
 """None: nothing to tell, but a place to stop."""
 
 Steps = Generator[None, None, Any]
@@ -149,8 +156,12 @@ class RdbReader:
                 position = source.position - 1
                 module = rdb.module_name(source.length() & (1 << 64) - 1)
                 raise RdbRefused(f"what the module {module} keeps beside the keys, which is not supported", position)
-            elif kind in (rdb.FUNCTION, rdb.FUNCTION_OLD):
-                raise RdbRefused("a function library, which is not supported", source.position - 1)
+            elif kind == rdb.FUNCTION:
+                yield LibraryCode(source.string())
+            elif kind == rdb.FUNCTION_OLD:
+                raise RdbRefused(
+                    "a function of a release candidate of Redis 7.0, which is not supported", source.position - 1
+                )
             elif kind == rdb.END:
                 break
             else:
@@ -213,6 +224,8 @@ def read_value(kind: int, source: Source, limits: Limits) -> Steps:
     try:
         if kind in BLOCKS:
             return BLOCKS[kind](source.string(), limits)
+        if kind in STREAMS:
+            return (yield from read_stream(kind, source))
         return (yield from SERIES[kind](source, limits))
     except Damaged as damage:
         raise RdbError(str(damage), position) from None
@@ -331,4 +344,6 @@ BLOCKS: dict[int, Callable[[bytes, Limits], Any]] = {
 }
 """Types that stand in the file as one string, a structure within."""
 
-READABLE = {rdb.STRING, *SERIES, *BLOCKS}
+STREAMS = (rdb.STREAM, rdb.STREAM_2, rdb.STREAM_3)
+
+READABLE = {rdb.STRING, *SERIES, *BLOCKS, *STREAMS}

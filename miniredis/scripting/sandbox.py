@@ -26,12 +26,15 @@ from miniredis.wire.replies import (
     NULL_ARRAY,
     Attributed,
     BigNumber,
+    Encoded,
     LongDouble,
     MapReply,
+    NestedMap,
     Pairs,
     SetReply,
     Status,
     Verbatim,
+    decode_nested,
 )
 
 DEPTH_MAX = 200  # of a table returned as a reply
@@ -64,11 +67,13 @@ class Sandbox:
         self.table_from: Callable[[Any], Any] = self.runtime.table_from
         self.compile: Callable[[bytes], Any]
         self.run: Callable[[Any, Any, Any], Any]
+        self.load_library: Callable[[bytes, Callable[..., bytes | None]], bytes | None]
+        self.call: Callable[[Any, Any, Any], Any]
         minus_zero = b"function(t) return 1 / rawget(t, 'double') == -1 / 0 end"
         self.holds_minus_zero: Callable[[Any], bool] = self.runtime.eval(minus_zero)
         self.used_kib: Callable[[], float] = self.runtime.eval(b"function() return collectgarbage('count') end")
         table = self.table_from({name.encode(): value for name, value in python.items()})
-        self.compile, self.run = load(_program(b"sandbox"))(table, _program)
+        self.compile, self.run, self.load_library, self.call = load(_program(b"sandbox"))(table, _program)
 
     # -- a reply as a script sees it ------------------------------------------------------------------------------
 
@@ -89,6 +94,8 @@ class Sandbox:
             return bytes(value)
         if isinstance(value, RedisError):
             return self.table_from({b"err": value.text.encode("latin-1", "replace")})
+        if kind is Encoded:
+            return self.from_reply(decode_nested(value), protocol)
         if kind is Attributed:
             return self.from_reply(value.value, protocol)
         if protocol == 3 and (found := self._of_resp3(value)) is not None:
@@ -115,8 +122,8 @@ class Sandbox:
         kind = type(value)
         if isinstance(value, float):
             return self.table_from({b"double": float(value)})
-        if kind is dict:
-            pairs = {self.from_reply(key, 3): self.from_reply(item, 3) for key, item in value.items()}
+        if kind is dict or kind is NestedMap:
+            pairs = {self.from_reply(key, 3): self.from_reply(item, 3) for key, item in dict(value).items()}
             return self.table_from({b"map": self.table_from(pairs)})
         if kind is SetReply:
             members = dict.fromkeys((self.from_reply(member, 3) for member in value), True)

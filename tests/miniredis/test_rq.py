@@ -1,0 +1,22 @@
+"""RQ, a job queue that keeps the results of its jobs in streams."""
+
+import subprocess
+import sys
+
+import redis
+from rq import Queue, Retry
+
+from lab.peers import mini_redis
+
+
+def test_a_worker_runs_jobs_with_dependencies_and_retries():
+    with mini_redis() as peer, redis.Redis("127.0.0.1", peer.port) as client:
+        queue = Queue(connection=client)
+        first = queue.enqueue("math.factorial", 5)
+        second = queue.enqueue("math.sqrt", 81, depends_on=first)
+        failing = queue.enqueue("math.sqrt", -1, retry=Retry(max=2))
+        worker = [sys.executable, "-m", "rq.cli", "worker", "--burst", "--url", f"redis://127.0.0.1:{peer.port}"]
+        subprocess.run(worker, capture_output=True, check=True, timeout=60)
+        assert (first.return_value(), second.latest_result(timeout=30).return_value) == (120, 9.0)
+        assert (queue.failed_job_registry.get_job_ids(), queue.fetch_job(failing.id).retries_left) == ([failing.id], 0)
+        assert "ValueError" in failing.latest_result().exc_string
