@@ -30,6 +30,7 @@ WORDS = {
     "consume": Word("cli.kafka_consume", "consume", "records become lines on the terminal"),
     "groups": Word("cli.kafka_groups", "groups", "consumer groups: their lag, members and offsets"),
     "configs": Word("cli.kafka_configs", "configs", "settings of topics, brokers and groups"),
+    "features": Word("cli.kafka_features", "features", "show the features of a cluster, or finalize them"),
     "dump-log": Word("cli.kafka_files", "dump_log", "read segments, indexes and checkpoints from the disk"),
     "show": Word("cli.kafka_files", "show", "the code generated for a message of the protocol"),
 }

@@ -108,15 +108,15 @@ def check_registration(
                 raise KafkaError(
                     ErrorCode.INVALID_REGISTRATION, f"Broker {other.id} is already registered with this directory"
                 )
-    supported = {feature.name: feature for feature in request.features}
+    # Every version of the broker names its features.  A program that drives the controller itself need not name any.
+    supported = {each.name: (each.min_supported_version, each.max_supported_version) for each in request.features}
     for name, level in image.features.items():
-        feature = supported.get(name)
-        if feature is not None and not feature.min_supported_version <= level <= feature.max_supported_version:
+        minimum, maximum = supported.get(name, (0, 0))  # a broker does not name a feature that is newer than itself
+        if supported and not minimum <= level <= maximum:
             raise KafkaError(
                 ErrorCode.UNSUPPORTED_VERSION,
                 f"Unable to register because the broker does not support finalized version {level} of {name}. "
-                f"The broker wants a version between {feature.min_supported_version} and "
-                f"{feature.max_supported_version}, inclusive.",
+                f"The broker wants a version between {minimum} and {maximum}, inclusive.",
             )
 
 

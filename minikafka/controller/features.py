@@ -3,6 +3,10 @@
 A node supports a range of levels of each feature; the cluster runs on one level, finalized by a record.  So a new way
 of writing records begins everywhere at the same offset, after an operator said that no old node will come back.
 
+    transaction.version   0  no transactions and no compaction: brokers that know neither may be in the cluster
+                          1  transactions, and the log cleaner
+                          2  clients are told to use the second version of the transaction protocol (KIP-890)
+
 The first active controller finds an empty log and writes what a formatted Kafka carries in its bootstrap snapshot:
 the cluster's id, the levels, and `min.insync.replicas` of all brokers.  The last, because ELR decisions need one
 value that all agree on: with ELR, Kafka 4.1 too lifts it from the file into the log and refuses to vary it by broker.
@@ -14,7 +18,7 @@ from base64 import urlsafe_b64encode
 from dataclasses import dataclass
 from random import Random
 
-from minikafka.controller.image import ResourceType
+from minikafka.controller.image import MetadataImage, ResourceType
 from minikafka.controller.state import ControllerSettings, ControllerState, Decision, decided
 from minikafka.records.metadata import ClusterIdRecord, ConfigRecord, FeatureLevelRecord, MetadataRecord
 from minikafka.wire.errors import ErrorCode, KafkaError
@@ -32,10 +36,17 @@ class FeatureLevels:
     initial: int
 
 
+TRANSACTION_VERSION = "transaction.version"
 FEATURES = {
     "metadata.version": FeatureLevels(27, 27, 27),  # Kafka 4.1-IV1: the record versions we write
     "eligible.leader.replicas.version": FeatureLevels(1, 1, 1),
+    TRANSACTION_VERSION: FeatureLevels(0, 2, 2),
 }
+
+
+def has_transactions(image: MetadataImage) -> bool:
+    """Return whether transaction.version is finalized, so that all brokers know transactions and compacted logs."""
+    return TRANSACTION_VERSION in image.features
 
 
 def bootstrap_records(settings: ControllerSettings, cluster_id: str) -> list[MetadataRecord]:
@@ -75,7 +86,7 @@ def update_features(state: ControllerState, request: UpdateFeaturesRequest, now_
 
 
 def checked_level(state: ControllerState, update: UpdateFeaturesRequest.FeatureUpdate) -> int:
-    """The level asked for.  Raises KafkaError."""
+    """Return the level asked for, if every registered broker supports it.  Raises INVALID_UPDATE_VERSION."""
     name, level = update.feature, update.max_version_level
 
     def refused(reason: str) -> KafkaError:
@@ -94,6 +105,15 @@ def checked_level(state: ControllerState, update: UpdateFeaturesRequest.FeatureU
         raise refused(
             f"Local controller {state.settings.node_id} only supports versions {known.minimum}-{known.maximum}"
         )
+    for broker in state.image.brokers.values():  # a fenced broker counts too, because it may come back
+        if not broker.features:  # see `check_registration`
+            continue
+        supported = {each.name: (each.minimum, each.maximum) for each in broker.features}
+        minimum, maximum = supported.get(name, (0, 0))
+        if level and not maximum:
+            raise refused(f"Broker {broker.id} does not support this feature.")
+        if not minimum <= level <= maximum:
+            raise refused(f"Broker {broker.id} only supports versions {minimum}-{maximum}")
     current = state.image.features.get(name, 0)
     if level < current and update.upgrade_type == UPGRADE:
         raise refused(
@@ -102,4 +122,6 @@ def checked_level(state: ControllerState, update: UpdateFeaturesRequest.FeatureU
         )
     if level > current and update.upgrade_type != UPGRADE:
         raise refused("Can't downgrade to a newer version.")
+    if current and not level:
+        raise refused("The logs may hold data that brokers without this feature cannot read.")
     return level

@@ -2,6 +2,7 @@
 
 import pytest
 
+from minikafka.controller.features import FEATURES
 from minikafka.controller.image import Broker, Endpoint, Feature
 from minikafka.controller.sessions import Overheard
 from minikafka.wire.errors import ErrorCode
@@ -34,11 +35,7 @@ def test_a_registration_is_kept_whole_under_the_epoch_of_its_offset():
             listeners=[
                 BrokerRegistrationRequest.Listener(name="PLAINTEXT", host="kafka", port=9092, security_protocol=0)
             ],
-            features=[
-                BrokerRegistrationRequest.Feature(
-                    name="metadata.version", min_supported_version=7, max_supported_version=27
-                )
-            ],
+            features=[BrokerRegistrationRequest.Feature(name=name, max_supported_version=27) for name in FEATURES],
         )
     )
     assert response == BrokerRegistrationResponse(broker_epoch=1)
@@ -48,7 +45,7 @@ def test_a_registration_is_kept_whole_under_the_epoch_of_its_offset():
             epoch=1,
             incarnation_id=b"i" * 16,
             endpoints=(Endpoint("PLAINTEXT", "kafka", 9092, 0),),
-            features=(Feature("metadata.version", 7, 27),),
+            features=tuple(Feature(name, 0, 27) for name in FEATURES),
             rack="r1",
             fenced=True,
             in_controlled_shutdown=False,
