@@ -32,6 +32,8 @@ def properties_of(base_port: int, number: int, nodes: int, directory: Path) -> d
         "log.dirs": str(directory),
         "default.replication.factor": str(copies),
         "min.insync.replicas": str(max(copies - 1, 1)),
+        "transaction.state.log.replication.factor": str(copies),
+        "transaction.state.log.min.isr": str(max(copies - 1, 1)),
         "offsets.topic.replication.factor": str(copies),
     }
 

@@ -4,6 +4,7 @@
     ---------------------------------   ---------------------------   ------------------------------------
     the metadata of an unknown topic    UNKNOWN_TOPIC_OR_PARTITION    that topic
     the coordinator of the first group  COORDINATOR_NOT_AVAILABLE     __consumer_offsets
+    that of the first transactional id  COORDINATOR_NOT_AVAILABLE     __transaction_state
 
 The client repeats its question until the topic exists.  The new topic has as many partitions and replicas as this broker's
 settings say (num.partitions, default.replication.factor).  The controller may have been started with other settings.
@@ -17,8 +18,9 @@ import logging
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
+from minikafka.controller.features import has_transactions
 from minikafka.controller_channel import ControllerUnavailable
-from minikafka.handlers.internal_topics import GROUP_OFFSETS, is_internal
+from minikafka.handlers.internal_topics import GROUP_OFFSETS, TRANSACTIONS, is_internal
 from minikafka.wire.errors import ErrorCode
 from minikafka.wire.messages.topics import CreateTopicsRequest
 
@@ -40,12 +42,13 @@ class AutoCreation:
     def create_soon(self, names: Iterable[str]) -> None:
         """Start to create the topics `names`, except those that are being created already.
 
-        __consumer_offsets is the only internal topic that is created: this broker writes to no other.
+        An internal topic is only created if this cluster writes to it.
         """
+        used = (GROUP_OFFSETS, TRANSACTIONS) if has_transactions(self.broker.image) else (GROUP_OFFSETS,)
         wanted = [
             name
             for name in dict.fromkeys(names)
-            if name not in self._under_way and (name == GROUP_OFFSETS or not is_internal(name))
+            if name not in self._under_way and (name in used or not is_internal(name))
         ]
         if wanted:
             self._under_way.update(dict.fromkeys(wanted))
@@ -67,30 +70,41 @@ class AutoCreation:
 
     def _described(self, name: str) -> Topic:
         settings = self.broker.settings
-        if name != GROUP_OFFSETS:
-            return Topic(
-                name=name,
-                num_partitions=settings.num_partitions,
-                replication_factor=settings.default_replication_factor,
-            )
-        configs = {
-            "cleanup.policy": "compact",
-            "segment.bytes": str(settings.offsets_topic_segment_bytes),
-            "compression.type": "producer",
-        }
+        partitions, replicas = settings.num_partitions, settings.default_replication_factor
+        configs = {}
+        if name == GROUP_OFFSETS:
+            partitions, replicas = settings.offsets_topic_num_partitions, self.offsets_replication_factor()
+            configs = {
+                "cleanup.policy": "compact",
+                "segment.bytes": str(settings.offsets_topic_segment_bytes),
+                "compression.type": "producer",
+            }
+        elif name == TRANSACTIONS:
+            partitions = settings.transaction_state_log_num_partitions
+            replicas = self._replication_factor("transaction.state.log.replication.factor")
+            configs = {
+                "cleanup.policy": "compact",
+                "segment.bytes": str(settings.transaction_state_log_segment_bytes),
+                "compression.type": "uncompressed",
+                "min.insync.replicas": str(settings.transaction_state_log_min_isr),
+                "unclean.leader.election.enable": "false",
+            }
         return Topic(
             name=name,
-            num_partitions=settings.offsets_topic_num_partitions,
-            replication_factor=self.offsets_replication_factor(),
+            num_partitions=partitions,
+            replication_factor=replicas,
             configs=[Topic.Config(name=key, value=value) for key, value in configs.items()],
         )
 
     def offsets_replication_factor(self) -> int:
-        """Return how many replicas __consumer_offsets gets: what the settings say, or 1 for a cluster of one broker.
+        """Return how many replicas __consumer_offsets gets."""
+        return self._replication_factor("offsets.topic.replication.factor")
+
+    def _replication_factor(self, setting: str) -> int:
+        """Return the value of `setting`, or 1 if nobody has set it and the cluster has one broker.
 
         A broker that is still starting does not make this number smaller.
         """
         settings = self.broker.settings
-        nobody_says = "offsets.topic.replication.factor" not in settings.where
         alone = settings.default_replication_factor == 1 and len(self.broker.image.brokers) == 1
-        return 1 if nobody_says and alone else int(settings.offsets_topic_replication_factor)
+        return 1 if alone and setting not in settings.where else int(getattr(settings, setting.replace(".", "_")))

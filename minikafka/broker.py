@@ -39,6 +39,7 @@ from minikafka.replication.isr_changes import IsrChanges
 from minikafka.replication.partition import Partition
 from minikafka.replication.sessions import Sessions
 from minikafka.replication.waiting import Deadlines
+from minikafka.transactions.service import Transactions
 from minikafka.turns import Turns
 from minikafka.wire.errors import ErrorCode, KafkaError
 from minikafka.wire.messages.metadata_log import MetadataFetchRequest
@@ -129,6 +130,7 @@ class Broker:
             flush_counts=self.flush_counts,
         )
         self.coordination: Coordination | None = None
+        self.transactions = Transactions(self)
         self._moved = asyncio.Event()  # metadata was applied
         self._flushing: dict[Key, None] = {}
         self.producer_ids = ProducerIds(self)
@@ -240,6 +242,8 @@ class Broker:
             now = image.brokers.get(broker)
             if before is not None and now is not None and before.epoch != now.epoch:
                 self.fetchers.redial(broker)
+            if now is None or now.fenced:
+                self.transactions.broker_left(broker)
         turns, settings = Turns(), TopicSettings(self.effective())
         for gone in delta.deleted.values():
             for index in range(len(gone.partitions)):
@@ -258,6 +262,7 @@ class Broker:
             for partition in list(self.partitions.values()):
                 partition.expand_isr()
                 await turns.give()
+        self.transactions.partitions_moved(moved)
         if self.coordination is not None:
             self.coordination.partitions_moved(moved)
             for gone in delta.deleted.values():
@@ -320,6 +325,7 @@ class Broker:
         partition = self.partitions.pop(key, None)
         if partition is not None:
             partition.stop(error)
+            self.transactions.partition_dropped(partition)
             if self.coordination is not None:
                 self.coordination.partition_dropped(partition)
             self.folders.delete(partition.log)

@@ -1,10 +1,10 @@
-"""Settings of features that this broker does not have: tiered storage, newer kinds of groups, transactions, quotas.
+"""Settings of features that this broker does not have: tiered storage, newer kinds of groups, quotas.
 
 Clients that want one of these features are refused when they ask for it, so its settings can be taken without harm.
 Tiered storage is the exception: whoever turns it on expects copies of the records elsewhere, and would have none.
 
 Source: Apache Kafka 4.1.1, `RemoteLogManagerConfig`, `GroupCoordinatorConfig`, `ShareGroupConfig`,
-`ShareCoordinatorConfig`, `TransactionStateManagerConfig`, `QuotaConfig`.
+`ShareCoordinatorConfig`, `QuotaConfig`.
 """
 
 from __future__ import annotations
@@ -120,22 +120,6 @@ STREAMS_GROUPS = [
     silent("group.streams.session.timeout.ms", Int, 45_000, minimum=1),
 ]
 
-TRANSACTIONS = [
-    silent("transaction.state.log.replication.factor", Short, 3, minimum=1),
-    silent("transaction.state.log.min.isr", Int, 2, minimum=1),
-    silent("transaction.state.log.num.partitions", Int, 50, minimum=1),
-    silent("transaction.state.log.segment.bytes", Int, 104_857_600, minimum=1),
-    silent("transaction.max.timeout.ms", Int, 900_000, minimum=1),
-    silent("transactional.id.expiration.ms", Int, 604_800_000, minimum=1),
-    silent("transaction.abort.timed.out.transaction.cleanup.interval.ms", Int, 10_000, minimum=1),
-    silent("transaction.remove.expired.transaction.cleanup.interval.ms", Int, 3_600_000, minimum=1),
-    silent("transaction.partition.verification.enable", Boolean, "true", mutable=True),
-    silent("add.partitions.to.txn.retry.backoff.max.ms", Int, 100, minimum=0),
-    silent("add.partitions.to.txn.retry.backoff.ms", Int, 20, minimum=1),
-    silent("transaction.state.log.load.buffer.size", Int, 5_242_880, minimum=1),
-    silent("transaction.two.phase.commit.enable", Boolean, "false"),
-]
-
 QUOTAS = [
     silent("alter.log.dirs.replication.quota.window.num", Int, 11, minimum=1),
     silent("alter.log.dirs.replication.quota.window.size.seconds", Int, 1, minimum=1),
@@ -149,4 +133,4 @@ QUOTAS = [
 ]
 # fmt: on
 
-FEATURE_OPTIONS = [*TIERED_STORAGE, *CONSUMER_GROUPS, *SHARE_GROUPS, *STREAMS_GROUPS, *TRANSACTIONS, *QUOTAS]
+FEATURE_OPTIONS = [*TIERED_STORAGE, *CONSUMER_GROUPS, *SHARE_GROUPS, *STREAMS_GROUPS, *QUOTAS]

@@ -334,6 +334,7 @@ class Node:
         if self.coordination is not None:
             self.coordination.stop()
         if self.broker is not None:
+            self.broker.transactions.stop()
             self.broker.fetchers.stop()
         await self.server.stop(self.settings.drain_seconds)
         if self.quorum is not None:

@@ -12,6 +12,7 @@ Defaults that differ from Kafka's, and why:
     broker.heartbeat.interval.ms  broker are led again in three seconds, not ten
     controller.quorum.election.timeout.ms   500 (drawn from 500 to 1000) instead of 1000, for the same reason
     offsets.topic.replication.factor        3, but when nobody says so 1 for a lone broker, which could never have three
+    transaction.state.log.replication.factor   the same
 
 Kafka also changes `listeners` and `max.connections` while it runs; here they are read once.
 Each row says what its own property may be.  Rules between several properties are in setting_rules.py and addresses.py.
@@ -207,6 +208,15 @@ GROUPS = [
     fixed("offsets.topic.segment.bytes", Int, 104_857_600, "Its segments.", minimum=1),
 ]
 
+TRANSACTIONS = [
+    fixed("transaction.max.timeout.ms", Int, 900_000, "The longest timeout that a producer may ask for.", minimum=1),
+    fixed("transactional.id.expiration.ms", Int, 604_800_000, "How long an unused id is remembered.", minimum=1),
+    fixed("transaction.state.log.num.partitions", Int, 50, "Partitions of __transaction_state.", minimum=1),
+    fixed("transaction.state.log.replication.factor", Short, 3, "Its replicas: 3, or 1 for a lone broker.", minimum=1),
+    fixed("transaction.state.log.min.isr", Int, 2, "Its min.insync.replicas.", minimum=1),
+    fixed("transaction.state.log.segment.bytes", Int, 104_857_600, "The size of its segments.", minimum=1),
+]
+
 
 class KafkaTable(Table):
     """A table whose settings are checked together, and trimmed, as Java trims what it reads."""
@@ -244,6 +254,7 @@ OPTIONS = KafkaTable(
         *REPLICATION,
         *CONTROLLER,
         *GROUPS,
+        *TRANSACTIONS,
         *SILENT_OPTIONS,
         *SECURITY_OPTIONS,
         *FEATURE_OPTIONS,

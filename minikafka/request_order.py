@@ -36,15 +36,17 @@ class State(Flag):
     RECORDS   up to where partitions are committed
     MEMBERS   the members of groups and their generations
     OFFSETS   the committed offsets of groups
+    TRANSACTIONS   the epochs of transactional ids, and the partitions of their transactions
     """
 
     CLUSTER = auto()
     RECORDS = auto()
     MEMBERS = auto()
     OFFSETS = auto()
+    TRANSACTIONS = auto()
 
 
-CLUSTER, RECORDS, MEMBERS, OFFSETS = State
+CLUSTER, RECORDS, MEMBERS, OFFSETS, TRANSACTIONS = State
 NOTHING, EVERYTHING = State(0), ~State(0)
 
 
@@ -63,7 +65,9 @@ RULES = {
     "OffsetForLeaderEpoch": Rule(CLUSTER | RECORDS, NOTHING),
     "Metadata": Rule(CLUSTER, NOTHING),
     "FindCoordinator": Rule(CLUSTER, NOTHING),
-    "InitProducerId": Rule(NOTHING, NOTHING),
+    "InitProducerId": Rule(TRANSACTIONS, TRANSACTIONS),
+    "AddPartitionsToTxn": Rule(CLUSTER, TRANSACTIONS),  # the coordinator keeps the requests of one id in order
+    "WriteTxnMarkers": Rule(CLUSTER, RECORDS | OFFSETS),
     "OffsetCommit": Rule(CLUSTER | MEMBERS, OFFSETS),  # the log of the coordinator keeps the commits in order
     "OffsetFetch": Rule(CLUSTER | MEMBERS | OFFSETS, NOTHING),
     "Heartbeat": Rule(MEMBERS, NOTHING),

@@ -47,6 +47,7 @@ logger = logging.getLogger("minikafka")
 
 IN_ORDER = "requests waiting for answers"
 EARLIER_FIRST = "a request waits for an earlier one"
+VERIFYING = "a transactional produce is being verified"
 NO_PLACE = "max.connections are being served"
 STARTING = "the broker is starting"
 CONTEXTS_MAX = 100
@@ -75,6 +76,19 @@ class RequestContext:
         """End the connection: the only answer to some mistakes."""
         self._client.close(why)
 
+    def hold_connection(self) -> None:
+        """Begin no later request of this connection until `resume_connection` is called."""
+        self._client.verifying = True
+        self._client.hold(VERIFYING)
+
+    def resume_connection(self) -> None:
+        """Go on with the later requests in the next turn of the loop, if the connection was held."""
+        client = self._client
+        if client.verifying:
+            client.verifying = False
+            client.large_received()
+            client.loop.call_soon(client.resume, VERIFYING)
+
 
 class Client(FrameConnection):
     """One client's socket, or another broker's: frames to requests, responses back.  It knows no API."""
@@ -93,6 +107,7 @@ class Client(FrameConnection):
         self.kept: Frame | None = None
         """The request that waits for an earlier one (see request_order.py), if there is one."""
         self.kept_for: frozenset[int] = frozenset()
+        self.verifying = False  # a produce waits for its transaction coordinator, and keeps its memory
         self.ended = False  # the client sends no more
 
     def made(self) -> None:
@@ -113,7 +128,7 @@ class Client(FrameConnection):
         return self.server.memory.reserve(self, size)
 
     def large_received(self) -> None:
-        if self.kept is None:
+        if self.kept is None and not self.verifying:
             self.server.memory.release(self)
 
     def frame_received(self, frame: Frame) -> None:
@@ -129,7 +144,7 @@ class Client(FrameConnection):
             version = header.api_version
             if served.is_produce and version in quick_produce.VERSIONS:
                 answer = quick_produce.quick_produce(
-                    self.listener.serves, frame, header.position, header.correlation_id
+                    self.listener.serves, frame, header.position, header.correlation_id, version
                 )
                 if answer is not None:
                     self.replies.reserve().fill(answer)

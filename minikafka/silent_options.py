@@ -50,6 +50,17 @@ SOCKETS = [
     silent("controller.socket.timeout.ms", Int, 30_000),
 ]
 
+# Each transaction has a timer of its own, every write is verified, and a request waits instead of being repeated.
+TRANSACTIONS = [
+    silent("transaction.abort.timed.out.transaction.cleanup.interval.ms", Int, 10_000, minimum=1),
+    silent("transaction.remove.expired.transaction.cleanup.interval.ms", Int, 3_600_000, minimum=1),
+    silent("transaction.partition.verification.enable", Boolean, "true", mutable=True),
+    silent("add.partitions.to.txn.retry.backoff.max.ms", Int, 100, minimum=0),
+    silent("add.partitions.to.txn.retry.backoff.ms", Int, 20, minimum=1),
+    silent("transaction.state.log.load.buffer.size", Int, 5_242_880, minimum=1),
+    silent("transaction.two.phase.commit.enable", Boolean, "false"),
+]
+
 LOGS = [
     silent("log.cleaner.enable", Boolean, "true"),
     silent("log.cleaner.delete.retention.ms", Long, 86_400_000, mutable=True, minimum=0),
@@ -137,6 +148,7 @@ GONE = [
 SILENT_OPTIONS = [
     *THREADS,
     *SOCKETS,
+    *TRANSACTIONS,
     *LOGS,
     *REPLICAS,
     *CONTROLLER,

@@ -29,6 +29,9 @@ SOFTWARE = ("mini-kafka", "0.1.0")
 HELLO_VERSION = 3
 """In which ApiVersions is asked; every broker since 2.4 knows it."""
 
+NEWEST = {"Produce": 12}
+"""Where this client stays below what brokers offer: it produces to topics by name, and version 13 wants their ids."""
+
 Versions = dict[int, tuple[int, int]]
 
 
@@ -43,7 +46,7 @@ class ClientConnection(PeerLink):
         """The newest version that both sides know.  Raises KafkaError(UNSUPPORTED_VERSION)."""
         ours = api.request.__versions__ if api.offered == NEVER else api.offered
         first, last = self.versions.get(api.key, (1, 0))
-        lowest, highest = max(first, api.request.__versions__.first), min(last, ours.last or 0)
+        lowest, highest = max(first, api.request.__versions__.first), min(last, NEWEST.get(api.name, ours.last or 0))
         if lowest > highest:
             raise KafkaError(ErrorCode.UNSUPPORTED_VERSION, f"the broker does not speak {api.name} as we do")
         return highest

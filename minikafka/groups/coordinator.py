@@ -29,7 +29,9 @@ from minikafka.groups.membership import Membership, answer_for
 from minikafka.groups.offsets import FetchedGroup, Offsets
 from minikafka.groups.settings import GroupSettings
 from minikafka.groups.timers import Moment
+from minikafka.groups.writes import InTransaction, Settled
 from minikafka.records.batch import Buffer
+from minikafka.records.marker import Marker
 from minikafka.records.record import Record
 from minikafka.wire.errors import ErrorCode, KafkaError
 from minikafka.wire.messages.groups import (
@@ -154,6 +156,7 @@ class GroupCoordinator:
         exists: Callable[[str, int], bool],
         now: Moment,
         reply: Callable[[OffsetCommitResponse], None],
+        transaction: InTransaction | None = None,
     ) -> None:
         """Answered when they are committed.  exists(topic, partition): whether the cluster has it."""
         self.membership.now = now
@@ -162,7 +165,14 @@ class GroupCoordinator:
         except KafkaError as error:
             reply(commit_failed(request, error.code))
             return
-        self.offsets.commit(request, version, exists, reply)
+        self.offsets.commit(request, version, exists, reply, transaction)
+
+    def end_transaction(
+        self, producer_id: int, producer_epoch: int, marker: Marker, now: Moment, settled: Settled
+    ) -> None:
+        """Write the marker of a transaction that has committed offsets here, and call `settled` with the outcome."""
+        self.membership.now = now
+        self.offsets.end_transaction(producer_id, producer_epoch, marker, settled)
 
     def fetch_offsets(
         self, asked: OffsetFetchRequest.Group, require_stable: bool, now: Moment, reply: Callable[[FetchedGroup], None]
@@ -316,7 +326,7 @@ class GroupCoordinator:
                 yield
             else:
                 membership.groups[group.group_id] = group
-        self.offsets.by_group = self.loading.offsets
+        self.offsets.by_group, self.offsets.pending = self.loading.offsets, self.loading.pending
         self.loading = Loading()
         if self.phase is Phase.RESIGNED:
             return

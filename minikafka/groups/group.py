@@ -351,6 +351,17 @@ class Group:
             raise KafkaError(ErrorCode.REBALANCE_IN_PROGRESS)
         return member
 
+    def check_transactional_commit(self, member_id: str, group_instance_id: str | None, generation: int) -> None:
+        """Check the member for which a producer commits offsets.  Producers from before KIP-447 name none, and may commit.
+
+        Raises UNKNOWN_MEMBER_ID, FENCED_INSTANCE_ID or ILLEGAL_GENERATION.
+        """
+        if generation < 0 and (self.state is EMPTY or (not member_id and group_instance_id is None)):
+            return
+        self.validated(member_id, group_instance_id)
+        if generation != self.generation:
+            raise KafkaError(ErrorCode.ILLEGAL_GENERATION)
+
     def check_delete(self) -> None:
         """Whether the whole group may go.  Raises 68."""
         if self.state is not EMPTY:

@@ -4,8 +4,7 @@ The last record of a key is what holds; a key without a value is gone.  So recor
 only groups that are left at the end are decoded.  Kinds of keys that are not known, of newer brokers and of the newer
 group protocol, are passed over.
 
-Apache Kafka also keeps offsets here that were committed as part of a transaction.  They count once the marker of the commit
-has been read, and never after an abort, or if the transaction was still open.
+Offsets that were committed in a transaction are pending until its marker has been read (pending_offsets.py).
 
 It reads in slices: a million commits take some seconds, and others want their turn.
 
@@ -20,7 +19,7 @@ from struct import error as StructError
 
 from minikafka.groups.group import Group
 from minikafka.groups.group_records import group_from
-from minikafka.groups.offsets import Place
+from minikafka.groups.pending_offsets import PendingOffsets, Place
 from minikafka.records.batch import Buffer, read_records, walk
 from minikafka.records.coordinator import GroupMetadataValue, decode_versioned
 from minikafka.records.marker import COMMIT, read_marker
@@ -40,8 +39,7 @@ class Loading:
     def __init__(self) -> None:
         self.offsets: dict[str, dict[Place, bytes]] = {}
         self.groups: dict[str, bytes] = {}
-        self.pending: dict[int, list[tuple[bytes, bytes | None]]] = {}
-        """Keys and values of transactions that have not ended, by the id of their producer."""
+        self.pending = PendingOffsets()
         self.records = 0
         self.skipped = 0
 
@@ -53,22 +51,19 @@ class Loading:
         for position, batch in walk(data):
             if batch.is_control:
                 marker = read_marker(data, position)
-                ended = self.pending.pop(batch.producer_id, []) if marker is not None else []
-                if marker is not None and marker.kind == COMMIT:
-                    for key, value in ended:
-                        self._replay(key, value)
+                if marker is not None:
+                    for group_id, place, value in self.pending.end(batch.producer_id, marker.kind == COMMIT):
+                        self.offsets.setdefault(group_id, {})[place] = value
                 continue
-            pending = self.pending.setdefault(batch.producer_id, []) if batch.is_transactional else None
+            producer_id = batch.producer_id if batch.is_transactional else None
             for record in read_records(data, position):
-                if record.key is not None and pending is not None:
-                    pending.append((record.key, record.value))
-                elif record.key is not None:
-                    self._replay(record.key, record.value)
+                if record.key is not None:
+                    self._replay(record.key, record.value, producer_id)
                 self.records += 1
                 if self.records % SLICE == 0:
                     yield
 
-    def _replay(self, key: bytes, value: bytes | None) -> None:
+    def _replay(self, key: bytes, value: bytes | None, producer_id: int | None) -> None:
         try:
             kind, length = TYPE_AND_LENGTH.unpack_from(key)
             end = 4 + length
@@ -88,10 +83,14 @@ class Loading:
                 self.groups.pop(group_id, None)
             else:
                 self.groups[group_id] = value
-        elif value is not None:
-            self.offsets.setdefault(group_id, {})[place] = value
-        elif group_id in self.offsets:
-            self.offsets[group_id].pop(place, None)
+        elif producer_id is not None:
+            self.pending.add(producer_id, group_id, place, value)
+        else:
+            self.pending.supersede(group_id, place)
+            if value is not None:
+                self.offsets.setdefault(group_id, {})[place] = value
+            elif group_id in self.offsets:
+                self.offsets[group_id].pop(place, None)
 
     def finish(self, wall_ms: int) -> Iterator[Group | None]:
         """The groups that are left, each with its last generation; None now and then."""

@@ -14,12 +14,15 @@ Source: Kafka `OffsetMetadataManager.java`; KIP-211 (what expires when), KIP-496
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 
 from minikafka.groups.group import EMPTY, Group
 from minikafka.groups.group_records import group_tombstone, offset_record, offset_tombstone
 from minikafka.groups.membership import Membership, answer_for
+from minikafka.groups.pending_offsets import PendingOffsets, Place
+from minikafka.groups.writes import InTransaction, Settled
 from minikafka.records.coordinator import OffsetCommitValue, decode_versioned
+from minikafka.records.marker import COMMIT, Marker, marker_record
 from minikafka.records.record import Record
 from minikafka.wire.errors import ErrorCode, KafkaError
 from minikafka.wire.messages.offsets import (
@@ -30,9 +33,6 @@ from minikafka.wire.messages.offsets import (
     OffsetFetchRequest,
     OffsetFetchResponse,
 )
-
-Place = tuple[str, int]
-"""Topic and partition."""
 
 
 class Deletion:
@@ -68,6 +68,7 @@ class Offsets:
     def __init__(self, membership: Membership) -> None:
         self.membership = membership
         self.by_group: dict[str, dict[Place, bytes]] = {}
+        self.pending = PendingOffsets()
         self.in_flight: Counter[str] = Counter()  # group -> commits on their way
         self.deletions: list[Deletion] = []  # under way: none, nearly always
 
@@ -79,10 +80,12 @@ class Offsets:
         version: int,
         exists: Callable[[str, int], bool],
         reply: Callable[[OffsetCommitResponse], None],
+        transaction: InTransaction | None = None,
     ) -> None:
         """Keep offsets; answered when they are committed.
 
-        exists   whether there is such a partition in the cluster
+        exists        whether there is such a partition in the cluster
+        transaction   if given, the offsets are pending until it ends
         """
         answers = CommitAnswers()
         known = []
@@ -95,7 +98,7 @@ class Offsets:
         written: list[OffsetCommitResponse.Topic.Partition] = []
         records: list[Record] = []
         places: list[Place] = []
-        error = self._refusal(request, version) if known else ErrorCode.NONE
+        error = self._refusal(request, version, transaction is not None) if known else ErrorCode.NONE
         for name, partition in known:
             index = partition.partition_index
             if error is not ErrorCode.NONE:
@@ -119,17 +122,34 @@ class Offsets:
             self.in_flight[group_id] -= 1
             if not self.in_flight[group_id]:
                 del self.in_flight[group_id]
-            if committed:
-                self.keep(group_id, zip(places, (record.value for record in records), strict=True))
+            offsets = zip(places, (record.value for record in records), strict=True)
+            if committed and transaction is not None:
+                self._know_group(group_id)
+                for place, value in offsets:
+                    self.pending.add(transaction.producer_id, group_id, place, value)
+            elif committed:
+                self.keep(group_id, offsets)
 
         def settled(error: ErrorCode) -> None:
             for answer in written:
                 answer.error_code = answer_for(error)
             reply(response)
 
-        self.membership.writes.add(records, self.membership.now.now_ms, settled, ended)
+        self.membership.writes.add(records, self.membership.now.now_ms, settled, ended, transaction)
 
-    def _refusal(self, request: OffsetCommitRequest, version: int) -> ErrorCode:
+    def end_transaction(self, producer_id: int, producer_epoch: int, marker: Marker, settled: Settled) -> None:
+        """Write the marker of a transaction.  When it is committed, apply or drop the producer's pending offsets."""
+
+        def ended(committed: bool) -> None:
+            if committed:
+                for group_id, place, value in self.pending.end(producer_id, marker.kind == COMMIT):
+                    self.by_group.setdefault(group_id, {})[place] = value
+                    self._know_group(group_id)
+
+        transaction = InTransaction(producer_id, producer_epoch, is_marker=True)
+        self.membership.writes.add([marker_record(marker)], self.membership.now.now_ms, settled, ended, transaction)
+
+    def _refusal(self, request: OffsetCommitRequest, version: int, transactional: bool) -> ErrorCode:
         """Why these offsets may not be committed; a commit of a member is a sign of life."""
         generation = request.generation_id_or_member_epoch
         group = self.membership.groups.get(request.group_id)
@@ -138,6 +158,9 @@ class Offsets:
                 return ErrorCode.NONE
             return ErrorCode.GROUP_ID_NOT_FOUND if version >= GROUP_NOT_FOUND_SINCE else ErrorCode.ILLEGAL_GENERATION
         try:
+            if transactional:
+                group.check_transactional_commit(request.member_id, request.group_instance_id, generation)
+                return ErrorCode.NONE
             member = group.check_commit(request.member_id, request.group_instance_id, generation)
         except KafkaError as error:
             return error.code
@@ -163,13 +186,26 @@ class Offsets:
         """They are committed (None: gone).  A group that is not known yet has offsets alone."""
         kept = self.by_group.setdefault(group_id, {})
         for place, value in offsets:
+            self.pending.supersede(group_id, place)
             if value is None:
                 kept.pop(place, None)
             else:
                 kept[place] = value
         if not kept:
             del self.by_group[group_id]
-        elif group_id not in self.membership.groups:
+        else:
+            self._know_group(group_id)
+
+    def _places(self, group_id: str) -> list[Place]:
+        """Return the partitions for which a group has an offset, committed or pending."""
+        return list(dict.fromkeys((*self.by_group.get(group_id, ()), *self.pending.places(group_id))))
+
+    def _in_use(self, group_id: str) -> bool:
+        """Return whether a commit of the group is being written, or waits for the end of its transaction."""
+        return group_id in self.in_flight or group_id in self.pending.by_group
+
+    def _know_group(self, group_id: str) -> None:
+        if group_id not in self.membership.groups:
             self.membership.groups[group_id] = Group(group_id, self.membership.now.wall_ms)
 
     # -- fetch --------------------------------------------------------------------------------------------------------
@@ -179,7 +215,8 @@ class Offsets:
     ) -> None:
         """The committed offsets; -1 where there is none.
 
-        require_stable   as of all commits that have been asked for before: answered when these are committed
+        require_stable   as of all commits that have been asked for before: answered when these are committed.
+                         A partition with a pending offset is answered with UNSTABLE_OFFSET_COMMIT.
         """
         if not require_stable:
             reply(self._fetched(asked))
@@ -187,13 +224,13 @@ class Offsets:
 
         def settled(error: ErrorCode) -> None:
             if error is ErrorCode.NONE:
-                reply(self._fetched(asked))
+                reply(self._fetched(asked, self.pending.places(asked.group_id)))
             else:
                 reply(FetchedGroup(group_id=asked.group_id, error_code=answer_for(error)))
 
         self.membership.writes.add([], self.membership.now.now_ms, settled)
 
-    def _fetched(self, asked: OffsetFetchRequest.Group) -> FetchedGroup:
+    def _fetched(self, asked: OffsetFetchRequest.Group, unstable: Collection[Place] = ()) -> FetchedGroup:
         kept = self.by_group.get(asked.group_id, {})
         topics: dict[str, FetchedTopic] = {}
         if asked.topics is None:
@@ -205,7 +242,12 @@ class Offsets:
             topic = topics.get(name)
             if topic is None:
                 topic = topics[name] = FetchedTopic(name=name)
-            topic.partitions.append(fetched_partition(index, kept.get((name, index))))
+            if (name, index) in unstable:
+                answer = fetched_partition(index, None)
+                answer.error_code = ErrorCode.UNSTABLE_OFFSET_COMMIT
+            else:
+                answer = fetched_partition(index, kept.get((name, index)))
+            topic.partitions.append(answer)
         return FetchedGroup(group_id=asked.group_id, topics=list(topics.values()))
 
     # -- forget -------------------------------------------------------------------------------------------------------
@@ -238,7 +280,7 @@ class Offsets:
                 known.append(answer)
                 if group.subscribes_to(topic.name):
                     answer.error_code = ErrorCode.GROUP_SUBSCRIBED_TO_TOPIC
-                elif (topic.name, each.partition_index) in kept or group_id in self.in_flight:
+                elif (topic.name, each.partition_index) in kept or self._in_use(group_id):
                     gone.append((topic.name, each.partition_index))
             topics.append(OffsetDeleteResponse.Topic(name=topic.name, partitions=unknown + known))
         self._forget(
@@ -261,7 +303,7 @@ class Offsets:
 
     def tombstones(self, group_id: str) -> list[Record]:
         """The end of a group: of all its offsets, and itself."""
-        places = self.by_group.get(group_id, ())
+        places = self._places(group_id)
         return [*(offset_tombstone(group_id, *place) for place in places), group_tombstone(group_id)]
 
     def drop(self, group_id: str, offsets: Iterable[Place]) -> None:
@@ -295,10 +337,10 @@ class Offsets:
     def _forget_offsets_in(self, deletion: Deletion) -> Iterator[None]:
         """As many groups as possible in one write: if another broker coordinates before the last write, the rest stays."""
         gone: list[tuple[str, Place]] = []
-        for count, group_id in enumerate(list(self.by_group), 1):
+        for count, group_id in enumerate({**self.by_group, **self.pending.by_group}, 1):
             gone += [
                 (group_id, place)
-                for place in self.by_group.get(group_id, ())
+                for place in self._places(group_id)
                 if place[0] == deletion.topic and (group_id, place) not in deletion.again
             ]
             if count % SLICE == 0 or len(gone) >= SLICE:
@@ -328,7 +370,7 @@ class Offsets:
         groups = self.membership.groups
         for group_id in list(groups):
             group = groups.get(group_id)
-            if group is None or group_id in self.in_flight:
+            if group is None or self._in_use(group_id):
                 continue
             yield from self._expire_group(group)
 
@@ -342,7 +384,7 @@ class Offsets:
             if count % SLICE == 0:
                 yield
         yield
-        if group_id in self.in_flight or self.membership.groups.get(group_id) is not group:
+        if self._in_use(group_id) or self.membership.groups.get(group_id) is not group:
             return  # somebody is there after all
         kept = self.by_group.get(group_id, {})
         places = [place for place, value in expired if kept.get(place) == value]
@@ -365,7 +407,7 @@ class Offsets:
 
         If a member joins before that, or is given an id to join with, the group lives on without what it had.
         """
-        group_id, places = group.group_id, list(self.by_group.get(group.group_id, ()))
+        group_id, places = group.group_id, self._places(group.group_id)
         generation, promised = group.generation, set(group.pending_members)
 
         def ended(committed: bool) -> None:

@@ -22,6 +22,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Sequence
+from typing import NamedTuple
 
 from minikafka.records.record import Record
 from minikafka.wire.errors import ErrorCode
@@ -39,6 +40,14 @@ def nothing(committed: bool) -> None:
     """Of a change whose records say all: there is nothing to apply."""
 
 
+class InTransaction(NamedTuple):
+    """The producer to whose transaction some records belong, and whether they are the marker that ends it."""
+
+    producer_id: int
+    producer_epoch: int
+    is_marker: bool = False
+
+
 class Write:
     """A change.
 
@@ -46,7 +55,7 @@ class Write:
     ended(committed)  just before, once that is known for good
     """
 
-    __slots__ = ("deadline_ms", "end_offset", "ended", "records", "settled", "size")
+    __slots__ = ("deadline_ms", "end_offset", "ended", "records", "settled", "size", "transaction")
 
     def __init__(self, records: Sequence[Record], ended: Ended, settled: Settled, deadline_ms: int) -> None:
         self.records = records
@@ -54,6 +63,7 @@ class Write:
         self.settled: Settled | None = settled
         self.deadline_ms = deadline_ms
         self.end_offset = -1
+        self.transaction: InTransaction | None = None
         self.size = sum(RECORD_OVERHEAD + len(key or b"") + len(value or b"") for key, value, *_ in records)
 
     def end(self, error: ErrorCode) -> None:
@@ -87,9 +97,22 @@ class Writes:
         """Whether there is something to `take` now."""
         return bool(self._to_append) and not self._taken
 
-    def add(self, records: Sequence[Record], now_ms: int, settled: Settled, ended: Ended = nothing) -> None:
+    @property
+    def taken_transaction(self) -> InTransaction | None:
+        """The transaction of the records that `take` has just returned, if they belong to one."""
+        return self._taken[0].transaction if self._taken else None
+
+    def add(
+        self,
+        records: Sequence[Record],
+        now_ms: int,
+        settled: Settled,
+        ended: Ended = nothing,
+        transaction: InTransaction | None = None,
+    ) -> None:
         """Without records it is a look at the state as of all that was added before."""
         write = Write(records, ended, settled, now_ms + self.timeout_ms)
+        write.transaction = transaction
         if not records and not self._to_append and not self._taken:
             if not self._uncommitted:
                 write.end(ErrorCode.NONE)
@@ -111,6 +134,8 @@ class Writes:
         records: list[Record] = []
         waiting = self._to_append
         while waiting and (not size or size + waiting[0].size <= bytes_max):
+            if self._taken and waiting[0].records and (self.taken_transaction or waiting[0].transaction):
+                break  # the header of a batch names one producer for all its records
             write = waiting.popleft()
             size += write.size
             records += write.records

@@ -4,7 +4,7 @@
 
 A handler reads a declared message, calls the engine, writes a declared message.  It keeps nothing: what must wait hangs in
 the engine with a deadline and calls `reply` later.  Reading order: cluster, metadata, produce, fetch, list_offsets; then
-groups and offsets; then what goes to the controller; then what tools ask to describe a cluster.
+groups, offsets and transactions; then what goes to the controller; then what tools ask to describe a cluster.
 """
 
 from __future__ import annotations
@@ -39,13 +39,20 @@ from minikafka.handlers.nothing_there import (
     describe_client_quotas,
     describe_user_scram_credentials,
     list_partition_reassignments,
-    list_transactions,
 )
 from minikafka.handlers.offsets import offset_commit, offset_delete, offset_fetch
 from minikafka.handlers.produce import produce
 from minikafka.handlers.producer_ids import init_producer_id
 from minikafka.handlers.producers import describe_producers
 from minikafka.handlers.topic_partitions import describe_topic_partitions
+from minikafka.handlers.transaction_states import describe_transactions, list_transactions
+from minikafka.handlers.transactions import (
+    add_offsets_to_txn,
+    add_partitions_to_txn,
+    end_txn,
+    txn_offset_commit,
+    write_txn_markers,
+)
 
 Handler = Callable[..., None]
 
@@ -69,6 +76,11 @@ BROKER: dict[int, Handler] = {
     21: delete_records,
     22: init_producer_id,
     23: offset_for_leader_epoch,
+    24: add_partitions_to_txn,
+    25: add_offsets_to_txn,
+    26: end_txn,
+    27: write_txn_markers,
+    28: txn_offset_commit,
     29: describe_acls,
     30: create_acls,
     31: delete_acls,
@@ -88,6 +100,7 @@ BROKER: dict[int, Handler] = {
     60: describe_cluster,
     61: describe_producers,
     64: forward,  # UnregisterBroker
+    65: describe_transactions,
     66: list_transactions,
     74: list_config_resources,
     75: describe_topic_partitions,

@@ -172,7 +172,8 @@ class Consume:
             log = partition.log
             if not log.log_start_offset <= asked.fetch_offset <= log.log_end_offset:
                 return False
-            total += log.bytes_between(asked.fetch_offset, log.high_watermark)
+            end = log.last_stable_offset if self.committed_only else log.high_watermark
+            total += log.bytes_between(asked.fetch_offset, end)
         return total < self.min_bytes and unknown < len(self.wanted)
 
     def _tell_leaders(self, response: FetchResponse) -> None:

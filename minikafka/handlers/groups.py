@@ -15,10 +15,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from minikafka.controller.features import has_transactions
 from minikafka.groups.coordinator import Phase, join_refused, sync_failed
 from minikafka.groups.joining import Caller
 from minikafka.groups.placement import partition_for
-from minikafka.handlers.internal_topics import GROUP_OFFSETS
+from minikafka.handlers.internal_topics import GROUP_OFFSETS, TRANSACTIONS
 from minikafka.wire.errors import ErrorCode, KafkaError, error_named
 from minikafka.wire.messages.groups import (
     DeleteGroupsRequest,
@@ -45,6 +46,7 @@ if TYPE_CHECKING:
     from minikafka.server import RequestContext
 
 GROUP, TRANSACTION = 0, 1
+TOPIC_OF = {GROUP: GROUP_OFFSETS, TRANSACTION: TRANSACTIONS}
 SEVERAL_KEYS_SINCE = 4  # of FindCoordinator
 NULL_PROTOCOL_SINCE = 7  # of JoinGroup
 PROTOCOL_TOLD_SINCE = 5  # of SyncGroup
@@ -90,18 +92,18 @@ def find_coordinator(
 
 
 def locate(broker: Broker, key: str, key_type: int, context: RequestContext) -> FindCoordinatorResponse.Coordinator:
-    """The broker that coordinates one group.
+    """Return the broker that coordinates a group or a transactional id.
 
-    Transactions have no coordinator yet: their clients are refused for good, for a retriable error would keep them asking.
+    Until transaction.version is finalized, a transactional id gets a fatal error, so that its client stops asking.
     """
-    if key_type == TRANSACTION:
+    if key_type == TRANSACTION and not has_transactions(broker.image):
         return nowhere(key, ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED)
-    if key_type != GROUP:
+    if key_type not in TOPIC_OF:
         return nowhere(key, ErrorCode.INVALID_REQUEST)
     image = broker.image
-    topic = image.topic(GROUP_OFFSETS)
+    topic = image.topic(TOPIC_OF[key_type])
     if topic is None:
-        broker.auto_creation.create_soon([GROUP_OFFSETS])
+        broker.auto_creation.create_soon([TOPIC_OF[key_type]])
         return nowhere(key, ErrorCode.COORDINATOR_NOT_AVAILABLE)
     leader = image.brokers.get(topic.partitions[partition_for(key, len(topic.partitions))].leader)
     endpoint = leader.endpoint(context.listener) if leader is not None and not leader.fenced else None

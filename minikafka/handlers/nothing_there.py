@@ -1,13 +1,12 @@
-"""Questions about rights, logins, quotas, transactions and reassignments: there are none, and this is how Kafka says so.
+"""Questions about rights, logins, quotas and reassignments: there are none, and this is how Kafka says so.
 
     DescribeAcls                     SECURITY_DISABLED: no authorizer
     DescribeUserScramCredentials     no user has any
     DescribeClientQuotas             no client has any
-    ListTransactions                 none is open
     ListPartitionReassignments       no replica is being moved
 
 Tools and user interfaces ask for these beside what they were started for, and give up at an API that is not offered.  An
-Apache Kafka without an authorizer, and on which nobody has set a quota or begun a transaction, answers the same.
+Apache Kafka without an authorizer, and on which nobody has set a quota, answers the same.
 
 Source: Kafka `AclApis`, `KafkaApis`, `ReplicationControlManager.listPartitionReassignments`.
 """
@@ -30,23 +29,12 @@ from minikafka.wire.messages.security import (
     DescribeUserScramCredentialsResponse,
 )
 from minikafka.wire.messages.topics import ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse
-from minikafka.wire.messages.transactions import ListTransactionsRequest, ListTransactionsResponse
 
 if TYPE_CHECKING:
     from minikafka.broker import Broker
     from minikafka.server import RequestContext
 
 NO_AUTHORIZER = "No Authorizer is configured"
-TRANSACTION_STATES = {
-    "Empty",
-    "Ongoing",
-    "PrepareCommit",
-    "PrepareAbort",
-    "CompleteCommit",
-    "CompleteAbort",
-    "Dead",
-    "PrepareEpochFence",
-}
 
 
 def describe_acls(
@@ -105,17 +93,6 @@ def describe_client_quotas(
 ) -> None:
     """Answer that no client has a quota."""
     reply(DescribeClientQuotasResponse(error_message=None, entries=[]))
-
-
-def list_transactions(
-    broker: Broker,
-    request: ListTransactionsRequest,
-    context: RequestContext,
-    reply: Callable[[ListTransactionsResponse], None],
-) -> None:
-    """Answer that no transaction is open, and name those of the states asked for that do not exist."""
-    unknown = [state for state in request.state_filters if state not in TRANSACTION_STATES]
-    reply(ListTransactionsResponse(unknown_state_filters=unknown, transaction_states=[]))
 
 
 def list_partition_reassignments(

@@ -18,12 +18,16 @@ Source: Kafka `KafkaApis.handleProduceRequest`, `ReplicaManager.appendRecords`.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from minikafka.controller.features import has_transactions
 from minikafka.handlers.internal_topics import ADMIN_CLIENT, INTERNAL
+from minikafka.log.producer_state import FirstBatch
 from minikafka.log.settings import LogSettings
 from minikafka.log.validation import (
     NoBatch,
+    NotVerified,
     Origin,
     RecordsRefused,
     examine,
@@ -31,8 +35,11 @@ from minikafka.log.validation import (
     tells_log_start,
     text_for_client,
 )
-from minikafka.records.batch import Buffer, is_transactional
+from minikafka.records.batch import BadBatch, Batch, Buffer, is_transactional, read_header
+from minikafka.replication.partition import Partition
 from minikafka.replication.waiting import WaitingProduce
+from minikafka.transactions.state import Identity
+from minikafka.transactions.verification import Errors, Verification
 from minikafka.wire.errors import ErrorCode, KafkaError
 from minikafka.wire.messages.produce import ProduceRequest, ProduceResponse
 
@@ -46,6 +53,8 @@ Answer = ProduceResponse.Topic.Partition
 ALL, LEADER, NONE = -1, 1, 0
 ACKS = (ALL, LEADER, NONE)
 ZSTD_SINCE = 7
+ABORTABLE_SINCE = 11
+ADDS_PARTITIONS_SINCE = 12
 WITH_TOPIC_IDS = 13
 BEFORE_THE_FORM = {
     ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
@@ -58,7 +67,75 @@ BEFORE_THE_FORM = {
 def produce(
     broker: Broker, request: ProduceRequest, context: RequestContext, reply: Callable[[ProduceResponse | None], None]
 ) -> None:
-    """Append to each partition; answer when `acks` says so."""
+    """Append to each partition; answer when `acks` says so.  Batches of a transaction are verified first."""
+    if request.transactional_id is None or not has_transactions(broker.image):
+        append_all(broker, request, context, reply, None)
+        return
+    batches = transactional_batches(broker, request, context.api_version)
+    producers = {Identity(batch.producer_id, batch.producer_epoch) for batch in batches.values()}
+    places = [(partition.topic, partition.index) for partition in batches]
+    if len(producers) != 1:
+        append_all(broker, request, context, reply, dict.fromkeys(places, ErrorCode.INVALID_PRODUCER_ID_MAPPING))
+        return
+    add = context.api_version >= ADDS_PARTITIONS_SINCE
+    for partition, batch in batches.items():
+        sequence = 0 if add else batch.base_sequence  # in the second protocol, each transaction counts from 0
+        partition.log.producers.expect(batch.producer_id, FirstBatch(batch.producer_epoch, sequence, broker.wall_ms()))
+
+    def verified(refused: Errors) -> None:
+        append_all(broker, request, context, reply, dict.fromkeys(places, ErrorCode.NONE) | refused)
+        context.resume_connection()
+
+    verification = Verification(broker, request.transactional_id, producers.pop(), list(batches), add, verified)
+    verification.begin()
+    if not verification.done:
+        context.hold_connection()  # or the next batch of the producer could overtake this one
+
+
+def transactional_batches(broker: Broker, request: ProduceRequest, version: int) -> dict[Partition, Batch]:
+    """Return the header of each transactional batch that goes to a partition which this broker leads."""
+    found = {}
+    for topic, parts in named_once(request.topic_data):
+        topic_id = topic.topic_id if version >= WITH_TOPIC_IDS else broker.image.topic_ids.get(topic.name, b"")
+        for asked in parts:
+            partition, records = broker.find(topic_id, asked.index), asked.records or b""
+            if partition is not None and partition.leading and is_transactional(records):
+                with suppress(BadBatch):  # `check_verified` refuses it
+                    found[partition] = read_header(records)
+    return found
+
+
+def check_verified(verdicts: Errors | None, partition: Partition, records: Buffer, version: int) -> None:
+    """Raise KafkaError unless the transactional batch `records` has passed its verification.
+
+    The error is one that a client of this version knows how to handle.
+    """
+    if verdicts is None:
+        raise KafkaError(ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED)
+    error = verdicts.get((partition.topic, partition.index))
+    if error is None:  # nobody was asked, because the batch is damaged or another broker was the leader
+        examine(records, partition.log.name, partition.log.settings, Origin.CLIENT)
+        raise KafkaError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
+    busy = error is ErrorCode.CONCURRENT_TRANSACTIONS and version < ADDS_PARTITIONS_SINCE
+    if busy or error is ErrorCode.COORDINATOR_NOT_AVAILABLE:
+        raise NotVerified(ErrorCode.NOT_ENOUGH_REPLICAS, f"The transaction could not be verified: {error.name}")
+    if error is ErrorCode.TRANSACTION_ABORTABLE and version < ABORTABLE_SINCE:
+        raise NotVerified(ErrorCode.INVALID_TXN_STATE, "Partition was not added to the transaction")
+    if error:
+        raise NotVerified(error)
+
+
+def append_all(
+    broker: Broker,
+    request: ProduceRequest,
+    context: RequestContext,
+    reply: Callable[[ProduceResponse | None], None],
+    verdicts: Errors | None,
+) -> None:
+    """Append the batches of a request, and answer it.
+
+    verdicts   what the verification has said of each partition; None if the request may not write in a transaction
+    """
     acks = request.acks
     waiting: WaitingProduce | None = None
 
@@ -69,6 +146,7 @@ def produce(
             tell_leaders(broker, response, context.listener)
         reply(response)
 
+    # Append, and note which partitions must wait for their replicas.
     any_failed = False
     now_ms, wall_ms = broker.now_ms(), broker.wall_ms()
     topics = []
@@ -86,8 +164,8 @@ def produce(
             try:
                 if partition is None or acks not in ACKS or (name in INTERNAL and context.client_id != ADMIN_CLIENT):
                     raise refusal(broker, topic_id, name, asked.index, acks)
-                if is_transactional(records):  # there is no coordinator for it yet: it could never end
-                    raise KafkaError(ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED)
+                if is_transactional(records):
+                    check_verified(verdicts, partition, records, context.api_version)
                 if context.api_version < ZSTD_SINCE:
                     refuse_zstd(records, context.api_version)
                 appended = partition.append(records, acks, now_ms, wall_ms)
@@ -115,6 +193,8 @@ def produce(
                     waiting = WaitingProduce(broker.deadlines, outcome, finish)
                 waiting.wait_for(answer, partition, last_offset + 1)
         topics.append(Topic(name=topic.name, topic_id=topic.topic_id, partition_responses=answers))
+
+    # Answer now, later or never, as `acks` says.
     response = ProduceResponse(responses=topics)
     if any_failed:
         tell_leaders(broker, response, context.listener)

@@ -3,7 +3,7 @@
 The controller gives brokers blocks of a thousand; a broker counts through its block and asks for the next before the last
 number is gone.  A number lost in a crash is just not used.
 
-Producers with a transactional id are refused for now, in a way that is final: there is no coordinator for them yet.
+A producer with a transactional id gets its number from its coordinator (transactions.py).
 
 Source: KIP-98, KIP-730; Kafka `RPCProducerIdManager`.
 """
@@ -14,6 +14,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from minikafka.controller_channel import ControllerUnavailable
+from minikafka.handlers.transactions import init_transactions
 from minikafka.wire.errors import ErrorCode
 from minikafka.wire.messages.controller import AllocateProducerIdsRequest
 from minikafka.wire.messages.transactions import InitProducerIdRequest, InitProducerIdResponse
@@ -86,9 +87,7 @@ def init_producer_id(
         reply(InitProducerIdResponse(error_code=ErrorCode.INVALID_REQUEST, producer_epoch=NONE))
         return
     if request.transactional_id is not None:
-        empty = ErrorCode.INVALID_REQUEST
-        final = ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED
-        reply(InitProducerIdResponse(error_code=final if request.transactional_id else empty, producer_epoch=-1))
+        init_transactions(broker, request, context, reply)
         return
     producer_id = broker.producer_ids.take()
     if producer_id is None:

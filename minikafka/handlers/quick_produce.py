@@ -25,8 +25,10 @@ if TYPE_CHECKING:
     from minikafka.broker import Broker
     from minikafka.replication.partition import Partition
 
-VERSIONS = (9, 10, 11)
-"""Of Produce: compact layout, topics by name."""
+VERSIONS = (9, 10, 11, 12, 13)
+"""Of Produce: compact layout, topics by name or, in the last, by id."""
+WITH_TOPIC_IDS = 13
+TOPIC_ID_BYTES = 16
 HEAD = Struct(">bhibB")  # null transactional id, acks, timeout, one topic, length of its name + 1
 PART = Struct(">Bi")  # one partition, its index
 ONE = 2  # how compact arrays say that they hold one: the count + 1
@@ -38,27 +40,30 @@ AFTER = b"\x01\x00\x00\x00\x00\x00\x00\x00\x00"  # no record errors, no message,
 FIXED = 6 + OUTCOME.size + len(AFTER)  # of the answer, without the name
 
 
-def quick_produce(broker: Broker, frame: bytes | bytearray, position: int, correlation_id: int) -> bytes | None:
+def quick_produce(
+    broker: Broker, frame: bytes | bytearray, position: int, correlation_id: int, version: int = 9
+) -> bytes | None:
     """The whole answer to the Produce whose body begins at `position`; None when it is not one for here.
 
     None after an append would append twice, so what may still fail is asked before.
     """
+    by_id = version >= WITH_TOPIC_IDS
     try:
         no_id, acks, _, topics, name_length = HEAD.unpack_from(frame, position)
-        start = position + HEAD.size
-        end_of_name = start + name_length - 1
-        partitions, index = PART.unpack_from(frame, end_of_name)
-        size, begin = read_unsigned_varint(frame, end_of_name + PART.size)
+        start = position + HEAD.size - 1  # of the topic: its id, or its name with the length in front
+        end_of_topic = start + (TOPIC_ID_BYTES if by_id else name_length)
+        partitions, index = PART.unpack_from(frame, end_of_topic)
+        size, begin = read_unsigned_varint(frame, end_of_topic + PART.size)
     except (StructError, IndexError):
         return None
     end = begin + size - 1
-    if no_id or topics != ONE or partitions != ONE or not 1 < name_length < 128 or frame[end:] != NO_TAGS:
+    if no_id or topics != ONE or partitions != ONE or not (by_id or 1 < name_length < 128) or frame[end:] != NO_TAGS:
         return None
     records = memoryview(frame)[begin:end]
     if is_transactional(records):
         return None
-    name = frame[start:end_of_name]
-    partition = find(broker, name, index)
+    topic = frame[start:end_of_topic]
+    partition = find_by_id(broker, bytes(topic), index) if by_id else find(broker, topic[1:], index)
     if partition is None or (acks != 1 and (acks != -1 or not commits_at_once(partition))):
         return None
     try:
@@ -70,9 +75,9 @@ def quick_produce(broker: Broker, frame: bytes | bytearray, position: int, corre
     broker.records_in += count
     if partition.flush_asked:
         broker.flush_soon(partition)
-    head = BEFORE_NAME.pack(FIXED + name_length, correlation_id, ONE)
+    head = BEFORE_NAME.pack(FIXED + len(topic), correlation_id, ONE)
     outcome = OUTCOME.pack(ONE, index, 0, base_offset, append_time_ms, log_start_offset)
-    return b"".join((head, bytes((name_length,)), name, outcome, AFTER))
+    return b"".join((head, topic, outcome, AFTER))
 
 
 def find(broker: Broker, name: bytes | bytearray, index: int) -> Partition | None:
@@ -85,6 +90,12 @@ def find(broker: Broker, name: bytes | bytearray, index: int) -> Partition | Non
     if topic_id is None or topic in INTERNAL:
         return None
     return broker.partitions.get((topic_id, index))
+
+
+def find_by_id(broker: Broker, topic_id: bytes, index: int) -> Partition | None:
+    """Return a partition of the topic with this id, if it is here and clients may write to it."""
+    partition = broker.partitions.get((topic_id, index))
+    return None if partition is None or partition.topic in INTERNAL else partition
 
 
 def commits_at_once(partition: Partition) -> bool:

@@ -133,7 +133,9 @@ class PartitionLog(SegmentedLog):
         if not producers.open and not producers.ended:
             return self.high_watermark
         unstable = producers.first_unstable_offset(self.high_watermark)
-        return self.high_watermark if unstable is None else min(unstable, self.high_watermark)
+        return (
+            self.high_watermark if unstable is None else min(max(unstable, self.log_start_offset), self.high_watermark)
+        )
 
     # -- appending ----------------------------------------------------------------------------------------------
 
@@ -199,6 +201,8 @@ class PartitionLog(SegmentedLog):
             earlier = self.producers.check(batch, base_offset)
             if earlier is not None:
                 return self._duplicate(earlier)
+        elif batch.producer_id >= 0:
+            self.producers.check_epochs(batch, read_marker(records) if batch.is_control else None)
 
         STAMP.pack_into(records, 0, base_offset, batch.length, leader_epoch)
         last_offset = base_offset + batch.last_offset_delta
@@ -208,9 +212,9 @@ class PartitionLog(SegmentedLog):
             segment = self.segment_for(size, base_offset, last_offset, batch.max_timestamp, now_ms)
             position = segment.size
             segment.append(records)
+            self._appended(segment, position, size, base_offset, batch, records)
         except OSError as error:
             raise self._failed(error) from error
-        self._appended(segment, position, size, base_offset, batch, records)
         time_ms = now_ms if settings.log_append_time else -1
         return Appended(base_offset, last_offset, time_ms, self.log_start_offset, False, batch.record_count)
 
@@ -302,7 +306,11 @@ class PartitionLog(SegmentedLog):
         """
         marker = read_marker(records) if batch.attributes & CONTROL else None
         ended = self.producers.take(batch, base_offset, marker)
-        if ended is not None and ended.aborted and not indexed:
+        if ended is None:
+            return
+        self.producers.forget_ended(self.high_watermark)
+        if ended.aborted and not indexed:
+            self.names_changed |= not segment.transactions.read()  # the first entry makes the file
             stable = min(self.producers.open.values(), default=ended.last_offset + 1)
             segment.transactions.append(
                 AbortedTransaction(ended.producer_id, ended.first_offset, ended.last_offset, stable)

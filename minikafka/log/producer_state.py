@@ -20,7 +20,9 @@ Nothing is read or written here: the log feeds batches in and keeps snapshots (p
 Source: KIP-98, KIP-360; Kafka's `ProducerAppendInfo.java`, `ProducerStateEntry.java`.
 """
 
+from collections import deque
 from collections.abc import Iterable
+from dataclasses import dataclass
 from typing import NamedTuple
 
 from minikafka.records.batch import CONTROL, TRANSACTIONAL, Batch
@@ -72,6 +74,22 @@ class EndedTransaction(NamedTuple):
     aborted: bool
 
 
+@dataclass(eq=False)
+class Guard:
+    """Notices a marker of a producer that arrives while one of its batches is being verified."""
+
+    producer_id: int
+    broken: bool = False
+
+
+class FirstBatch(NamedTuple):
+    """The batch with which an unknown producer must begin, and when it was announced."""
+
+    epoch: int
+    sequence: int
+    announced_ms: int
+
+
 class ProducerState:
     """The producers of one partition.  `end_offset`: everything before it has been taken in."""
 
@@ -83,17 +101,50 @@ class ProducerState:
         self.producers: dict[int, Producer] = {}
         self.end_offset = 0
         self.open: dict[int, int] = {}  # producer id -> first offset of its open transaction
-        self.ended: list[EndedTransaction] = []  # of which the marker may still be above the high watermark
+        self.ended: deque[EndedTransaction] = deque()  # of which the marker may still be above the high watermark
+        self.guards: list[Guard] = []
+        self._first_batches: dict[int, FirstBatch] = {}  # by producer id
+
+    def is_open(self, producer_id: int, epoch: int) -> bool:
+        """Return whether a producer has an open transaction of this epoch in the partition."""
+        return producer_id in self.open and self.producers[producer_id].epoch == epoch
+
+    def expect(self, producer_id: int, first: FirstBatch) -> None:
+        """Let an unknown producer begin with no later batch than `first`.
+
+        If the verification of its first batch fails and that of the second succeeds, the second must not be appended.
+        """
+        known = self._first_batches.get(producer_id, first)
+        if producer_id not in self.producers:
+            self._first_batches[producer_id] = min(first, known, key=lambda each: (-each.epoch, each.sequence))
+
+    def check_epochs(self, batch: Batch, marker: Marker | None) -> None:
+        """Check a batch that a coordinator writes for a producer: offsets, or the `marker`.
+
+        Raises INVALID_PRODUCER_EPOCH or TRANSACTION_COORDINATOR_FENCED if a successor of either has written here.
+        """
+        producer = self.producers.get(batch.producer_id)
+        if producer is None:
+            return
+        if batch.producer_epoch < producer.epoch:
+            raise KafkaError(ErrorCode.INVALID_PRODUCER_EPOCH)
+        if marker is not None and marker.coordinator_epoch < producer.coordinator_epoch:
+            raise KafkaError(ErrorCode.TRANSACTION_COORDINATOR_FENCED)
 
     def check(self, batch: Batch, offset: int) -> SeenBatch | None:
         """May this batch of a client be appended at `offset`?  The earlier one when it is a duplicate.
 
-        Raises KafkaError with OUT_OF_ORDER_SEQUENCE_NUMBER or INVALID_PRODUCER_EPOCH.
+        Raises KafkaError with OUT_OF_ORDER_SEQUENCE_NUMBER, INVALID_PRODUCER_EPOCH or INVALID_TXN_STATE.
         """
         producer = self.producers.get(batch.producer_id)
         if producer is None:
+            expected = self._first_batches.get(batch.producer_id)
+            if expected is not None and batch.base_sequence > expected.sequence:
+                raise KafkaError(ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, f"Expected sequence {expected.sequence} first")
             return None
         first, epoch = batch.base_sequence, batch.producer_epoch
+        if producer.open_since >= 0 and epoch >= producer.epoch and not batch.is_transactional:
+            raise KafkaError(ErrorCode.INVALID_TXN_STATE, f"Producer {batch.producer_id} has an open transaction")
         seen = producer.batches
         if epoch == producer.epoch:
             if seen:
@@ -135,6 +186,7 @@ class ProducerState:
         epoch = batch.producer_epoch
         if producer is None:
             producer = self.producers[batch.producer_id] = Producer(epoch)
+            self._first_batches.pop(batch.producer_id, None)
         elif producer.epoch != epoch:
             producer.epoch = epoch
             producer.batches.clear()
@@ -173,6 +225,8 @@ class ProducerState:
 
     def _end(self, producer_id: int, producer: Producer, offset: int, marker: Marker) -> EndedTransaction | None:
         producer.coordinator_epoch = marker.coordinator_epoch
+        for guard in self.guards:
+            guard.broken |= guard.producer_id == producer_id
         first_offset, producer.open_since = producer.open_since, -1
         if first_offset < 0:
             return None
@@ -181,10 +235,14 @@ class ProducerState:
         self.ended.append(ended)
         return ended
 
+    def forget_ended(self, high_watermark: int) -> None:
+        """Forget the transactions whose markers are replicated."""
+        while self.ended and self.ended[0].last_offset < high_watermark:
+            self.ended.popleft()
+
     def first_unstable_offset(self, high_watermark: int) -> int | None:
         """Where the first transaction begins that is open, or whose end is not replicated yet."""
-        if self.ended:
-            self.ended = [ended for ended in self.ended if ended.last_offset >= high_watermark]
+        self.forget_ended(high_watermark)
         starts = [*self.open.values(), *(ended.first_offset for ended in self.ended)]
         return min(starts, default=None)
 
@@ -197,10 +255,17 @@ class ProducerState:
         ]
         for producer_id in old:
             del self.producers[producer_id]
+        self._first_batches = {
+            producer_id: first
+            for producer_id, first in self._first_batches.items()
+            if now_ms - first.announced_ms < expiration_ms
+        }
         return len(old)
 
     def clear(self, end_offset: int) -> None:
         self.producers.clear()
         self.open.clear()
         self.ended.clear()
+        for guard in self.guards:
+            guard.broken = True
         self.end_offset = end_offset

@@ -187,7 +187,8 @@ class Segment:
         if self.max_timestamp >= 0:
             self.time_index.append(self.max_timestamp, self.max_timestamp_offset)
         written = [index.path for index in (self.index, self.time_index) if index.write()]
-        return written if self.size >= WALKED_BELOW else []
+        aborted = [self.transactions.path] if self.disk.exists(self.transactions.path) else []
+        return written + aborted if self.size >= WALKED_BELOW else aborted
 
     def age(self, timestamp_ms: int, now_ms: int) -> int:
         """How much time has gone into it when a batch with this timestamp comes, in ms: by the records' time, if known."""

@@ -12,10 +12,13 @@ committed records asks for it.
 Source: KIP-98, "Consumer"; Kafka's `TransactionIndex.java`, `AbortedTxn.java`.
 """
 
+import errno
+import os
+from bisect import bisect_left
 from struct import Struct
 from typing import NamedTuple
 
-from durable.disk import Disk
+from durable.disk import Disk, DiskError
 
 ENTRY = Struct(">hqqqq")
 VERSION = 0
@@ -44,7 +47,8 @@ class TransactionIndex:
             self._entries.append(aborted)
         file = self._disk.open(self.path, "a")
         try:
-            file.append(ENTRY.pack(VERSION, *aborted))
+            if file.append(ENTRY.pack(VERSION, *aborted)) < ENTRY.size:
+                raise DiskError(errno.ENOSPC, os.strerror(errno.ENOSPC), self.path)
         finally:
             file.close()
 
@@ -62,9 +66,10 @@ class TransactionIndex:
 
     def overlapping(self, first_offset: int, end_offset: int) -> tuple[list[AbortedTransaction], bool]:
         """Those that touch [first_offset, end_offset), and whether later segments need not be asked."""
-        found = []
-        for aborted in self.read():
-            if aborted.last_offset >= first_offset and aborted.first_offset < end_offset:
+        found, entries = [], self.read()
+        for place in range(bisect_left(entries, first_offset, key=lambda each: each.last_offset), len(entries)):
+            aborted = entries[place]
+            if aborted.first_offset < end_offset:
                 found.append(aborted)
             if aborted.last_stable_offset >= end_offset:
                 return found, True

@@ -76,22 +76,33 @@ class NoBatch(KafkaError):
     """Not one batch of format 2: refused before the log is asked."""
 
 
+class NotVerified(KafkaError):
+    """The verification of a transactional batch has failed, before the log was asked.  The client is told `text`."""
+
+    def __init__(self, code: ErrorCode, text: str | None = None) -> None:
+        super().__init__(code, text)
+        self.text = text
+
+
 TOLD_LOG_START = {
     ErrorCode.INVALID_RECORD,
     ErrorCode.INVALID_TIMESTAMP,
     ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER,
     ErrorCode.INVALID_PRODUCER_EPOCH,
+    ErrorCode.INVALID_TXN_STATE,
     ErrorCode.UNKNOWN_SERVER_ERROR,
 }
 
 
 def tells_log_start(error: KafkaError) -> bool:
     """Whether a Produce answer with this error has the log's start offset in it, or -1."""
-    return error.code in TOLD_LOG_START and not isinstance(error, NoBatch)
+    return error.code in TOLD_LOG_START and not isinstance(error, NoBatch | NotVerified)
 
 
 def text_for_client(error: KafkaError) -> str | None:
     """The error message in a Produce answer."""
+    if isinstance(error, NotVerified):
+        return error.text
     return str(error) if isinstance(error, RecordsRefused) else None
 
 

@@ -23,11 +23,15 @@ class Marker(NamedTuple):
     coordinator_epoch: int
 
 
+def marker_record(marker: Marker) -> Record:
+    """Return the one record of a marker's control batch."""
+    return Record(KEY.pack(0, marker.kind), VALUE.pack(0, marker.coordinator_epoch))
+
+
 def build_marker(marker: Marker, *, producer_id: int, producer_epoch: int, timestamp_ms: int) -> bytearray:
     """The control batch that says so."""
-    record = Record(KEY.pack(0, marker.kind), VALUE.pack(0, marker.coordinator_epoch))
     return build_batch(
-        [record],
+        [marker_record(marker)],
         producer_id=producer_id,
         producer_epoch=producer_epoch,
         timestamp_ms=timestamp_ms,

@@ -1,7 +1,7 @@
 """Every API we know: its number, its messages, who is offered which versions, and what right it takes.
 
     key   name          offered   served   listener
-    0     Produce       0-11      3-13     broker         "offered" is what ApiVersions lists
+    0     Produce       0-13      3-13     broker         "offered" is what ApiVersions lists
 
 Offered and served differ on purpose.  Kafka 4 lists Produce 0-2 and refuses them, since librdkafka before 2.11.1 takes
 a missing Produce 0 for a broker that cannot compress (KAFKA-18659); we do the same.  Fetch 17 is our own
@@ -109,7 +109,7 @@ def _api(
 # fmt: off
 _ROWS = (
     #    family, name                                 offered  listener, right
-    _api(produce, "Produce",                          "0-11",  BROKER, "WRITE", "TOPIC", served="3-13"),
+    _api(produce, "Produce",                          "0-13",  BROKER, "WRITE", "TOPIC", served="3-13"),
     _api(fetch, "Fetch",                              "4-16",  BOTH, "READ", "TOPIC", served="4-17"),
     _api(fetch, "ListOffsets",                        "1-10",  BROKER, "DESCRIBE", "TOPIC"),
     _api(metadata, "Metadata",                        "0-12",  BROKER, "DESCRIBE", "TOPIC", served="0-13"),
@@ -127,13 +127,13 @@ _ROWS = (
     _api(topics, "CreateTopics",                      "2-7",   BOTH, "CREATE", "TOPIC", forwarded=True),
     _api(topics, "DeleteTopics",                      "1-6",   BOTH, "DELETE", "TOPIC", forwarded=True),
     _api(topics, "DeleteRecords",                     "0-2",   BROKER, "DELETE", "TOPIC"),
-    _api(transactions, "InitProducerId",              "0-4",   BROKER, "IDEMPOTENT_WRITE", "CLUSTER"),
+    _api(transactions, "InitProducerId",              "0-5",   BROKER, "IDEMPOTENT_WRITE", "CLUSTER"),
     _api(fetch, "OffsetForLeaderEpoch",               "2-4",   BROKER, "DESCRIBE", "TOPIC"),
-    _api(transactions, "AddPartitionsToTxn",          "none",  BROKER, "WRITE", "TRANSACTIONAL_ID"),
-    _api(transactions, "AddOffsetsToTxn",             "none",  BROKER, "WRITE", "TRANSACTIONAL_ID"),
-    _api(transactions, "EndTxn",                      "none",  BROKER, "WRITE", "TRANSACTIONAL_ID"),
-    _api(transactions, "WriteTxnMarkers",             "none",  BROKER, "CLUSTER_ACTION", "CLUSTER"),
-    _api(transactions, "TxnOffsetCommit",             "none",  BROKER, "WRITE", "TRANSACTIONAL_ID"),
+    _api(transactions, "AddPartitionsToTxn",          "0-5",   BROKER, "WRITE", "TRANSACTIONAL_ID"),
+    _api(transactions, "AddOffsetsToTxn",             "0-4",   BROKER, "WRITE", "TRANSACTIONAL_ID"),
+    _api(transactions, "EndTxn",                      "0-5",   BROKER, "WRITE", "TRANSACTIONAL_ID"),
+    _api(transactions, "WriteTxnMarkers",             "1",     BROKER, "CLUSTER_ACTION", "CLUSTER"),
+    _api(transactions, "TxnOffsetCommit",             "0-5",   BROKER, "WRITE", "TRANSACTIONAL_ID"),
     _api(security, "DescribeAcls",                    "1-3",   BOTH, "DESCRIBE", "CLUSTER"),
     _api(security, "CreateAcls",                      "1-3",   BOTH, "ALTER", "CLUSTER", forwarded=True),
     _api(security, "DeleteAcls",                      "1-3",   BOTH, "ALTER", "CLUSTER", forwarded=True),
@@ -161,7 +161,7 @@ _ROWS = (
     _api(controller, "BrokerRegistration",            "none",  CONTROLLER, "CLUSTER_ACTION", "CLUSTER", served="0-4"),
     _api(controller, "BrokerHeartbeat",               "none",  CONTROLLER, "CLUSTER_ACTION", "CLUSTER", served="0-1"),
     _api(cluster, "UnregisterBroker",                 "0",     BOTH, "ALTER", "CLUSTER", forwarded=True),
-    _api(transactions, "DescribeTransactions",        "none",  BROKER, "DESCRIBE", "TRANSACTIONAL_ID"),
+    _api(transactions, "DescribeTransactions",        "0",     BROKER, "DESCRIBE", "TRANSACTIONAL_ID"),
     _api(transactions, "ListTransactions",            "0-2",   BROKER, "DESCRIBE", "TRANSACTIONAL_ID"),
     _api(controller, "AllocateProducerIds",           "none",  CONTROLLER, "CLUSTER_ACTION", "CLUSTER", served="0"),
     _api(groups, "ConsumerGroupHeartbeat",            "none",  BROKER, "READ", "GROUP"),

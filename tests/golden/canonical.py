@@ -15,16 +15,22 @@ from collections.abc import Callable, Iterable, Iterator
 from itertools import zip_longest
 from typing import Any, NamedTuple
 
-from minikafka.records.batch import BadBatch, checksum_holds, read_header, read_records
+from minikafka.records.batch import BadBatch, Batch, checksum_holds, read_header, read_records
 from minikafka.wire.types import ZERO_UUID, Field, Struct, uuid_text
 
 ANY = "<any>"
 
 WILDCARDS = {"port", "controller_id", "throttle_time_ms", "cluster_id", "finalized_features_epoch"}
 TEXTS = {"error_message", "batch_index_error_message", "documentation"}
-NUMBERED = {"producer_id": "producer", "session_id": "session"}
+NUMBERED = {
+    "producer_id": "producer",
+    "v3_and_below_producer_id": "producer",
+    "producer_id_filters": "producer",
+    "session_id": "session",
+}
 """Fields whose positive values are handed out, and what to call them."""
 
+CLOCK_TIMES = {"log_append_time_ms", "transaction_start_time_ms", "last_timestamp"}
 RECENTLY_MS = 1_750_000_000_000
 """Times after this were read off a clock; those before it are the stories' own."""
 
@@ -33,6 +39,7 @@ UUID = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 IDENTITY = (
     "name", "topic", "topic_name", "group_id", "resource_type", "resource_name", "api_key", "node_id", "broker_id", "key",
     "index", "partition_index", "partition", "partition_id", "group_instance_id", "member_id", "client_id", "metadata",
+    "transactional_id",
 )  # fmt: skip
 """What tells the items of a list apart: servers list them as their hash tables will."""
 SETS = {"isr_nodes", "offline_replicas", "eligible_leader_replicas"}
@@ -121,7 +128,7 @@ def _single(field: Field, value: Any) -> Any:
         return "<zero uuid>" if value == ZERO_UUID else HandedOut("uuid", uuid_text(value))
     if field.name in NUMBERED and value > 0:
         return HandedOut(NUMBERED[field.name], value)
-    if field.name == "log_append_time_ms" and value > RECENTLY_MS:
+    if field.name in CLOCK_TIMES and value > RECENTLY_MS:
         return ANY
     return bytes(value) if kind == "bytes" else value
 
@@ -150,10 +157,17 @@ def _batches(data: bytes) -> Iterable[dict[str, Any]]:
             shown["producer_id"] = HandedOut("producer", batch.producer_id)
         if batch.is_log_append_time:
             shown |= {"max_timestamp": ANY}
+        if _is_marker(batch):
+            shown |= {"base_timestamp": ANY, "max_timestamp": ANY}
         shown["crc"] = "good" if checksum_holds(data, position, batch) else "bad"
         shown["records"] = _records(data, position)
         yield shown
         position += batch.size
+
+
+def _is_marker(batch: Batch) -> bool:
+    """Return whether a broker has written this control batch, with the time of its own clock."""
+    return batch.is_control and batch.max_timestamp > RECENTLY_MS
 
 
 def _records(data: bytes, position: int) -> Any:
@@ -161,7 +175,8 @@ def _records(data: bytes, position: int) -> Any:
         records = list(read_records(data, position))
     except BadBatch:
         return data[position + 61 :]
-    if read_header(data, position).is_log_append_time:
+    batch = read_header(data, position)
+    if batch.is_log_append_time or _is_marker(batch):
         return [(record.offset, record.key, record.value, list(record.headers)) for record in records]
     return [(record.offset, record.timestamp_ms, record.key, record.value, list(record.headers)) for record in records]
 

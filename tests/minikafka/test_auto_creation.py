@@ -19,14 +19,14 @@ def test_a_topic_that_is_asked_for_has_as_many_partitions_as_the_broker_says():
     assert in_world(story, auto_create_topics_enable="true") == 3
 
 
-def test_of_the_brokers_own_topics_only_the_one_for_groups_is_made():
+def test_of_the_brokers_own_topics_only_those_of_its_coordinators_are_made():
     async def story(nodes: Nodes) -> list[str]:
         image, client = nodes.node[1].broker.image, await nodes.connect()
         names = [TRANSACTIONS, SHARE_GROUPS, "orders"]
         await client.ask(MetadataRequest(topics=[MetadataRequest.Topic(name=name) for name in names]), 9)
         await client.ask(FindCoordinatorRequest(coordinator_keys=["readers"]), 4)
-        await nodes.until(lambda: len(image.topics) == 2)
+        await nodes.until(lambda: len(image.topics) == 3)
         return sorted(image.topic_ids)
 
     settings = {"auto_create_topics_enable": "true", "offsets_topic_num_partitions": 1}
-    assert in_world(story, **settings) == [GROUP_OFFSETS, "orders"]
+    assert in_world(story, **settings) == [GROUP_OFFSETS, TRANSACTIONS, "orders"]

@@ -10,10 +10,11 @@ from tests.golden.stories import (
     pipelined,
     produce,
     topics,
+    transactions,
     unusual,
     versions,
 )
 
-MODULES = versions, produce, fetch, topics, configs, groups, offsets, pipelined, unusual, cluster
+MODULES = versions, produce, fetch, topics, configs, groups, offsets, transactions, pipelined, unusual, cluster
 
 THEMES: dict[str, Theme] = {module.theme.name: module.theme for module in MODULES}

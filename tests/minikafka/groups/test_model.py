@@ -79,9 +79,9 @@ def sessions_do_not_begin_with_a_new_coordinator(patch):
 def the_first_record_of_a_key_holds(patch):
     replay = Loading._replay
 
-    def first_wins(self, key, value):
+    def first_wins(self, *record):
         kept = {group: dict(offsets) for group, offsets in self.offsets.items()}
-        replay(self, key, value)
+        replay(self, *record)
         for group, offsets in kept.items():
             self.offsets[group].update(offsets)
 
@@ -132,7 +132,7 @@ def waiting_members_expire(patch):
 def acknowledged_offsets_are_not_written(patch):
     add = Writes.add
 
-    def lazy(self, records, now_ms, settled, ended=None):
+    def lazy(self, records, now_ms, settled, ended=None, transaction=None):
         if len(records) == 1 and records[0].key[:2] == b"\0\1" and ended is not None:
             ended(True)
             settled(ErrorCode.NONE)

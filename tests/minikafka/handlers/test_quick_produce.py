@@ -31,12 +31,14 @@ def lone_broker(isr=(1,), replicas=(1,)):
 
 def asked(acks=-1, topic="orders", index=0, records=None, **more):
     part = Part(index=index, records=batch("a", "b") if records is None else records)
-    return ProduceRequest(acks=acks, timeout_ms=1000, topic_data=[Topic(name=topic, partition_data=[part])], **more)
+    return ProduceRequest(
+        acks=acks, timeout_ms=1000, topic_data=[Topic(name=topic, topic_id=TOPIC_ID, partition_data=[part])], **more
+    )
 
 
 def quick(broker, request, version=9):
     frame = request_frame(request, version, 7, "client")
-    return quick_produce(broker, frame, request_header(frame).position, 7)
+    return quick_produce(broker, frame, request_header(frame).position, 7, version)
 
 
 def by_the_declared_messages(broker, request, version):

@@ -1,0 +1,74 @@
+"""Connections over which a broker asks other brokers, each dialled when it is first needed.
+
+Answers come in the order of their requests.  Two kinds of requests that may wait for each other, as verifications wait for
+markers, therefore need a `BrokerLinks` each.
+
+Source: Kafka `InterBrokerSendThread`.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any
+
+from minikafka.peer_link import Answered, PeerLink, connect
+
+if TYPE_CHECKING:
+    from minikafka.broker import Broker
+
+
+class BrokerLinks:
+    """At most one connection from `broker` to each other broker, for requests of one API.
+
+    version   of the requests.  A newer one would have to wait for a finalized feature: older brokers do not serve it.
+    """
+
+    def __init__(self, broker: Broker, purpose: str, version: int) -> None:
+        self.broker = broker
+        self.version = version
+        self.client_id = f"broker-{broker.me}-{purpose}"
+        self._links: dict[int, PeerLink] = {}
+        self._dialling: dict[int, list[tuple[Any, Answered]]] = {}
+
+    def call(self, node: int, request: Any, answered: Answered) -> None:
+        """Send `request` to a broker.  Call `answered` with its response, or with None if none comes in time."""
+        link = self._links.get(node)
+        if link is not None and link.is_open:
+            self._send(link, request, answered)
+        elif node in self._dialling:
+            self._dialling[node].append((request, answered))
+        else:
+            self._dialling[node] = [(request, answered)]
+            self.broker.background.start(self._dial(node), f"{self.client_id} dials {node}")
+
+    def _send(self, link: PeerLink, request: Any, answered: Answered) -> None:
+        broker = self.broker
+        until_ms = broker.now_ms() + broker.settings.request_timeout_ms
+        deadline = broker.deadlines.add(until_ms, lambda: link.abort("no answer in time"))
+
+        def received(response: Any) -> None:
+            broker.deadlines.cancel(deadline)
+            answered(response)
+
+        link.call_in(self.version, request, received)
+
+    async def _dial(self, node: int) -> None:
+        link = None
+        if (address := self.broker.address_of(node)) is not None:
+            with suppress(OSError, TimeoutError):
+                link = self._links[node] = await connect(*address, self.client_id, lambda lost: None)
+        for request, answered in self._dialling.pop(node):
+            if link is not None and link.is_open:
+                self._send(link, request, answered)
+            else:
+                answered(None)
+
+    def drop(self, node: int) -> None:
+        """End the connection to a broker, so that nobody waits for its answers any longer."""
+        if (link := self._links.pop(node, None)) is not None:
+            link.abort("the link is not needed any more")
+
+    def close(self) -> None:
+        """End all connections."""
+        for node in list(self._links):
+            self.drop(node)

@@ -1,0 +1,209 @@
+"""Coordinators on their logs: one for each partition of __consumer_offsets or __transaction_state that a broker leads.
+
+    the metadata log says: lead it     -> read the partition's log from its start, a few milliseconds at a time -> active
+    the metadata log says: no more     -> resign: whoever waits is told NOT_COORDINATOR
+
+    a request or a timer -> coordinator -> records -> appended to the partition, as any produce with acks=all is
+                                   ... the high watermark passes them ... -> coordinator -> answers
+
+A coordinator (groups/coordinator.py, transactions/coordinator.py) knows neither log nor clock.  This file gives it both.
+
+Source: Kafka `CoordinatorRuntime`, `CoordinatorLoaderImpl`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Iterable, Iterator
+from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
+
+from minikafka.groups.placement import partition_for
+from minikafka.groups.timers import Moment
+from minikafka.log.partition_log import Origin
+from minikafka.records.batch import BadBatch, Buffer, build_batch, walk
+from minikafka.records.record import Record
+from minikafka.replication.waiting import Deadline
+from minikafka.turns import Turns
+from minikafka.wire.errors import ErrorCode, KafkaError
+
+if TYPE_CHECKING:
+    from minikafka.broker import Broker
+    from minikafka.replication.partition import Partition
+
+logger = logging.getLogger("minikafka.groups")
+
+LOAD_BYTES = 1024 * 1024
+ALL_REPLICAS = -1
+
+
+class Coordinator(Protocol):
+    """A state machine that keeps its state in a log.  `GroupCoordinator` explains each method."""
+
+    @property
+    def has_records(self) -> bool: ...
+    @property
+    def next_deadline_ms(self) -> int | None: ...
+    def load(self, data: Buffer) -> Iterator[None]: ...
+    def finish_loading(self, now: Moment) -> Iterator[None]: ...
+    def take_records(self) -> list[Record]: ...
+    def appended(self, end_offset: int, now: Moment) -> None: ...
+    def refused(self, error: ErrorCode, now: Moment) -> None: ...
+    def committed(self, high_watermark: int, now: Moment) -> None: ...
+    def tick(self, now: Moment) -> None: ...
+    def resign(self, now: Moment) -> None: ...
+
+
+CoordinatorType = TypeVar("CoordinatorType", bound=Coordinator)
+LogType = TypeVar("LogType", bound="CoordinatorLog[Any]")
+
+
+class CoordinatorLog(Generic[CoordinatorType]):
+    """One partition of an internal topic that this broker leads, with its coordinator, for one leader epoch."""
+
+    def __init__(self, broker: Broker, partition: Partition, coordinator: CoordinatorType) -> None:
+        self.broker = broker
+        self.partition = partition
+        self.epoch = partition.leader_epoch
+        self.coordinator = coordinator
+        self._deadline: Deadline | None = None
+        self._moved = asyncio.Event()
+        partition.on_commit = self._committed
+
+    def moment(self) -> Moment:
+        return Moment(self.broker.now_ms(), self.broker.wall_ms())
+
+    @property
+    def current(self) -> bool:
+        """Whether this is still the reign that it was made for."""
+        return self.partition.leading and self.partition.leader_epoch == self.epoch
+
+    async def load(self) -> None:
+        """Read the log up to its end as of now, in slices, then begin, once all of it is committed.
+
+        What lies above the high watermark may be cut off by the next leader: a member that had been told its share from
+        there would meet another who holds it too.
+        """
+        log, turns = self.partition.log, Turns()
+        began_ms = self.broker.now_ms()
+        offset, end = log.log_start_offset, log.log_end_offset
+        try:
+            while offset < end and self.current:
+                data = memoryview(log.read(offset, LOAD_BYTES, end).records)
+                whole = 0
+                for position, batch in walk(data):
+                    whole, offset = position + batch.size, batch.base_offset + batch.last_offset_delta + 1
+                if not whole:
+                    break
+                for _ in self.coordinator.load(data[:whole]):
+                    await turns.give()
+            while self.current and log.high_watermark < end:
+                self._moved.clear()
+                await self._moved.wait()
+            for _ in self.coordinator.finish_loading(self.moment()):
+                await turns.give()
+        except (KafkaError, BadBatch) as error:
+            logger.error("The coordinator's log %r cannot be read: %s", self.partition, error)
+            self.coordinator.resign(self.moment())  # as Kafka: NOT_COORDINATOR, until another leads
+            return
+        if self.current:
+            logger.debug("Coordinating %r, read in %d ms", self.partition, self.broker.now_ms() - began_ms)
+            self.settle()
+
+    def next_batch(self, wall_ms: int) -> bytearray:
+        """Return the next records of the coordinator as a batch."""
+        return build_batch(self.coordinator.take_records(), timestamp_ms=wall_ms)
+
+    def settle(self) -> None:
+        """After every call: append what the coordinator wrote, and wake it when it wants to be woken."""
+        coordinator, partition = self.coordinator, self.partition
+        while coordinator.has_records and self.current:
+            now = self.moment()
+            batch = self.next_batch(now.wall_ms)
+            try:
+                appended = partition.append(batch, ALL_REPLICAS, now.now_ms, now.wall_ms, Origin.COORDINATOR)
+            except KafkaError as error:
+                if error.code is ErrorCode.KAFKA_STORAGE_ERROR:
+                    self.broker.log_failed(partition, error)
+                coordinator.refused(error.code, now)
+                continue
+            coordinator.appended(appended.last_offset + 1, now)
+            coordinator.committed(partition.log.high_watermark, now)
+            if partition.flush_asked:
+                self.broker.flush_soon(partition)
+        self._wake_when_due()
+
+    def _wake_when_due(self) -> None:
+        at_ms = self.coordinator.next_deadline_ms
+        deadline = self._deadline
+        if deadline is not None and not deadline.done:
+            if at_ms is not None and deadline.at_ms <= at_ms:
+                return
+            self.broker.deadlines.cancel(deadline)
+        self._deadline = self.broker.deadlines.add(at_ms, self._tick) if at_ms is not None else None
+
+    def _tick(self) -> None:
+        self.coordinator.tick(self.moment())
+        self.settle()
+
+    def _committed(self, partition: Partition) -> None:
+        self._moved.set()
+        if self.current:
+            self.coordinator.committed(partition.log.high_watermark, self.moment())
+            self.settle()
+
+    def resign(self) -> None:
+        """Another leads, or this broker stops."""
+        if self.partition.on_commit == self._committed:
+            self.partition.on_commit = None
+        if self._deadline is not None:
+            self.broker.deadlines.cancel(self._deadline)
+        self._moved.set()
+        self.coordinator.resign(self.moment())
+
+
+class CoordinatorLogs(Generic[LogType]):
+    """The partitions of the internal `topic` that `broker` leads.  `begin` makes the coordinator for one of them."""
+
+    def __init__(self, broker: Broker, topic: str, begin: Callable[[Partition], LogType]) -> None:
+        self.broker = broker
+        self.topic = topic
+        self._begin = begin
+        self.led: dict[int, LogType] = {}
+
+    def partitions_moved(self, partitions: Iterable[Partition]) -> None:
+        """Begin and end what these partitions' leadership asks for."""
+        for partition in partitions:
+            if partition.topic != self.topic:
+                continue
+            held = self.led.get(partition.index)
+            if held is not None and not held.current:
+                self._end(held)
+                held = None
+            if held is None and partition.leading:
+                began = self.led[partition.index] = self._begin(partition)
+                self.broker.background.start(began.load(), f"reading {self.topic}-{partition.index}")
+
+    def _end(self, held: LogType) -> None:
+        del self.led[held.partition.index]
+        held.resign()
+
+    def partition_dropped(self, partition: Partition) -> None:
+        """It is no longer held here at all."""
+        held = self.led.get(partition.index)
+        if held is not None and held.partition is partition:
+            self._end(held)
+
+    def responsible_for(self, key: str) -> LogType:
+        """Return the coordinator of a group id or a transactional id.  Raises NOT_COORDINATOR if it is elsewhere."""
+        topic = self.broker.image.topic(self.topic)
+        partitions = len(topic.partitions) if topic is not None else 0
+        held = self.led.get(partition_for(key, partitions)) if partitions else None
+        if held is None or not held.current:
+            raise KafkaError(ErrorCode.NOT_COORDINATOR)
+        return held
+
+    def stop(self) -> None:
+        """This broker stops: clients look for another coordinator."""
+        for held in list(self.led.values()):
+            self._end(held)

@@ -1,0 +1,59 @@
+"""Offsets that were committed inside a transaction which has not ended yet.
+
+They count when the commit marker of their producer follows in the log.  But if two commits name the same partition, the
+one whose *record* is later in the log wins, wherever the markers are:
+
+    record 7   producer 1 commits offset 10 in a transaction
+    record 8   a tool commits offset 20
+    record 9   commit marker of producer 1                      the group's offset stays 20
+
+The log cleaner keeps record 8 and removes record 7.  With any other rule, compaction would change a group's offset.
+
+Source: KIP-447; Kafka `OffsetMetadataManager.replayEndTransactionMarker`.
+"""
+
+from collections.abc import Collection
+
+Place = tuple[str, int]
+"""Topic and partition."""
+
+
+class PendingOffsets:
+    """The pending offsets of one coordinator.  The methods that change them must be called in the order of the log."""
+
+    def __init__(self) -> None:
+        self.by_group: dict[str, dict[Place, dict[int, bytes | None]]] = {}
+        """Group -> place -> producer id -> value, the oldest first.  A value is None if a later record has won."""
+        self._by_producer: dict[int, dict[tuple[str, Place], None]] = {}
+
+    def places(self, group_id: str) -> Collection[Place]:
+        """Return the partitions for which a group has a pending offset."""
+        return self.by_group.get(group_id, ())
+
+    def add(self, producer_id: int, group_id: str, place: Place, value: bytes | None) -> None:
+        """Remember an offset until the transaction of its producer ends."""
+        values = self.by_group.setdefault(group_id, {}).setdefault(place, {})
+        values.pop(producer_id, None)  # so that it becomes the newest
+        values[producer_id] = value
+        self._by_producer.setdefault(producer_id, {})[group_id, place] = None
+
+    def supersede(self, group_id: str, place: Place) -> None:
+        """Let a commit or a deletion outside of any transaction win over the offsets that are pending now."""
+        if place in self.places(group_id):
+            self.by_group[group_id][place] = dict.fromkeys(self.by_group[group_id][place])
+
+    def end(self, producer_id: int, commit: bool) -> list[tuple[str, Place, bytes]]:
+        """End the transaction of a producer.  Return group, place and value of the offsets that count from now on."""
+        winners = []
+        for group_id, place in self._by_producer.pop(producer_id, ()):
+            values = self.by_group[group_id][place]
+            older = list(values)[: list(values).index(producer_id)]
+            value = values.pop(producer_id)
+            if commit and value is not None:
+                winners.append((group_id, place, value))
+                values.update(dict.fromkeys(older))
+            if not values:
+                del self.by_group[group_id][place]
+            if not self.by_group[group_id]:
+                del self.by_group[group_id]
+        return winners

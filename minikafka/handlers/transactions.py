@@ -1,0 +1,295 @@
+"""The requests of a transaction, in the order of its life.
+
+    InitProducerId       producer -> coordinator         a new epoch, which fences every earlier producer of this id
+    AddPartitionsToTxn   producer -> coordinator         before the first write to a partition; also for a verification
+    AddOffsetsToTxn      producer -> coordinator         the same for a group's partition of __consumer_offsets
+    TxnOffsetCommit      producer -> group coordinator   offsets that count if the transaction commits
+    EndTxn               producer -> coordinator         commit or abort
+    WriteTxnMarkers      coordinator -> leaders          also from a tool that aborts a hanging transaction
+
+Source: KIP-98, KIP-447, KIP-588, KIP-890; Kafka `KafkaApis`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import TYPE_CHECKING
+
+from minikafka.controller.features import has_transactions
+from minikafka.groups.coordinator import commit_failed
+from minikafka.groups.placement import partition_for
+from minikafka.groups.writes import InTransaction
+from minikafka.handlers.groups import coordinator_of
+from minikafka.handlers.internal_topics import GROUP_OFFSETS
+from minikafka.handlers.offsets import exists_in
+from minikafka.records.marker import ABORT, COMMIT, Marker
+from minikafka.transactions import rules
+from minikafka.transactions.coordinator import Outcome
+from minikafka.transactions.markers import write_marker
+from minikafka.transactions.state import Identity, State, Transaction, by_topic
+from minikafka.transactions.verification import Errors, Verification
+from minikafka.wire.errors import ErrorCode, KafkaError
+from minikafka.wire.messages.offsets import OffsetCommitRequest, OffsetCommitResponse
+from minikafka.wire.messages.transactions import (
+    AddOffsetsToTxnRequest,
+    AddOffsetsToTxnResponse,
+    AddPartitionsToTxnRequest,
+    AddPartitionsToTxnResponse,
+    EndTxnRequest,
+    EndTxnResponse,
+    InitProducerIdRequest,
+    InitProducerIdResponse,
+    TxnOffsetCommitRequest,
+    TxnOffsetCommitResponse,
+    WriteTxnMarkersRequest,
+    WriteTxnMarkersResponse,
+)
+
+if TYPE_CHECKING:
+    from minikafka.broker import Broker
+    from minikafka.server import RequestContext
+
+FENCED_SINCE, INIT_FENCED_SINCE = 2, 4  # the versions that know PRODUCER_FENCED
+FROM_BROKERS_SINCE = 4  # of AddPartitionsToTxn
+ABORTABLE_SINCE = 4  # of TxnOffsetCommit
+SECOND_PROTOCOL_SINCE = 5  # of EndTxn and TxnOffsetCommit
+AS_OFFSET_COMMIT = 8
+"""The version of OffsetCommit whose errors TxnOffsetCommit has."""
+
+
+def known_error(error: ErrorCode, context: RequestContext, since: int = FENCED_SINCE) -> ErrorCode:
+    """Return `error`, or INVALID_PRODUCER_EPOCH for a client that is too old to know PRODUCER_FENCED."""
+    too_old = error is ErrorCode.PRODUCER_FENCED and context.api_version < since
+    return ErrorCode.INVALID_PRODUCER_EPOCH if too_old else error
+
+
+def init_transactions(
+    broker: Broker,
+    request: InitProducerIdRequest,
+    context: RequestContext,
+    reply: Callable[[InitProducerIdResponse], None],
+) -> None:
+    """Answer an InitProducerId that has a transactional id, after the id's open transaction has been aborted."""
+    transactional_id, timeout_ms = request.transactional_id or "", request.transaction_timeout_ms
+    asking = Identity(request.producer_id, request.producer_epoch)
+    rule = partial(rules.initialize, asking=asking, timeout_ms=timeout_ms, new_id=broker.transactions.new_id)
+
+    def answer(outcome: Outcome) -> None:
+        if isinstance(outcome, ErrorCode):
+            reply(
+                InitProducerIdResponse(error_code=known_error(outcome, context, INIT_FENCED_SINCE), producer_epoch=-1)
+            )
+        elif outcome.state is State.PREPARE_ABORT:
+            broker.transactions.request(transactional_id, rule, answer)  # this waits until the abort is complete
+        else:
+            producer_id, epoch = outcome.producer
+            reply(InitProducerIdResponse(producer_id=producer_id, producer_epoch=epoch))
+
+    if not transactional_id:
+        answer(ErrorCode.INVALID_REQUEST)
+    elif not has_transactions(broker.image):
+        answer(ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED)
+    elif not 0 < timeout_ms <= broker.settings.transaction_max_timeout_ms:
+        answer(ErrorCode.INVALID_TRANSACTION_TIMEOUT)
+    else:
+        broker.transactions.request(transactional_id, rule, answer)
+
+
+def add_partitions_to_txn(
+    broker: Broker,
+    request: AddPartitionsToTxnRequest,
+    context: RequestContext,
+    reply: Callable[[AddPartitionsToTxnResponse], None],
+) -> None:
+    """Add partitions to the transaction of a producer, or to each of several transactions that a broker names."""
+    Response = AddPartitionsToTxnResponse
+    from_broker = context.api_version >= FROM_BROKERS_SINCE
+    asked = request.transactions if from_broker else [only_transaction(request)]
+    results: list[AddPartitionsToTxnResponse.Transaction] = []
+
+    def answer(transactional_id: str, errors: Errors) -> None:
+        def result(name: str, index: int) -> AddPartitionsToTxnResponse.Partition:
+            return Response.Partition(
+                partition_index=index, partition_error_code=known_error(errors[name, index], context)
+            )
+
+        topics = [
+            Response.Topic(name=name, results_by_partition=[result(name, index) for index in indexes])
+            for name, indexes in by_topic(errors)
+        ]
+        results.append(Response.Transaction(transactional_id=transactional_id, topic_results=topics))
+        if not from_broker:
+            reply(Response(results_by_topic_v3_and_below=topics))
+        elif len(results) == len(asked):
+            reply(Response(results_by_transaction=results))
+
+    if not asked:
+        reply(Response())
+    for each in asked:
+        broker.transactions.add_partitions(
+            each.transactional_id,
+            Identity(each.producer_id, each.producer_epoch),
+            [(topic.name, index) for topic in each.topics for index in topic.partitions],
+            partial(answer, each.transactional_id),
+            verify_only=each.verify_only,
+        )
+
+
+def only_transaction(request: AddPartitionsToTxnRequest) -> AddPartitionsToTxnRequest.Transaction:
+    """Return what a producer asks, in the form in which brokers ask."""
+    return AddPartitionsToTxnRequest.Transaction(
+        transactional_id=request.v3_and_below_transactional_id,
+        producer_id=request.v3_and_below_producer_id,
+        producer_epoch=request.v3_and_below_producer_epoch,
+        topics=request.v3_and_below_topics,
+    )
+
+
+def add_offsets_to_txn(
+    broker: Broker,
+    request: AddOffsetsToTxnRequest,
+    context: RequestContext,
+    reply: Callable[[AddOffsetsToTxnResponse], None],
+) -> None:
+    """Add a group's partition of __consumer_offsets to a transaction.  That topic need not exist yet."""
+    topic = broker.image.topic(GROUP_OFFSETS)
+    count = len(topic.partitions) if topic is not None else broker.settings.offsets_topic_num_partitions
+    places = [(GROUP_OFFSETS, partition_for(request.group_id, count))]
+    producer = Identity(request.producer_id, request.producer_epoch)
+
+    def answer(outcome: Outcome) -> None:
+        error = outcome if isinstance(outcome, ErrorCode) else ErrorCode.NONE
+        reply(AddOffsetsToTxnResponse(error_code=known_error(error, context)))
+
+    rule = partial(rules.add_partitions, producer=producer, places=places, wall_ms=broker.wall_ms())
+    broker.transactions.request(request.transactional_id, rule, answer)
+
+
+def txn_offset_commit(
+    broker: Broker,
+    request: TxnOffsetCommitRequest,
+    context: RequestContext,
+    reply: Callable[[TxnOffsetCommitResponse], None],
+) -> None:
+    """Verify the transaction, then have the group coordinator write the offsets as a part of it."""
+    commit, producer = as_offset_commit(request), Identity(request.producer_id, request.producer_epoch)
+    add = context.api_version >= SECOND_PROTOCOL_SINCE
+
+    def answer(response: OffsetCommitResponse) -> None:
+        reply(as_txn_response(response))
+
+    def verified(refused: Errors) -> None:
+        if not refused:
+            transaction = InTransaction(*producer)
+            held.coordinator.commit_offsets(
+                commit, AS_OFFSET_COMMIT, exists_in(broker), held.moment(), answer, transaction
+            )
+            held.settle()
+            return
+        (error,) = refused.values()
+        if error is ErrorCode.TRANSACTION_ABORTABLE and context.api_version < ABORTABLE_SINCE:
+            error = ErrorCode.INVALID_TXN_STATE
+        elif error is ErrorCode.CONCURRENT_TRANSACTIONS and not add:
+            error = ErrorCode.COORDINATOR_NOT_AVAILABLE
+        answer(commit_failed(commit, error))
+
+    try:
+        held = coordinator_of(broker, request.group_id)
+    except KafkaError as error:
+        answer(commit_failed(commit, error.code))
+        return
+    Verification(broker, request.transactional_id, producer, [held.partition], add, verified).begin()
+
+
+def as_offset_commit(request: TxnOffsetCommitRequest) -> OffsetCommitRequest:
+    """Return the OffsetCommit with the same group, member and offsets."""
+    Topic = OffsetCommitRequest.Topic
+
+    def converted(asked: TxnOffsetCommitRequest.Topic.Partition) -> OffsetCommitRequest.Topic.Partition:
+        return Topic.Partition(
+            partition_index=asked.partition_index,
+            committed_offset=asked.committed_offset,
+            committed_leader_epoch=asked.committed_leader_epoch,
+            committed_metadata=asked.committed_metadata,
+        )
+
+    return OffsetCommitRequest(
+        group_id=request.group_id,
+        generation_id_or_member_epoch=request.generation_id,
+        member_id=request.member_id,
+        group_instance_id=request.group_instance_id,
+        topics=[Topic(name=topic.name, partitions=list(map(converted, topic.partitions))) for topic in request.topics],
+    )
+
+
+def as_txn_response(response: OffsetCommitResponse) -> TxnOffsetCommitResponse:
+    """Return the answer to TxnOffsetCommit with the same errors."""
+    Topic = TxnOffsetCommitResponse.Topic
+    topics = []
+    for topic in response.topics:
+        results = [
+            Topic.Partition(partition_index=each.partition_index, error_code=each.error_code)
+            for each in topic.partitions
+        ]
+        topics.append(Topic(name=topic.name, partitions=results))
+    return TxnOffsetCommitResponse(topics=topics)
+
+
+def end_txn(
+    broker: Broker, request: EndTxnRequest, context: RequestContext, reply: Callable[[EndTxnResponse], None]
+) -> None:
+    """Commit or abort.  The answer comes when the decision is committed; the markers follow."""
+    producer = Identity(request.producer_id, request.producer_epoch)
+
+    def rule(current: Transaction | None) -> Transaction:
+        if context.api_version >= SECOND_PROTOCOL_SINCE:
+            return rules.end_with_new_epoch(
+                current, producer, request.committed, broker.wall_ms(), broker.transactions.new_id
+            )
+        return rules.end(current, producer, request.committed)
+
+    def answer(outcome: Outcome) -> None:
+        if isinstance(outcome, ErrorCode):
+            reply(EndTxnResponse(error_code=known_error(outcome, context)))
+        else:
+            producer_id, epoch = outcome.next_producer
+            reply(EndTxnResponse(producer_id=producer_id, producer_epoch=epoch))
+
+    broker.transactions.request(request.transactional_id, rule, answer)
+
+
+def write_txn_markers(
+    broker: Broker,
+    request: WriteTxnMarkersRequest,
+    context: RequestContext,
+    reply: Callable[[WriteTxnMarkersResponse], None],
+) -> None:
+    """Write markers into partitions that this broker leads.  Answer when each is committed or refused."""
+    Result = WriteTxnMarkersResponse.Marker
+    response = WriteTxnMarkersResponse(markers=[])
+    unanswered = sum(len(topic.partition_indexes) for asked in request.markers for topic in asked.topics)
+
+    def written(result: WriteTxnMarkersResponse.Marker.Topic, index: int, error: ErrorCode) -> None:
+        nonlocal unanswered
+        result.partitions.append(Result.Topic.Partition(partition_index=index, error_code=error))
+        unanswered -= 1
+        if not unanswered:
+            reply(response)
+
+    if not unanswered:
+        reply(response)
+        return
+    for asked in request.markers:
+        producer = Identity(asked.producer_id, asked.producer_epoch)
+        marker = Marker(COMMIT if asked.transaction_result else ABORT, asked.coordinator_epoch)
+        results = [Result.Topic(name=topic.name, partitions=[]) for topic in asked.topics]
+        response.markers.append(Result(producer_id=asked.producer_id, topics=results))
+        for topic, result in zip(asked.topics, results, strict=True):
+            for index in topic.partition_indexes:
+                if min(producer) < 0:
+                    written(result, index, ErrorCode.INVALID_REQUEST)
+                elif not has_transactions(broker.image):
+                    written(result, index, ErrorCode.UNSUPPORTED_VERSION)
+                else:
+                    write_marker(broker, (topic.name, index), producer, marker, partial(written, result, index))

@@ -1,0 +1,126 @@
+"""The transaction coordinators of a broker: one for each partition of __transaction_state that it leads.
+
+This file connects them to the broker: to their logs, to its producer ids, and to the other brokers.
+
+Next: handlers/transactions.py turns requests into the calls here.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from minikafka.broker_links import BrokerLinks
+from minikafka.coordinator_log import CoordinatorLog, CoordinatorLogs
+from minikafka.groups.coordinator import Phase
+from minikafka.groups.pending_offsets import Place
+from minikafka.groups.placement import partition_for
+from minikafka.handlers.internal_topics import TRANSACTIONS
+from minikafka.transactions import rules
+from minikafka.transactions.coordinator import Answer, Outcome, Rule, TransactionCoordinator
+from minikafka.transactions.markers import Delivery
+from minikafka.transactions.state import Identity, Transaction
+from minikafka.transactions.verification import Errors
+from minikafka.wire.errors import ErrorCode, KafkaError
+
+if TYPE_CHECKING:
+    from minikafka.broker import Broker
+    from minikafka.controller.image import Partition as Registration
+    from minikafka.replication.partition import Partition
+
+
+class TransactionLog(CoordinatorLog[TransactionCoordinator]):
+    """One partition of __transaction_state that this broker leads.  Its leader epoch is the coordinator epoch."""
+
+    def settle(self) -> None:
+        """Append the coordinator's records, and start to deliver the markers of what it has decided."""
+        super().settle()
+        while self.coordinator.decided and self.coordinator.phase is Phase.ACTIVE:
+            # In the next turn of the loop, so that the producer's answer is sent first.
+            self.broker.loop.call_soon(Delivery(self, *self.coordinator.decided.popleft()).send)
+
+    def markers_written(self, transactional_id: str) -> None:
+        """Complete a transaction whose markers are all committed."""
+        self.coordinator.markers_written(transactional_id, self.moment())
+        self.settle()
+
+
+class Transactions(CoordinatorLogs[TransactionLog]):
+    """All transaction coordinators of `broker`, and its connections for markers and verifications."""
+
+    def __init__(self, broker: Broker) -> None:
+        super().__init__(broker, TRANSACTIONS, self._coordinate)
+        self.marker_links = BrokerLinks(broker, "markers", version=1)
+        self.verification_links = BrokerLinks(broker, "verification", version=5)
+
+    def _coordinate(self, partition: Partition) -> TransactionLog:
+        coordinator = TransactionCoordinator(self.broker.settings.transactional_id_expiration_ms, self.new_id)
+        return TransactionLog(self.broker, partition, coordinator)
+
+    def new_id(self) -> int:
+        """Return an unused producer id.  Raises COORDINATOR_LOAD_IN_PROGRESS while the broker waits for more."""
+        producer_id = self.broker.producer_ids.take()
+        if producer_id is None:
+            raise KafkaError(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
+        return producer_id
+
+    def registration_of(self, transactional_id: str) -> Registration | None:
+        """Return the metadata of the partition that keeps an id, or None if __transaction_state does not exist."""
+        topic = self.broker.image.topic(TRANSACTIONS)
+        return None if topic is None else topic.partitions[partition_for(transactional_id, len(topic.partitions))]
+
+    def request(self, transactional_id: str, rule: Rule, answer: Answer) -> None:
+        """Have the coordinator of an id apply `rule`.  The answer is NOT_COORDINATOR if it is on another broker."""
+        try:
+            if not transactional_id:
+                raise KafkaError(ErrorCode.INVALID_REQUEST)
+            held = self.responsible_for(transactional_id)
+        except KafkaError as error:
+            answer(error.code)
+            return
+        held.coordinator.request(transactional_id, rule, held.moment(), answer)
+        held.settle()
+
+    def add_partitions(
+        self,
+        transactional_id: str,
+        producer: Identity,
+        places: list[Place],
+        answer: Callable[[Errors], None],
+        *,
+        verify_only: bool = False,
+    ) -> None:
+        """Add all of `places` to a transaction or none, or only verify that they are in it.  Answer for each of them."""
+        unknown = {
+            place: ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+            for place in places
+            if self.broker.registration_named(*place) is None
+        }
+        if unknown:
+            answer(dict.fromkeys(places, ErrorCode.OPERATION_NOT_ATTEMPTED) | unknown)
+            return
+
+        def rule(current: Transaction | None) -> Transaction:
+            if verify_only:
+                return rules.owned_by(current, producer)
+            return rules.add_partitions(current, producer, places, self.broker.wall_ms())
+
+        def decided(outcome: Outcome) -> None:
+            if isinstance(outcome, ErrorCode):
+                answer(dict.fromkeys(places, outcome))
+            else:
+                outside = {each: ErrorCode.TRANSACTION_ABORTABLE for each in places if each not in outcome.partitions}
+                answer(dict.fromkeys(places, ErrorCode.NONE) | outside)
+
+        self.request(transactional_id, rule, decided)
+
+    def broker_left(self, node: int) -> None:
+        """Stop waiting for a broker that was fenced or restarted: others lead its partitions now."""
+        self.marker_links.drop(node)
+        self.verification_links.drop(node)
+
+    def stop(self) -> None:
+        """Let all coordinators resign, and end the connections."""
+        super().stop()
+        self.marker_links.close()
+        self.verification_links.close()
