@@ -43,9 +43,10 @@ def log_settings_of(effective: Effective, topic: str) -> LogSettings:
 
     cleanup = effective.topic_value(topic, "cleanup.policy")
     codec = effective.topic_value(topic, "compression.type")
+    max_lag_ms = value("max.compaction.lag.ms") if "compact" in cleanup else FOREVER
     return LogSettings(
         segment_bytes=value("segment.bytes"),
-        segment_ms=value("segment.ms"),
+        segment_ms=min(value("segment.ms"), max_lag_ms),  # the active segment is never cleaned
         segment_jitter_ms=value("segment.jitter.ms"),
         segment_index_bytes=value("segment.index.bytes"),
         index_interval_bytes=value("index.interval.bytes"),
@@ -60,6 +61,10 @@ def log_settings_of(effective: Effective, topic: str) -> LogSettings:
         retention_bytes=value("retention.bytes"),
         file_delete_delay_ms=value("file.delete.delay.ms"),
         producer_id_expiration_ms=effective.broker_value("producer.id.expiration.ms"),
+        delete_retention_ms=value("delete.retention.ms"),
+        min_cleanable_dirty_ratio=effective.topic_value(topic, "min.cleanable.dirty.ratio"),
+        min_compaction_lag_ms=value("min.compaction.lag.ms"),
+        max_compaction_lag_ms=max_lag_ms,
     )
 
 

@@ -16,6 +16,7 @@ from durable.real_disk import RealDisk
 from minikafka import KAFKA_VERSION
 from minikafka.addresses import name_this_machine, parse_address
 from minikafka.broker_options import OF_A_LISTENER, refuse_if_lacking
+from minikafka.compaction.child import clean_in_child
 from minikafka.java_values import trimmed
 from minikafka.node import Node
 from minikafka.options import OPTIONS
@@ -92,6 +93,7 @@ def build(process: Process) -> Node:
     except SettingError as error:
         raise StartError(str(error)) from None
     node.request_stop = process.request_stop
+    node.clean_apart = clean_in_child
     node.on_ready = begin_collecting
     if process.settings.admin_port:
         node.make_admin = make_admin

@@ -24,6 +24,8 @@ from durable.disk import Disk
 from durable.journal import CorruptJournal
 from minikafka.addresses import Listener, listeners_of, voters_of
 from minikafka.broker import Broker
+from minikafka.compaction.cleaner import CleanApart, Cleaner
+from minikafka.controller.features import has_transactions
 from minikafka.controller.quorum import Quorum
 from minikafka.controller_channel import ControllerChannel, ControllerUnavailable
 from minikafka.coordination import Coordination
@@ -93,6 +95,7 @@ class Node:
         self.request_stop: Any = lambda exit_code=0: None  # the program's: end the process in good order
         self.on_ready: Callable[[], None] = lambda: None
         self.make_admin: Callable[[Node], Any] | None = None  # /metrics and /health, where asked for
+        self.clean_apart: CleanApart | None = None  # the program's: compacts large logs in another process
         self.admin: Any = None
         self.ready = False
         self.loop_lag_s = 0.0
@@ -209,6 +212,10 @@ class Node:
         await self.folders.load()
         await self._join()
         self._start_ticks()
+        if settings.log_cleaner_enable:
+            self.background.start(Cleaner(self.broker, self.clean_apart).run(), "log cleaner")
+        if not has_transactions(self.broker.image):
+            logger.warning("Transactions and compaction are off until you run `mini kafka features upgrade`")
         self.broker.producer_ids.prefetch()
         self.server.open_gates()
 

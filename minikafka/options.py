@@ -29,10 +29,10 @@ from typing import Any
 from minikafka.addresses import check_addresses
 from minikafka.feature_options import FEATURE_OPTIONS
 from minikafka.java_values import trimmed
-from minikafka.kinds import Boolean, Int, JavaList, ListInText, Long, OneOf, Or, Roles, Short, told
+from minikafka.kinds import Boolean, Double, Int, JavaList, ListInText, Long, OneOf, Or, Roles, Short, told
 from minikafka.security_options import SECURITY_OPTIONS
 from minikafka.setting_rules import check_rules
-from minikafka.silent_options import SILENT_OPTIONS
+from minikafka.silent_options import DOUBLE_MAX, SILENT_OPTIONS
 from minikafka.topic_options import as_of_topics
 from serving.config import Given, Option, SettingError, Settings, Table
 from serving.kinds import Kind, Text
@@ -162,6 +162,17 @@ LOG = [
     fixed("producer.id.expiration.check.interval.ms", Int, 600_000, "How often to look.", minimum=1, hidden=True),
 ]
 
+CLEANER = [
+    fixed("log.cleaner.enable", Boolean, "true", "Whether logs with cleanup.policy=compact are compacted."),
+    dynamic("log.cleaner.backoff.ms", Long, 15_000, "The pause between two looks at all logs.", minimum=0),
+    dynamic("log.cleaner.dedupe.buffer.size", Long, 134_217_728, "Memory for the keys of one cleaning."),
+    dynamic("log.cleaner.io.max.bytes.per.second", Double, DOUBLE_MAX, "How fast a cleaning may read and write."),
+    dynamic("log.cleaner.min.cleanable.ratio", Double, 0.5, "How much of a log must be new.", minimum=0, maximum=1),
+    dynamic("log.cleaner.min.compaction.lag.ms", Long, 0, "How long a record is safe from the cleaner.", minimum=0),
+    dynamic("log.cleaner.max.compaction.lag.ms", Long, LONG_MAX, "How long it may wait for the cleaner.", minimum=1),
+    dynamic("log.cleaner.delete.retention.ms", Long, 86_400_000, "How long tombstones and markers stay.", minimum=0),
+]
+
 REPLICATION = [
     fixed(
         "unclean.leader.election.interval.ms",
@@ -251,6 +262,7 @@ OPTIONS = KafkaTable(
         *NETWORK,
         *TOPICS,
         *LOG,
+        *CLEANER,
         *REPLICATION,
         *CONTROLLER,
         *GROUPS,

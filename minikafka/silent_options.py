@@ -62,17 +62,9 @@ TRANSACTIONS = [
 ]
 
 LOGS = [
-    silent("log.cleaner.enable", Boolean, "true"),
-    silent("log.cleaner.delete.retention.ms", Long, 86_400_000, mutable=True, minimum=0),
     silent("log.cleaner.threads", Int, 1, mutable=True, minimum=0),
-    silent("log.cleaner.dedupe.buffer.size", Long, 134_217_728, mutable=True),
     silent("log.cleaner.io.buffer.size", Int, 524_288, mutable=True, minimum=0),
-    silent("log.cleaner.backoff.ms", Long, 15_000, mutable=True, minimum=0),
     silent("log.cleaner.io.buffer.load.factor", Double, 0.9, mutable=True),
-    silent("log.cleaner.io.max.bytes.per.second", Double, DOUBLE_MAX, mutable=True),
-    silent("log.cleaner.min.cleanable.ratio", Double, 0.5, mutable=True, minimum=0, maximum=1),
-    silent("log.cleaner.min.compaction.lag.ms", Long, 0, mutable=True, minimum=0),
-    silent("log.cleaner.max.compaction.lag.ms", Long, LONG_MAX, mutable=True, minimum=1),
     silent("log.preallocate", Boolean, "false", mutable=True),
     silent("log.flush.start.offset.checkpoint.interval.ms", Int, 60_000, minimum=0),
     silent("log.initial.task.delay.ms", Long, 30_000, hidden=True, minimum=0),

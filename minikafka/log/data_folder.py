@@ -6,6 +6,7 @@
     <folder>/replication-offset-checkpoint      high watermarks, every 5 s
     <folder>/recovery-point-offset-checkpoint   what is on the platter for sure, every minute
     <folder>/log-start-offset-checkpoint
+    <folder>/cleaner-offset-checkpoint          up to where logs are compacted
     <folder>/.kafka_cleanshutdown               the last stop was clean; holds the broker's epoch
 
 Next: data_folders.py, all of them together.
@@ -22,6 +23,7 @@ from random import Random
 from durable.disk import Disk, Lock
 from durable.replace_file import replace_file, replace_file_soon
 from minikafka.log.checkpoints import (
+    CLEANER,
     HIGH_WATERMARK,
     LOG_START,
     RECOVERY_POINT,
@@ -59,6 +61,7 @@ class DataFolder:
         self.watermarks: Offsets = {}
         self.recovery_points: Offsets = {}
         self.starts: Offsets = {}
+        self.cleaned: Offsets = {}
 
     @property
     def id(self) -> bytes:
@@ -100,6 +103,7 @@ class DataFolder:
         self.watermarks = self._checkpoint(HIGH_WATERMARK)
         self.recovery_points = self._checkpoint(RECOVERY_POINT)
         self.starts = self._checkpoint(LOG_START)
+        self.cleaned = self._checkpoint(CLEANER)
 
     def _checkpoint(self, name: str) -> Offsets:
         """A checkpoint only spares work: one that cannot be read is as good as none."""
@@ -119,6 +123,13 @@ class DataFolder:
         self.starts = {key: log.log_start_offset for key, log in self.logs.items() if log.log_start_offset}
         await self._write(RECOVERY_POINT, points, lambda: self.recovery_points is points)
         await self._write(LOG_START, self.starts)
+
+    async def checkpoint_cleaner(self) -> None:
+        """Write down up to where the logs are compacted, if that has changed."""
+        cleaned = {key: log.first_dirty_offset for key, log in self.logs.items() if log.first_dirty_offset}
+        if cleaned != self.cleaned:
+            await self._write(CLEANER, cleaned)
+            self.cleaned = cleaned
 
     async def _write(self, name: str, offsets: Offsets, wanted: Callable[[], bool] = lambda: True) -> None:
         async with self.writing:

@@ -147,6 +147,8 @@ class DataFolders(FolderSet):
             self._offline(folder, error)
             return None
         log.high_watermark = max(log.log_start_offset, min(folder.watermarks.get(partition, 0), log.log_end_offset))
+        if (cleaned := folder.cleaned.get(partition, 0)) <= log.active.base_offset:  # else it is of an earlier log
+            log.first_dirty_offset = cleaned
         folder.logs[partition] = log
         self._folder_of[log] = folder
         self._topic_ids[log] = topic_id
@@ -321,6 +323,14 @@ class DataFolders(FolderSet):
             except OSError as error:
                 self._offline(folder, error)
 
+    async def checkpoint_cleaner(self) -> None:
+        """Write down in each folder up to where its logs are compacted."""
+        for folder in self._online():
+            try:
+                await folder.checkpoint_cleaner()
+            except OSError as error:
+                self._offline(folder, error)
+
     async def close(self) -> None:
         """Flush, snapshot, checkpoint, and say last of all that it was so."""
         for folder in self._online():
@@ -328,6 +338,7 @@ class DataFolders(FolderSet):
             await asyncio.gather(*(self._close_all(folder, waiting) for _ in range(CLOSERS)))
         await self.checkpoint_recovery_points()
         await self.checkpoint_high_watermarks()
+        await self.checkpoint_cleaner()
         for folder in self._online():
             if self._broker_epoch >= 0:
                 mark_clean_shutdown(self.disk, folder.path, self._broker_epoch)

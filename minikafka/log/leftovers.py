@@ -6,7 +6,7 @@
     00000000000000000107.log.cut        a segment was being cut                         removed
     leader-epoch-checkpoint.new         was being written aside                         removed
 
-Swaps come from Apache Kafka, whose cleaner writes several segments into one.  From the moment that one is called `.swap` it
+The cleaner, ours or Apache Kafka's, writes several segments into a new one.  From the moment that one is called `.swap` it
 holds all that is left of the others, which may be gone already: to remove it is to lose records.  Only beside a `.cleaned`
 file that begins at the same offset or earlier a swap is one of several that were not all written (a segment was being
 split): then the old segments are still whole.
@@ -38,8 +38,12 @@ def settle_leftovers(disk: Disk, folder: str) -> None:
         offset = offset_in(name)
         if name.endswith(SWAP) and offset is not None and offset < first_cleaned:
             swaps.append(name)
-        elif name.endswith((*HALF_MADE, CLEANED, SWAP)):
+        elif name.endswith((*HALF_MADE, CLEANED, SWAP)) and name not in cleaned:
             disk.unlink(join(folder, name))
+    if cleaned:
+        disk.fsync_dir(folder)  # they go last: without them, an unfinished swap would pass for a finished one
+    for name in cleaned:
+        disk.unlink(join(folder, name))
     if swaps:
         _finish_swaps(disk, folder, swaps)
 
@@ -60,8 +64,19 @@ def _finish_swaps(disk: Disk, folder: str, swaps: list[str]) -> None:
         disk.fsync_dir(folder)
     for name in swaps:
         logger.info("%s: %s takes its place, as it was about to", folder, name)
-        disk.rename(join(folder, name), join(folder, name.removesuffix(SWAP)))
-    disk.fsync_dir(folder)
+    drop_swap_suffixes(disk, folder, swaps)
+
+
+def drop_swap_suffixes(disk: Disk, folder: str, swaps: list[str]) -> None:
+    """Give `.swap` files their final names, durably.  Raises OSError.
+
+    The indexes come last: beside a `.log.swap`, a start would take an index without the suffix for an old one.
+    """
+    logs = [name for name in swaps if name.endswith(LOG + SWAP)]
+    for names in (logs, [name for name in swaps if name not in logs]):
+        for name in names:
+            disk.rename(join(folder, name), join(folder, name.removesuffix(SWAP)))
+        disk.fsync_dir(folder)
 
 
 def offset_in(name: str) -> int | None:

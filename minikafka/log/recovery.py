@@ -11,9 +11,10 @@ The order of writes makes this enough.  Below the recovery point all has been fs
 the point moved.  Above it, a power failure may have taken any tail of any file; a segment whose predecessor does not
 reach it stands behind a hole, and goes.
 
-Compaction makes such gaps, too, and nothing may go then.  This broker compacts nothing, but it is given the folders of an
-Apache Kafka, which does, and copies of them.  A log counts as compacted if Kafka made its folder, or if there is a gap
-inside any of its segments, where no power failure can make one.  (Kafka never looks for holes.)
+The cleaner of an Apache Kafka makes such gaps, too, and nothing may go then.  A log counts as compacted if Kafka made its
+folder, or if there is a gap inside any of its segments, where no power failure can make one.  (Kafka never looks for holes.)
+To find the holes of a compacted log all the same, a segment that this broker rolls has an `.unflushed` file until it is
+durable.  No cleaner has touched such a segment, so it must reach the next one.
 
 A batch of the formats before version 2 (Kafka 0.10 and older) is no damage either: such a log is refused as it is.
 
@@ -97,6 +98,10 @@ def _open_log(
     if log.epochs.entries != epochs_before:
         log.epochs.write()
     load_producers(log)
+    for segment in log.segments:  # a later flush would not think of a transaction index that was built anew
+        if segment.base_offset in log.recovered and segment.transactions.read():
+            log.files.get(segment.transactions.path).fsync_now()
+            log.files.close(segment.transactions.path)
     log.recovered.clear()
     _drop_stray_snapshots(log)
 
@@ -146,7 +151,7 @@ def _load_segments(log: PartitionLog, bases: list[int], now_ms: int, durable: in
         if not last and end_offset is not None:
             if whole and next_base > durable and end_offset != next_base:
                 gaps = gaps or _is_compacted(log, bases, now_ms)
-                whole = gaps and end_offset < next_base
+                whole = gaps and end_offset < next_base and not log.disk.exists(segment.unflushed_path)
             if not whole:
                 for base in bases[place + 1 :]:
                     logger.warning(

@@ -5,6 +5,7 @@
     00000000000000368769.timeindex   timestamp -> offset, every 4 KiB                      index.py
     00000000000000368769.txnindex    aborted transactions, when there are any              transaction_index.py
     00000000000000368769.snapshot    what was known of producers before it                 producer_snapshot.py
+    00000000000000368769.unflushed   empty; in a compacted log, from the roll to the fsync recovery.py
 
 Only the last segment of a log, the active one, is written.  What is read is given to sockets as a view of the page cache,
 without a copy, unless it is so small that copying is quicker.  A view outlives what happens to its file's name, but not a
@@ -43,7 +44,7 @@ from minikafka.records.batch import (
 )
 
 LOG, INDEX, TIME_INDEX, TRANSACTIONS, SNAPSHOT = ".log", ".index", ".timeindex", ".txnindex", ".snapshot"
-DELETED = ".deleted"
+DELETED, UNFLUSHED = ".deleted", ".unflushed"
 VIEW_BYTES = 32 * 1024  # from here on mapping a file costs less than copying from it
 SCAN = 64 * 1024  # bytes read at once when batches are walked
 COPY = 1 << 20
@@ -75,18 +76,21 @@ class Segment:
         index_interval_bytes: int,
         index_bytes_max: int,
         created_ms: int,
+        suffix: str = "",
     ) -> None:
         """
         index_interval_bytes  how much log lies between two index entries, at least
         index_bytes_max       of each index: then the segment is `full`
         created_ms            when it was made, or found: counts for `segment.ms` until there is a batch
+        suffix                behind the name of each file, while the cleaner writes them
         """
         disk = files.disk
         self.files, self.folder, self.base_offset = files, folder, base_offset
-        self.path = join(folder, file_name(base_offset, LOG))
-        self.index = OffsetIndex(disk, join(folder, file_name(base_offset, INDEX)), base_offset)
-        self.time_index = TimeIndex(disk, join(folder, file_name(base_offset, TIME_INDEX)), base_offset)
-        self.transactions = TransactionIndex(disk, join(folder, file_name(base_offset, TRANSACTIONS)))
+        self.path = join(folder, file_name(base_offset, LOG + suffix))
+        self.index = OffsetIndex(disk, join(folder, file_name(base_offset, INDEX + suffix)), base_offset)
+        self.time_index = TimeIndex(disk, join(folder, file_name(base_offset, TIME_INDEX + suffix)), base_offset)
+        self.transactions = TransactionIndex(disk, join(folder, file_name(base_offset, TRANSACTIONS + suffix)))
+        self.unflushed_path = join(folder, file_name(base_offset, UNFLUSHED))
         self.created_ms = created_ms
         self.changed_ms = (
             created_ms  # when it was last appended to, or found: what retention goes by without timestamps
@@ -180,6 +184,12 @@ class Segment:
         self.active = False
         self.files.close(self.path)
 
+    def flushed(self) -> None:
+        """Note that this full segment is durable.  Raises OSError."""
+        self.let_go()
+        if self.disk.exists(self.unflushed_path):
+            self.disk.unlink(self.unflushed_path)
+
     def settle(self) -> list[str]:
         """Bring the files of the indexes up to date for a stop; returns paths of those that are to be fsynced."""
         if not self.size:
@@ -198,7 +208,7 @@ class Segment:
 
     def names(self) -> list[str]:
         """Paths of all its files that exist, the log first."""
-        paths = [self.path, self.index.path, self.time_index.path, self.transactions.path]
+        paths = [self.path, self.index.path, self.time_index.path, self.transactions.path, self.unflushed_path]
         return [path for path in paths if self.disk.exists(path)]
 
     # -- writing ------------------------------------------------------------------------------------------------

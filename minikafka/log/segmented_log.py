@@ -7,8 +7,9 @@
 This half of a log knows files and offsets.  What a batch means (producers, epochs, who may write it) is the other half's,
 partition_log.py, which stands on it.  Methods raise OSError; nobody here decides what a failing disk means.
 
-Segments come and go only at the ends: appended when the active one is full, old ones deleted from the front, newer ones
-dropped at a truncation.  Deleted files are renamed first and removed later, so that who reads them now can finish.
+A segment is appended when the active one is full.  Old ones are deleted from the front or replaced by the cleaner, and newer
+ones are dropped at a truncation.
+Deleted files are renamed first and removed later, so that who reads them now can finish.
 
 Source: Kafka's `LocalLog.java`, `LogSegments.java`.
 """
@@ -26,7 +27,7 @@ from durable.disk import Disk
 from minikafka.log.open_files import OpenFiles
 from minikafka.log.retention import SegmentFacts
 from minikafka.log.segment import DELETED, SNAPSHOT, Segment, file_name
-from minikafka.log.settings import LogSettings
+from minikafka.log.settings import FOREVER, LogSettings
 from minikafka.records.batch import PREFIX, PREFIX_SIZE, Buffer
 
 RELATIVE_MAX = (1 << 31) - 1  # offsets in an index are relative to the segment's base, in 32 bits
@@ -65,6 +66,8 @@ class SegmentedLog:
         self.segments: list[Segment] = []
         self.active: Segment
         self.log_end_offset = self.recovery_point = 0
+        self.first_dirty_offset = 0  # the cleaner has compacted what is below
+        self.delete_horizon_ms = FOREVER  # when the tombstones and markers that it has kept may all be removed
         self.rolled = False
         self.unsynced: list[Segment] = []  # full, but not durable
         self.names_changed = False  # the folder may not be durable
@@ -137,6 +140,9 @@ class SegmentedLog:
 
         The folder is made durable first, unless a flush has done so: no segment may be there without the one before it.
         """
+        if self.settings.compact or self.first_dirty_offset:  # recovery must not take a lost end for compaction
+            self.disk.open(self.active.unflushed_path, "w").close()
+            self.names_changed = True
         if self.names_changed:
             self.fsync_folder()
         self.active.retire()
@@ -220,6 +226,7 @@ class SegmentedLog:
 
     def _lowered(self) -> None:
         self._truncations += 1
+        self.first_dirty_offset = min(self.first_dirty_offset, self.active.base_offset)
         self.unsynced = [segment for segment in self.unsynced if segment in self.segments[:-1]]
         self.recovery_point = min(self.recovery_point, self.log_end_offset)
 
@@ -250,6 +257,14 @@ class SegmentedLog:
             self._doom(segment, when_ms)
         del self.segments[:count]
         self.unsynced = [segment for segment in self.unsynced if segment in self.segments]
+
+    def replace(self, count: int, cleaned: Segment, when_ms: int) -> None:
+        """Put `cleaned` in the place of `count` segments.  Their files are renamed now, and removed at `when_ms`."""
+        first = bisect_right(self.segments, cleaned.base_offset, key=lambda segment: segment.base_offset) - 1
+        for segment in self.segments[first : first + count]:
+            self._doom(segment, when_ms)
+            cleaned.changed_ms = segment.changed_ms
+        self.segments[first : first + count] = [cleaned]
 
     def _doom(self, segment: Segment, when_ms: int) -> None:
         doomed = []
@@ -298,7 +313,7 @@ class SegmentedLog:
                 return  # what was full may be written again
             if segment in self.unsynced:
                 self.unsynced.remove(segment)
-                segment.let_go()
+                segment.flushed()
         if target > self.recovery_point and active in self.segments:
             await self.files.get(active.path).fsync()
         if truncations == self._truncations:
@@ -314,6 +329,8 @@ class SegmentedLog:
             self.files.get(path).fsync_now()
             self.files.close(path)
         self.files.close(self.active.path)
+        for segment in self.unsynced:
+            segment.flushed()
         self.unsynced.clear()
         if self.names_changed:
             self.names_changed = False

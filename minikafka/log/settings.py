@@ -25,3 +25,7 @@ class LogSettings:
     retention_bytes: int = -1
     file_delete_delay_ms: int = 60 * 1000
     producer_id_expiration_ms: int = 24 * 3600 * 1000  # a setting of the broker
+    delete_retention_ms: int = 24 * 3600 * 1000
+    min_cleanable_dirty_ratio: float = 0.5
+    min_compaction_lag_ms: int = 0
+    max_compaction_lag_ms: int = FOREVER

@@ -1,0 +1,137 @@
+"""The log cleaner of a broker: it goes through the compacted logs, and cleans one at a time.
+
+    plan --> clean into `.cleaned` files --> fsync --> swap, unless the log has lost segments or records meanwhile
+
+Each replica cleans its own log.  A small job runs on the event loop, in slices.  A large one runs in a child process
+(child.py), because Python has one thread for all clients and each slice would delay them.
+
+The cleaner waits until transaction.version is finalized: an older broker would throw away a swap that a crash left behind.
+
+Source: Kafka `LogCleaner`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable
+from contextlib import closing, suppress
+from typing import TYPE_CHECKING
+from weakref import WeakSet
+
+from durable.disk import Disk
+from minikafka.compaction.cleaning import Cleaned, Cleaning
+from minikafka.compaction.plan import Job, plan
+from minikafka.compaction.swap import cleaned_files, make_durable, swap
+from minikafka.controller.features import has_transactions
+from minikafka.log.partition_log import PartitionLog
+from minikafka.log.settings import FOREVER
+from minikafka.records.batch import BadBatch
+from minikafka.records.compression import CompressionError
+from minikafka.turns import Turns
+from minikafka.wire.errors import KafkaError
+
+if TYPE_CHECKING:
+    from minikafka.broker import Broker
+
+logger = logging.getLogger("minikafka.cleaner")
+
+SMALL_JOB_BYTES = 512 * 1024
+"""Up to this size, a cleaning costs less than the start of a process."""
+SLICE_BYTES = 32 * 1024
+PAUSE_MS_MIN = 10
+
+CleanApart = Callable[[Job, float], Awaitable[Cleaned]]
+"""Does a job outside of this process, at no more than the given bytes a second."""
+
+
+async def clean_in_slices(disk: Disk, job: Job, bytes_per_second: float) -> Cleaned:
+    """Do a job on the running loop, with a pause after each slice.  Raises OSError, BadBatch, CompressionError."""
+    cleaning, handled = Cleaning(disk, job), 0
+    with closing(cleaning.steps()) as steps:
+        for size in steps:
+            handled += size
+            if handled >= SLICE_BYTES:
+                await asyncio.sleep(round(handled / max(bytes_per_second, 1), 6))
+                handled = 0
+    return cleaning.result
+
+
+class Cleaner:
+    """Compacts the logs of `broker`.  Without `clean_apart`, as in a simulation, every job runs on the loop."""
+
+    def __init__(self, broker: Broker, clean_apart: CleanApart | None) -> None:
+        self.broker = broker
+        self.clean_apart = clean_apart
+        self._damaged: WeakSet[PartitionLog] = WeakSet()
+
+    async def run(self) -> None:
+        """Look at every compacted log, pause for log.cleaner.backoff.ms, and so on for ever."""
+        broker = self.broker
+        while True:
+            await asyncio.sleep(max(broker.effective().broker_value("log.cleaner.backoff.ms"), PAUSE_MS_MIN) / 1000)
+            if not has_transactions(broker.image):
+                continue
+            turns, setting = Turns(), broker.effective().broker_value
+            limits = setting("log.cleaner.dedupe.buffer.size"), setting("log.cleaner.io.max.bytes.per.second")
+            for log in [partition.log for partition in broker.partitions.values()]:
+                if self._may_clean(log):
+                    await self._look_at(log, *limits)
+                await turns.give()
+            await broker.folders.checkpoint_cleaner()
+
+    def _may_clean(self, log: PartitionLog) -> bool:
+        deleted = self.broker.folders.directory_of(log) is None
+        return log.settings.compact and log.offline is None and not deleted and log not in self._damaged
+
+    async def _look_at(self, log: PartitionLog, map_bytes_max: int, bytes_per_second: float) -> None:
+        """Clean a log if that is due.  A failure before the swap, such as a full disk, leaves the log as it was."""
+        now_ms = self.broker.wall_ms()
+        try:
+            log.remove_doomed(now_ms)
+            log.roll_if_due(now_ms)
+            if (job := plan(log, now_ms, map_bytes_max)) is not None:
+                await self._clean(log, job, bytes_per_second)
+        except (OSError, KafkaError, BadBatch, CompressionError) as error:
+            logger.warning("%s was not compacted: %s", log.name, error)
+            if log.offline is not None:
+                self.broker.folders.went_offline(log)
+
+    async def _clean(self, log: PartitionLog, job: Job, bytes_per_second: float) -> None:
+        truncations, oldest = log.mark().truncations, log.segments[0].base_offset
+
+        def is_unchanged() -> bool:
+            same_ends = log.mark().truncations == truncations and log.segments[0].base_offset == oldest
+            return same_ends and self._may_clean(log)
+
+        try:
+            await log.flush()  # a record must be durable before the older ones of its key are removed
+            if self.clean_apart is not None and sum(source.size for source in job.sources) > SMALL_JOB_BYTES:
+                cleaned = await self.clean_apart(job, bytes_per_second)
+            else:
+                cleaned = await clean_in_slices(log.disk, job, bytes_per_second)
+            await make_durable(log)
+            await self._swap_all(log, cleaned, is_unchanged)
+        except (BadBatch, CompressionError):
+            if is_unchanged():
+                self._damaged.add(log)  # another attempt would fail at the same batch
+                raise
+        finally:
+            if log.offline is None:  # after a failed swap, the next start needs to see which files were not renamed
+                with suppress(OSError):
+                    for path in cleaned_files(log):
+                        log.disk.unlink(path)
+
+    async def _swap_all(self, log: PartitionLog, cleaned: Cleaned, is_unchanged: Callable[[], bool]) -> None:
+        turns = Turns()
+        for group in cleaned.groups:
+            await turns.give()
+            if not is_unchanged():
+                return
+            try:
+                swap(log, group, self.broker.wall_ms())
+            except OSError as error:
+                log.offline = error  # only recovery can finish half a swap
+                raise
+        log.first_dirty_offset, log.delete_horizon_ms = cleaned.end_offset, cleaned.horizon_ms or FOREVER
+        logger.info("%s is compacted up to offset %d, and has %d bytes", log.name, cleaned.end_offset, log.size)

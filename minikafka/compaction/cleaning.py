@@ -1,0 +1,163 @@
+"""One cleaning: find the newest offset of each dirty key, then copy what must stay into `.cleaned` files.
+
+    a record        stays unless a newer committed record has its key, its transaction was aborted, or it has no key
+    a tombstone     stays for delete.retention.ms more, so that a consumer which has read the old value sees it deleted
+    a marker        stays while a batch of its transaction does, and then for delete.retention.ms more
+    an empty batch  stays if it is the last of its producer, whose sequence number a new replica must learn,
+                    or the last of its segment, which shows how far the segment reaches
+
+The end of the extra time is the *delete horizon*.  The first cleaning that needs it writes it into the batch.
+
+A cleaning changes no file of the log.  It is a generator, so its caller can run it in slices or give it up at any point.
+
+Source: Kafka `Cleaner`, `CleanedTransactionMetadata`; KIP-98, KIP-534.  Next: swap.py.
+"""
+
+from bisect import bisect_left
+from collections.abc import Generator, Iterator
+from dataclasses import dataclass, field
+from posixpath import join
+
+from durable.disk import Disk
+from minikafka.compaction.batches import horizon_of, keyed_records, payload_of, read_batches, rebuilt
+from minikafka.compaction.plan import Job, Source
+from minikafka.log.leftovers import CLEANED
+from minikafka.log.open_files import OpenFiles
+from minikafka.log.segment import LOG, Segment, file_name
+from minikafka.log.settings import FOREVER
+from minikafka.log.transaction_index import AbortedTransaction
+from minikafka.records.batch import Batch, Buffer, read_header
+
+MAP_ENTRY_BYTES = 140
+"""About what a key costs in a dict, beside its own bytes."""
+
+
+@dataclass
+class Cleaned:
+    """The result of a cleaning."""
+
+    end_offset: int  # the log is clean below it
+    groups: list[list[Source]] = field(default_factory=list)  # those for which there are `.cleaned` files
+    horizon_ms: int = 0  # the latest delete horizon of what was kept
+
+
+class Cleaning:
+    """Does `job` on `disk`.  When `steps` is exhausted, `result` says what was done."""
+
+    def __init__(self, disk: Disk, job: Job) -> None:
+        self.disk, self.job = disk, job
+        self.result = Cleaned(job.first_dirty_offset)
+        self._newest: dict[bytes, int] = {}  # key -> offset
+        self._need_marker: set[int] = set()  # the producers of which a batch was kept since their last marker
+        self._aborted: dict[int, list[AbortedTransaction]] = {}  # by producer id
+        for aborted in job.aborted:
+            self._aborted.setdefault(aborted.producer_id, []).append(aborted)
+
+    def steps(self) -> Generator[int, None, None]:
+        """Clean, and yield the bytes read and written after each batch.  Raises OSError, BadBatch, CompressionError."""
+        yield from self._map_keys()
+        files = OpenFiles(self.disk)
+        try:
+            for group in self.job.groups:
+                if group[0].base_offset < self.result.end_offset:
+                    yield from self._copy(group, files)
+                    self.result.groups.append(group)
+        finally:
+            files.close_all()
+
+    def _batches(self, sources: list[Source]) -> Iterator[tuple[Batch, memoryview]]:
+        for source in sources:
+            yield from read_batches(self.disk, join(self.job.folder, file_name(source.base_offset, LOG)), source.size)
+
+    def _aborted_with(self, batch: Batch) -> AbortedTransaction | None:
+        """Return the aborted transaction to which a batch or a marker belongs, if there is one."""
+        if not batch.is_transactional:
+            return None
+        aborted = self._aborted.get(batch.producer_id, [])
+        place = bisect_left(aborted, batch.base_offset, key=lambda each: each.last_offset)
+        return aborted[place] if place < len(aborted) and aborted[place].first_offset <= batch.base_offset else None
+
+    def _map_keys(self) -> Iterator[int]:
+        """Note the newest offset of each dirty key.  If the map becomes too large, leave the rest to the next cleaning."""
+        job, newest, map_bytes = self.job, self._newest, 0
+        for batch, data in self._batches([each for each in job.sources if each.end_offset > job.first_dirty_offset]):
+            if map_bytes > job.map_bytes_max:
+                self.result.end_offset = batch.base_offset
+                return
+            if batch.last_offset >= job.first_dirty_offset and not batch.is_control and not self._aborted_with(batch):
+                for key, offset, _, _ in keyed_records(batch, payload_of(batch, data)):
+                    if key not in newest:
+                        map_bytes += len(key) + MAP_ENTRY_BYTES
+                    newest[key] = offset
+            yield batch.size
+        self.result.end_offset = max(job.first_dirty_offset, job.sources[-1].end_offset)
+
+    def _copy(self, group: list[Source], files: OpenFiles) -> Iterator[int]:
+        """Write what stays of some segments into a new one, with its indexes."""
+        segment = Segment(
+            files,
+            self.job.folder,
+            group[0].base_offset,
+            index_interval_bytes=self.job.settings.index_interval_bytes,
+            index_bytes_max=self.job.settings.segment_index_bytes,
+            created_ms=self.job.now_ms,
+            suffix=CLEANED,
+        )
+        segment.create()
+        segment.transactions.clear()
+        unread = sum(source.size for source in group)
+        for batch, data in self._batches(group):
+            unread -= batch.size
+            kept: Buffer = data
+            if batch.base_offset < self.result.end_offset:
+                kept = (self._filter_marker if batch.is_control else self._filter_records)(batch, data, not unread)
+            if kept:
+                segment.note(segment.size, len(kept), batch.last_offset, read_header(kept).max_timestamp)
+                segment.append(kept)
+                if batch.is_control and (aborted := self._aborted_with(batch)):
+                    segment.transactions.append(aborted)
+            yield batch.size + len(kept)
+        segment.retire()
+
+    def _filter_records(self, batch: Batch, data: memoryview, ends_segment: bool) -> Buffer:
+        """Return the bytes that stay of a batch of data, which may be none."""
+        payload, kept, has_tombstone = b"", [], False
+        if not self._aborted_with(batch):
+            payload, newest, expired = payload_of(batch, data), self._newest, self._has_expired(batch)
+            for record in keyed_records(batch, payload):
+                key, offset, is_tombstone, _ = record
+                if offset >= newest.get(key, -1) and not (is_tombstone and expired):
+                    kept.append(record)
+                    # A tombstone may only expire after a cleaning has removed the older records of its key.
+                    has_tombstone |= is_tombstone and (key in newest or horizon_of(batch) is not None)
+        if not (kept or ends_segment or self.job.last_batches.get(batch.producer_id) == batch.last_offset):
+            return b""
+        if batch.is_transactional:
+            self._need_marker.add(batch.producer_id)
+        horizon_ms = self._horizon_for(batch) if has_tombstone else horizon_of(batch)
+        if len(kept) == batch.record_count and horizon_ms == horizon_of(batch):
+            return data
+        return rebuilt(batch, payload, kept, horizon_ms)
+
+    def _filter_marker(self, batch: Batch, data: memoryview, ends_segment: bool) -> Buffer:
+        """Return the bytes that stay of a marker, which may be none."""
+        if batch.producer_id in self._need_marker:
+            self._need_marker.remove(batch.producer_id)
+            return data
+        if self._has_expired(batch):
+            fences = self.job.marker_epochs.get(batch.producer_id) == batch.producer_epoch
+            return data if ends_segment or fences else b""
+        payload = payload_of(batch, data)
+        return rebuilt(batch, payload, keyed_records(batch, payload), self._horizon_for(batch))
+
+    def _has_expired(self, batch: Batch) -> bool:
+        horizon_ms = horizon_of(batch)
+        return horizon_ms is not None and horizon_ms <= self.job.now_ms
+
+    def _horizon_for(self, batch: Batch) -> int:
+        """Return the delete horizon that a batch has or gets now, and note it in the result."""
+        horizon_ms = horizon_of(batch)
+        if horizon_ms is None:
+            horizon_ms = min(self.job.now_ms + self.job.settings.delete_retention_ms, FOREVER)
+        self.result.horizon_ms = max(self.result.horizon_ms, horizon_ms)
+        return horizon_ms

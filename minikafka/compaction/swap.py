@@ -1,0 +1,58 @@
+"""The swap: a cleaned segment takes the place of those it was made from, so that a crash at any point loses nothing.
+
+    step                                     what a start after a crash does (log/leftovers.py)
+    1  the `.cleaned` files are fsynced      it removes them; the old segments count
+    2  they are renamed to `.swap`           it does steps 3 and 4; the new segment counts
+    3  the old files become `.deleted`
+    4  `.swap` is dropped from the names
+
+Each step is durable before the next begins.  Segments are swapped from the oldest on, so a tombstone or a marker never
+disappears before the records that it speaks of.
+
+Source: Kafka `LocalLog.replaceSegments`.  Next: cleaner.py.
+"""
+
+from contextlib import closing, suppress
+from posixpath import basename, join
+
+from minikafka.compaction.plan import Source
+from minikafka.log.index import BadIndex
+from minikafka.log.leftovers import CLEANED, SWAP, drop_swap_suffixes, offset_in
+from minikafka.log.partition_log import PartitionLog
+from minikafka.log.segment import INDEX, LOG, SNAPSHOT, TIME_INDEX, TRANSACTIONS, file_name
+
+
+def cleaned_files(log: PartitionLog) -> list[str]:
+    """Return the paths of the `.cleaned` files in the folder of `log`.  Raises OSError."""
+    return [join(log.folder, name) for name in log.disk.listdir(log.folder) if name.endswith(CLEANED)]
+
+
+async def make_durable(log: PartitionLog) -> None:
+    """Do step 1 for all files that a cleaning has written.  Raises OSError."""
+    for path in cleaned_files(log):
+        with closing(log.disk.open(path)) as file:
+            await file.fsync()
+
+
+def swap(log: PartitionLog, group: list[Source], now_ms: int) -> None:
+    """Do steps 2 to 4 for the segment that was made from `group`.  Raises OSError."""
+    disk, base_offset = log.disk, group[0].base_offset
+    paths = [join(log.folder, file_name(base_offset, kind)) for kind in (LOG, INDEX, TIME_INDEX, TRANSACTIONS)]
+    if not disk.exists(paths[-1] + CLEANED):
+        paths.pop()  # no aborted transaction is left
+    log.fsync_folder()
+
+    for path in paths:
+        disk.rename(path + CLEANED, path + SWAP)
+    log.fsync_folder()
+
+    segment = log.new_segment(base_offset, now_ms)
+    log.replace(len(group), segment, now_ms + log.settings.file_delete_delay_ms)
+    for name in disk.listdir(log.folder):  # a snapshot may show an open transaction whose marker is gone now
+        if name.endswith(SNAPSHOT) and (offset_in(name) or 0) < group[-1].end_offset:
+            disk.unlink(join(log.folder, name))
+    log.fsync_folder()
+
+    drop_swap_suffixes(disk, log.folder, [basename(path) + SWAP for path in paths])
+    with suppress(BadIndex):  # records without timestamps leave the time index empty
+        segment.load()

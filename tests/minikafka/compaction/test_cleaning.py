@@ -1,0 +1,129 @@
+"""What a cleaning keeps, when it is due, and what a power failure in the middle of it leaves."""
+
+from contextlib import suppress
+from itertools import count
+
+import pytest
+
+from minikafka.records.batch import BadBatch, build_batch, read_records
+from minikafka.records.compression import Codec
+from minikafka.records.marker import ABORT, COMMIT
+from minikafka.records.record import Record
+from simulation.disk import Struck
+from tests.minikafka.compaction.logs import RETENTION_MS, batches, clean, end, new_log, roll, shown, write
+from tests.minikafka.log.fixtures import NOW, open_log
+
+
+@pytest.mark.parametrize("codec", Codec)
+def test_the_last_record_of_each_key_stays_as_it_was(codec):
+    log = new_log()
+    pairs = [(b"a", b"1"), (b"", b""), (b"k" * 300, b"v" * 20_000), (b"a", None)]
+    records = [Record(*pair, (("header", b"x"),), NOW - 999 * at, at) for at, pair in enumerate(pairs)]
+    log.append_as_leader(build_batch(records, timestamp_ms=NOW, codec=codec), 0, NOW)
+    roll(log)
+    clean(log)
+    [(batch, data)] = batches(log)
+    assert (list(read_records(data)), batch.codec, batch.base_timestamp) == (records[1:], codec, NOW + RETENTION_MS)
+    assert log.offset_of_max_timestamp().offset == 1
+
+
+def test_a_tombstone_stays_until_its_horizon_and_the_last_batch_stays_empty():
+    log = new_log()
+    for words in ("a=1 b=1", "a="):
+        write(log, words)
+        roll(log)
+    clean(log)
+    assert (clean(log, NOW + RETENTION_MS - 1), shown(log)) == (False, {1: "b=1", 2: "a="})
+    assert (clean(log, NOW + RETENTION_MS), shown(log)) == (True, {1: "b=1", 2: "empty"})
+    assert (clean(log, NOW + 9 * RETENTION_MS), len(log.segments)) == (False, 2)
+
+
+def test_records_of_an_open_or_aborted_transaction_supersede_nothing():
+    log = new_log()
+    write(log, "a=1")
+    write(log, "a=2", producer=7)
+    roll(log)
+    assert not clean(log)
+    end(log, 7, ABORT)
+    roll(log)
+    clean(log)
+    assert shown(log) == {0: "a=1", 1: "empty", 2: "ABORT"}
+    assert open_log(log.disk, clean=False).producers.producers[7].last_sequence == 0
+
+
+def test_a_small_map_takes_several_cleanings_to_the_same_result():
+    log = new_log()
+    for number in range(12):
+        write(log, f"{number % 4}={number}")
+    roll(log)
+    cleanings = next(done for done in count() if not clean(log, map_bytes_max=300))
+    assert (cleanings, list(shown(log))) == (4, [8, 9, 10, 11])
+
+
+def test_the_dirty_ratio_and_both_lags_say_when_to_clean():
+    log = new_log(min_cleanable_dirty_ratio=0.5, min_compaction_lag_ms=10, max_compaction_lag_ms=100)
+    write(log, "a=1 b=1 c=1")
+    roll(log)
+    assert [clean(log, NOW + age_ms) for age_ms in (9, 10)] == [False, True]
+    write(log, "a=2")
+    roll(log)
+    assert [clean(log, NOW + age_ms) for age_ms in (100, 101)] == [False, True]
+
+
+def test_a_compacted_log_with_both_policies_still_expires():
+    log = new_log(delete=True, retention_ms=50)
+    write(log, "a=1 a=2")
+    roll(log)
+    clean(log)
+    assert [log.delete_old_segments(NOW + age_ms) for age_ms in (50, 51)] == [0, 1]
+
+
+def test_a_damaged_batch_gets_no_new_checksum():
+    log = new_log()
+    write(log, "a=1 a=two")
+    roll(log)
+    damaged = log.disk.read(path := log.segments[0].path).replace(b"two", b"TWO")
+    log.disk.open(path, "w").append(damaged)
+    with pytest.raises(BadBatch, match="damaged at position 0"):
+        clean(log)
+
+
+def test_a_lost_end_of_a_segment_is_not_taken_for_compaction():
+    log = new_log()
+    write(log, "a=1 a=2")
+    roll(log)
+    clean(log)
+    write(log, "b=1")
+    log.roll(NOW)
+    write(log, "c=1")
+    log.disk.open(log.segments[1].path, "a").truncate(0)
+    assert open_log(log.disk, clean=False, recovery_point=2).log_end_offset == 2
+
+
+def committed_values(log):
+    aborted = log.aborted_transactions(0, log.log_end_offset)
+    hidden = {offset for each in aborted for offset in range(each.first_offset, each.last_offset)}
+    return dict(word.split("=") for offset, word in shown(log).items() if "=" in word and offset not in hidden)
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_a_power_failure_at_any_step_of_a_cleaning_and_of_the_next_start_loses_nothing(seed):
+    for step in count(1):
+        log = new_log(seed * 1000 + step, segment_bytes=320)
+        for words, kind in (("a=1 b=1", COMMIT), ("b=x", ABORT), ("a=2 c=1", COMMIT), ("c=x", ABORT)):
+            write(log, words, producer=7)
+            end(log, 7, kind)
+            roll(log)
+        log.close(NOW)
+        log.disk.strike_before(step, log.disk.power_loss)
+        with suppress(Struck):
+            clean(log)
+            break
+        log.disk.strike_before(1 + 2 * seed, log.disk.power_loss)
+        with suppress(Struck):
+            open_log(log.disk, clean=False, recovery_point=10)
+        log.disk.strike_no_more()
+        log = open_log(log.disk, clean=False, recovery_point=10)
+        assert (committed_values(log), log.log_end_offset) == ({"a": "2", "b": "1", "c": "1"}, 10), step
+        assert [each.last_offset for each in log.aborted_transactions(0, 10)] == [4, 9], step
+    assert step > 40
