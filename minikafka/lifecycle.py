@@ -29,6 +29,7 @@ FATAL = {
     ErrorCode.DUPLICATE_BROKER_REGISTRATION: "another live broker has this node.id",
     ErrorCode.INCONSISTENT_CLUSTER_ID: "this data belongs to another cluster",
     ErrorCode.INVALID_REGISTRATION: "the controller refuses this registration",
+    ErrorCode.UNSUPPORTED_VERSION: "the cluster has finalized a feature that this version does not support",
 }
 ANSWER_S = 1.0
 EAGER_MS = 10

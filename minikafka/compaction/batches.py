@@ -103,11 +103,12 @@ def rebuilt(batch: Batch, payload: bytes, kept: list[Keyed], horizon_ms: int | N
             append_varint(records, len(head) + end - rest)
             records += head + view[rest:end]
     codec = batch.codec if kept else 0
+    horizon_bit = DELETE_HORIZON if kept and horizon_ms is not None else 0
     packed = pack(codec, records) if codec else records
     header = batch._replace(
         length=LENGTH_MIN + len(packed),
-        attributes=batch.attributes & ~CODEC_MASK | codec | (0 if horizon_ms is None else DELETE_HORIZON),
-        base_timestamp=base_ms,
+        attributes=batch.attributes & ~(CODEC_MASK | DELETE_HORIZON) | codec | horizon_bit,
+        base_timestamp=base_ms if kept else -1,
         max_timestamp=newest_ms if kept and not batch.is_log_append_time else batch.max_timestamp,
         record_count=len(kept),
     )

@@ -1,4 +1,4 @@
-"""A cleaning in a child process with the lowest priority, so that the broker's clients do not notice it.
+"""A cleaning in a child process with a low priority, so that the broker's clients do not notice it.
 
 The job goes to the child's standard input, and the result or the error comes back on its standard output.  The child only
 writes `.cleaned` files, so it can be killed at any time.  It ends when its input does: a broker that is killed leaves no
@@ -18,7 +18,8 @@ from minikafka.compaction.plan import Job
 from minikafka.records.batch import BadBatch
 from minikafka.records.compression import CompressionError
 
-NICEST = 19
+NICENESS = 10
+"""On a core that is always busy, the child still gets a tenth of the time.  With 19, logs could outgrow the cleaner."""
 
 
 async def clean_in_child(job: Job, bytes_per_second: float) -> Cleaned:
@@ -30,7 +31,7 @@ async def clean_in_child(job: Job, bytes_per_second: float) -> Cleaned:
     assert child.stdin is not None and child.stdout is not None
     try:
         with suppress(PermissionError):
-            os.setpriority(os.PRIO_PROCESS, child.pid, NICEST)
+            os.setpriority(os.PRIO_PROCESS, child.pid, NICENESS)
         child.stdin.write(pickle.dumps((job, bytes_per_second)))
         output = await child.stdout.read()
         exit_code = await child.wait()

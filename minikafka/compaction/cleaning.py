@@ -2,7 +2,7 @@
 
     a record        stays unless a newer committed record has its key, its transaction was aborted, or it has no key
     a tombstone     stays for delete.retention.ms more, so that a consumer which has read the old value sees it deleted
-    a marker        stays while a batch of its transaction does, and then for delete.retention.ms more
+    a marker        stays until a cleaning finds no batch of its transaction, and then for delete.retention.ms more
     an empty batch  stays if it is the last of its producer, whose sequence number a new replica must learn,
                     or the last of its segment, which shows how far the segment reaches
 
@@ -48,7 +48,7 @@ class Cleaning:
         self.disk, self.job = disk, job
         self.result = Cleaned(job.first_dirty_offset)
         self._newest: dict[bytes, int] = {}  # key -> offset
-        self._need_marker: set[int] = set()  # the producers of which a batch was kept since their last marker
+        self._need_marker: set[int] = set()  # the producers of which a batch was read since their last marker
         self._aborted: dict[int, list[AbortedTransaction]] = {}  # by producer id
         for aborted in job.aborted:
             self._aborted.setdefault(aborted.producer_id, []).append(aborted)
@@ -121,6 +121,8 @@ class Cleaning:
 
     def _filter_records(self, batch: Batch, data: memoryview, ends_segment: bool) -> Buffer:
         """Return the bytes that stay of a batch of data, which may be none."""
+        if batch.is_transactional:
+            self._need_marker.add(batch.producer_id)
         payload, kept, has_tombstone = b"", [], False
         if not self._aborted_with(batch):
             payload, newest, expired = payload_of(batch, data), self._newest, self._has_expired(batch)
@@ -132,8 +134,6 @@ class Cleaning:
                     has_tombstone |= is_tombstone and (key in newest or horizon_of(batch) is not None)
         if not (kept or ends_segment or self.job.last_batches.get(batch.producer_id) == batch.last_offset):
             return b""
-        if batch.is_transactional:
-            self._need_marker.add(batch.producer_id)
         horizon_ms = self._horizon_for(batch) if has_tombstone else horizon_of(batch)
         if len(kept) == batch.record_count and horizon_ms == horizon_of(batch):
             return data
@@ -145,8 +145,8 @@ class Cleaning:
             self._need_marker.remove(batch.producer_id)
             return data
         if self._has_expired(batch):
-            fences = self.job.marker_epochs.get(batch.producer_id) == batch.producer_epoch
-            return data if ends_segment or fences else b""
+            shows_epoch = self.job.last_markers.get(batch.producer_id) == batch.max_timestamp
+            return data if ends_segment or shows_epoch else b""
         payload = payload_of(batch, data)
         return rebuilt(batch, payload, keyed_records(batch, payload), self._horizon_for(batch))
 

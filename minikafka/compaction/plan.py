@@ -40,7 +40,7 @@ class Job:
     first_dirty_offset: int
     aborted: list[AbortedTransaction]
     last_batches: dict[int, int]  # producer id -> last offset of its last batch of data
-    marker_epochs: dict[int, int]  # producer id -> its epoch, if only a marker has that epoch
+    last_markers: dict[int, int]  # producer id -> timestamp of its last marker, if no batch of data shows its epoch
     now_ms: int
     map_bytes_max: int
 
@@ -64,7 +64,7 @@ def plan(log: PartitionLog, now_ms: int, map_bytes_max: int) -> Job | None:
         first_dirty_offset=first_dirty,
         aborted=log.aborted_transactions(sources[0].base_offset, sources[-1].end_offset),
         last_batches={id: producer.batches[-1].last_offset for id, producer in producers if producer.batches},
-        marker_epochs={id: producer.epoch for id, producer in producers if not producer.batches},
+        last_markers={id: producer.last_timestamp for id, producer in producers if not producer.batches},
         now_ms=now_ms,
         map_bytes_max=map_bytes_max,
     )

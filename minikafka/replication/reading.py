@@ -52,15 +52,10 @@ def aborted_in(log: PartitionLog, fetch_offset: int, up_to: int, records: Buffer
 
     up_to   the end of what the consumer may read
     """
-    if not records:
-        return []
-    found = log.aborted_transactions(fetch_offset, up_to)
-    last = last_base_offset(records) if found else 0  # most logs have no transactions, and need not be looked through
-    return [
-        Answer.AbortedTransaction(producer_id=each.producer_id, first_offset=each.first_offset)
-        for each in found
-        if each.first_offset <= last
-    ]
+    if not records or not any(segment.transactions.read() for segment, _ in log.segments_from(fetch_offset)):
+        return []  # most logs have no aborted transactions, and their records need not be looked through
+    found = log.aborted_transactions(fetch_offset, min(up_to, last_base_offset(records) + 1))
+    return [Answer.AbortedTransaction(producer_id=each.producer_id, first_offset=each.first_offset) for each in found]
 
 
 def last_base_offset(records: Buffer) -> int:

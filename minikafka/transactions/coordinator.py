@@ -208,7 +208,9 @@ class TransactionCoordinator:
 
     def load(self, data: Buffer) -> Iterator[None]:
         """Read whole batches of the log in their order, and yield after each.  Raises BadBatch."""
-        for position, _ in walk(data):
+        for position, batch in walk(data):
+            if batch.is_control:  # a producer has added this partition to its transaction
+                continue
             for key, value, *_ in read_records(data, position):
                 if key is not None and value is not None:
                     self._loaded[key] = value

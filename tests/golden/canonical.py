@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterable, Iterator
 from itertools import zip_longest
 from typing import Any, NamedTuple
 
-from minikafka.records.batch import BadBatch, Batch, checksum_holds, read_header, read_records
+from minikafka.records.batch import DELETE_HORIZON, BadBatch, Batch, checksum_holds, read_header, read_records
 from minikafka.wire.types import ZERO_UUID, Field, Struct, uuid_text
 
 ANY = "<any>"
@@ -157,6 +157,8 @@ def _batches(data: bytes) -> Iterable[dict[str, Any]]:
             shown["producer_id"] = HandedOut("producer", batch.producer_id)
         if batch.is_log_append_time:
             shown |= {"max_timestamp": ANY}
+        if batch.attributes & DELETE_HORIZON and batch.base_timestamp > RECENTLY_MS:
+            shown |= {"base_timestamp": ANY}
         if _is_marker(batch):
             shown |= {"base_timestamp": ANY, "max_timestamp": ANY}
         shown["crc"] = "good" if checksum_holds(data, position, batch) else "bad"

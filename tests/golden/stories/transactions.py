@@ -1,5 +1,6 @@
 """Transactions in both versions of the protocol: their life, fencing, offsets, markers, and what tools ask."""
 
+from minikafka.records.record import Record
 from minikafka.wire.messages.groups import FindCoordinatorRequest
 from minikafka.wire.messages.transactions import (
     AddPartitionsToTxnRequest,
@@ -8,7 +9,7 @@ from minikafka.wire.messages.transactions import (
     InitProducerIdRequest,
     ListTransactionsRequest,
 )
-from tests.golden.batches import batch, produce
+from tests.golden.batches import batch, produce, records_of
 from tests.golden.play import Answer, Connection, Stage, Theme
 from tests.golden.stories.fetch import fetch, offsets_at
 from tests.golden.stories.groups import alone
@@ -22,6 +23,7 @@ theme = Theme(
     (
         "auto.create.topics.enable=false",
         "group.initial.rebalance.delay.ms=0",
+        "log.cleaner.backoff.ms=100",
         "log.retention.ms=-1",
         "offsets.topic.num.partitions=2",
         "transaction.state.log.num.partitions=1",
@@ -236,3 +238,24 @@ def listed(stage: Stage, version: int) -> None:
     for pattern in ("listed-.*", "listed", "(") if version >= 2 else ():
         a.ask(ListTransactionsRequest(transactional_id_pattern=pattern), version)
     a.ask(DescribeTransactionsRequest(transactional_ids=["nobody", ""]), 0)
+
+
+@theme.story
+def compacted(stage: Stage) -> None:
+    """The cleaner removes superseded and aborted records.  A tombstone and a marker without records get a horizon."""
+    a, segment_bytes = stage.connect(), 1 << 20
+    topic = stage.topic(cleanup_policy="compact", segment_bytes=str(segment_bytes), segment_ms=str(1 << 62))
+    producer = started(stage, a)
+    a.ask(produce(topic, records_of(Record(b"a", b"superseded"), Record(b"b", b"1"), Record(b"c", b"1"))), 11)
+    for sequence, (key, outcome) in enumerate(((b"b", False), (b"a", True), (b"a", False))):
+        a.ask(producer.add(topic, 0), 3)
+        records = batch(
+            "2", key=key, producer_id=producer.id, producer_epoch=0, base_sequence=sequence, transactional=True
+        )
+        a.ask(produce(topic, records, transactional_id=producer.name), 11)
+        a.ask(producer.end(outcome), 3)
+        until_complete(stage)
+    a.ask(produce(topic, records_of(Record(b"c", None), Record(b"d", b"1"))), 11)
+    stage.backstage().ask(produce(topic, batch(bytes(segment_bytes - 200), key=b"begins the next segment")), 11)
+    request = fetch(topic, 0, isolation_level=1)
+    a.until(lambda answer: b"superseded" not in bytes(answer.responses[0].partitions[0].records), request, 12)

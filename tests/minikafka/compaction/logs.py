@@ -31,8 +31,8 @@ def write(log, words, producer=None, **more):
     log.append_as_leader(batch, 0, NOW)
 
 
-def end(log, producer, kind):
-    marker = build_marker(Marker(kind, 0), producer_id=producer, producer_epoch=0, timestamp_ms=NOW)
+def end(log, producer, kind, now_ms=NOW):
+    marker = build_marker(Marker(kind, 0), producer_id=producer, producer_epoch=0, timestamp_ms=now_ms)
     log.append_as_leader(marker, 0, NOW, Origin.COORDINATOR)
 
 

@@ -86,6 +86,6 @@ def test_a_large_log_is_compacted_by_a_child_process():
     settings = ("log.cleanup.policy=compact", "log.cleaner.backoff.ms=100", "log.cleaner.max.compaction.lag.ms=1000")
     with mini_kafka_cluster(1, *settings) as kafka:
         kcat(kafka, "-P", "-t", "t", "-K", "|", given=b"\n".join(lines))
-        deadline = time.monotonic() + 4 * PATIENCE_S  # the child only gets the time that nobody else wants
+        deadline = time.monotonic() + PATIENCE_S
         while kcat(kafka, "-C", "-t", "t", "-e", "-K", "|").splitlines() != lines[-10:]:
             assert time.monotonic() < deadline

@@ -51,6 +51,18 @@ def test_records_of_an_open_or_aborted_transaction_supersede_nothing():
     assert open_log(log.disk, clean=False).producers.producers[7].last_sequence == 0
 
 
+def test_only_the_last_marker_stays_of_a_producer_without_sequences():
+    """In __consumer_offsets, all markers of a producer may have the same epoch."""
+    log = new_log()
+    for age_ms in (3, 2, 1):
+        end(log, 7, COMMIT, NOW - age_ms)
+    write(log, "a=1")
+    roll(log)
+    clean(log)
+    clean(log, NOW + RETENTION_MS)
+    assert shown(log) == {2: "COMMIT", 3: "a=1"}
+
+
 def test_a_small_map_takes_several_cleanings_to_the_same_result():
     log = new_log()
     for number in range(12):

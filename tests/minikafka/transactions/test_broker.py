@@ -1,0 +1,91 @@
+"""Transactions in whole brokers under virtual time: before the feature, with a deleted topic, after a power failure."""
+
+import asyncio
+from dataclasses import replace
+
+from minikafka.controller.features import TRANSACTION_VERSION
+from minikafka.handlers.internal_topics import TRANSACTIONS
+from minikafka.wire.errors import ErrorCode
+from minikafka.wire.messages.cluster import UpdateFeaturesRequest
+from minikafka.wire.messages.groups import FindCoordinatorRequest
+from minikafka.wire.messages.topics import DeleteTopicsRequest
+from minikafka.wire.messages.transactions import ListTransactionsRequest
+from tests.golden.stories.fetch import fetch
+from tests.golden.transactional import Producer
+from tests.minikafka.simulated_nodes import in_world
+
+SMALL = {"transaction_state_log_num_partitions": 1, "offsets_topic_num_partitions": 1}
+
+
+async def begun(nodes):
+    """Return a client, and a producer that has written one record to "out" in an open transaction."""
+    client = await nodes.connect()
+    await client.create("out")
+    await client.ask(FindCoordinatorRequest(key="t", key_type=1), 3)
+    await asyncio.sleep(1)
+    producer = Producer("t").after(await client.ask(Producer("t").init(), 5))
+    await client.ask(producer.produce("out", 0), 12)
+    return client, producer
+
+
+async def states(nodes):
+    await asyncio.sleep(1)
+    answer = await (await nodes.connect()).ask(ListTransactionsRequest(), 2)
+    return [each.transaction_state for each in answer.transaction_states]
+
+
+def test_transactions_are_refused_for_good_while_an_older_broker_keeps_the_feature_off():
+    async def story(nodes):
+        image, client = nodes.node[1].broker.image, await nodes.connect()
+        del image.features[TRANSACTION_VERSION]
+        image.brokers[1] = replace(image.brokers[1], features=())
+        requests = (FindCoordinatorRequest(key="t", key_type=1), Producer("t").init(), UpdateFeaturesRequest())
+        return [(await client.ask(request, 2)).error_code for request in requests]
+
+    assert in_world(story) == [ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED] * 2 + [ErrorCode.INVALID_UPDATE_VERSION]
+
+
+def test_a_deleted_topic_needs_no_marker():
+    async def story(nodes):
+        client, producer = await begun(nodes)
+        await client.ask(DeleteTopicsRequest(topic_names=["out"]), 4)
+        await client.ask(producer.end(True), 5)
+        return await states(nodes)
+
+    assert in_world(story, **SMALL) == ["CompleteCommit"]
+
+
+def test_a_committed_reader_waits_for_the_marker():
+    async def story(nodes):
+        client, producer = await begun(nodes)
+        request = fetch("out", 0, isolation_level=1, min_bytes=10, max_wait_ms=30_000)
+        reading = asyncio.create_task((await nodes.connect()).ask(request, 12))
+        assert (await states(nodes), reading.done()) == (["Ongoing"], False)
+        await client.ask(producer.end(True), 5)
+        return await asyncio.wait_for(reading, 1)
+
+    assert in_world(story, **SMALL).responses[0].partitions[0].last_stable_offset == 2
+
+
+def test_an_abort_survives_a_power_failure_after_a_clean_stop():
+    async def story(nodes):
+        client, producer = await begun(nodes)
+        await client.ask(producer.add(TRANSACTIONS, 0), 3)  # a marker in the coordinator's own log does no harm
+        await client.ask(producer.end(False), 5)
+        await states(nodes)
+        await nodes.stop()
+        nodes.disk().power_loss()
+        nodes.start()
+        log = (await nodes.up()).broker.partition_named("out", 0).log
+        return len(log.aborted_transactions(0, 2)), await states(nodes)
+
+    assert [in_world(story, seed=seed, **SMALL) for seed in range(5)] == [(1, ["CompleteAbort"])] * 5
+
+
+def test_a_pattern_that_could_stop_the_broker_is_refused():
+    async def story(nodes):
+        client = await nodes.connect()
+        requests = [ListTransactionsRequest(transactional_id_pattern=each) for each in ("(a+)+b", "a?" * 40)]
+        return {(await client.ask(request, 2)).error_code for request in requests}
+
+    assert in_world(story) == {ErrorCode.INVALID_REGULAR_EXPRESSION}
