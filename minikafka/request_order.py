@@ -32,10 +32,10 @@ from minikafka.wire.apis import APIS
 class State(Flag):
     """The parts of a broker's state that requests look at and change.
 
-    CLUSTER   topics, partitions, settings, features: the metadata log as this broker has applied it
-    RECORDS   up to where partitions are committed
-    MEMBERS   the members of groups and their generations
-    OFFSETS   the committed offsets of groups
+    CLUSTER        topics, partitions, settings, features: the metadata log as this broker has applied it
+    RECORDS        up to where partitions are committed
+    MEMBERS        the members of groups and their generations
+    OFFSETS        the committed offsets of groups
     TRANSACTIONS   the epochs of transactional ids, and the partitions of their transactions
     """
 

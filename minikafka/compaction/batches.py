@@ -30,8 +30,11 @@ VARLONG_BYTES = 10
 NULL = 1
 """The length -1 as a varint."""
 
-Keyed = tuple[bytes, int, bool, int]
-"""A record's key, its offset, whether it is a tombstone, and its position.  A named tuple would take too long to build."""
+Keyed = tuple[bytes, int, bool, int, int, int]
+"""A record's key, its offset, whether it is a tombstone, and the positions of its length, its body and its end.
+
+A named tuple would take too long to build.
+"""
 
 
 def read_batches(disk: Disk, path: str, size: int) -> Iterator[tuple[Batch, memoryview]]:
@@ -56,22 +59,34 @@ def payload_of(batch: Batch, data: memoryview) -> bytes:
 
 
 def keyed_records(batch: Batch, payload: bytes) -> list[Keyed]:
-    """Return the records in `payload` that have a key.  Raises BadBatch."""
+    """Return the records in `payload` that have a key.  Raises BadBatch.
+
+    A cleaning spends most of its time here.  So varints of the usual sizes are decoded in place, without a call: the
+    lowest bit of the first byte is the sign, and the highest bit of a byte says that another follows.
+    """
     found, start, base_offset = [], 0, batch.base_offset
     try:
         for _ in range(batch.record_count):
-            length, position = read_varint(payload, start)
-            end = position + length
-            position += 2  # the attributes, and the first byte of the timestamp
-            while payload[position - 1] & 0x80:
+            low, high = payload[start], payload[start + 1]
+            if low & 0x81 == 0x80 and high < 0x80:
+                length, body = (low & 0x7F) >> 1 | high << 6, start + 2
+            else:
+                length, body = read_varint(payload, start)
+            position, end = body + 2, body + length  # behind the attributes and the first byte of the timestamp
+            while payload[position - 1] > 0x7F:
                 position += 1
-            offset_delta, position = read_varint(payload, position)
-            key_length, position = read_varint(payload, position)
+            first, second = payload[position], payload[position + 1]
+            if (first | second) & 0x81:
+                offset_delta, position = read_varint(payload, position)
+                key_length, position = read_varint(payload, position)
+            else:
+                offset_delta, key_length, position = first >> 1, second >> 1, position + 2
             value_at = position + key_length
             if not start < value_at < end:
                 raise ValueError("a key is longer than its record")
             if key_length >= 0:
-                found.append((payload[position:value_at], base_offset + offset_delta, payload[value_at] == NULL, start))
+                key = payload[position:value_at]
+                found.append((key, base_offset + offset_delta, payload[value_at] == NULL, start, body, end))
             start = end
     except (IndexError, ValueError) as error:
         raise BadBatch(f"the batch at offset {base_offset} cannot be read: {error}") from None
@@ -90,11 +105,11 @@ def rebuilt(batch: Batch, payload: bytes, kept: list[Keyed], horizon_ms: int | N
     """
     base_ms = batch.base_timestamp if horizon_ms is None else horizon_ms
     records, newest_ms, view = bytearray(), -1, memoryview(payload)
-    for _, _, _, start in kept:
-        length, body = read_varint(payload, start)
+    for _, _, _, start, body, end in kept:
         delta_ms, rest = read_varint(payload, body + 1, VARLONG_BYTES)
-        timestamp_ms, end = batch.base_timestamp + delta_ms, body + length
-        newest_ms = max(newest_ms, timestamp_ms)
+        timestamp_ms = batch.base_timestamp + delta_ms
+        if timestamp_ms > newest_ms:
+            newest_ms = timestamp_ms
         if base_ms == batch.base_timestamp:
             records += view[start:end]
         else:

@@ -85,7 +85,7 @@ class Cleaning:
                 self.result.end_offset = batch.base_offset
                 return
             if batch.last_offset >= job.first_dirty_offset and not batch.is_control and not self._aborted_with(batch):
-                for key, offset, _, _ in keyed_records(batch, payload_of(batch, data)):
+                for key, offset, _, _, _, _ in keyed_records(batch, payload_of(batch, data)):
                     if key not in newest:
                         map_bytes += len(key) + MAP_ENTRY_BYTES
                     newest[key] = offset
@@ -127,7 +127,7 @@ class Cleaning:
         if not self._aborted_with(batch):
             payload, newest, expired = payload_of(batch, data), self._newest, self._has_expired(batch)
             for record in keyed_records(batch, payload):
-                key, offset, is_tombstone, _ = record
+                key, offset, is_tombstone, _, _, _ = record
                 if offset >= newest.get(key, -1) and not (is_tombstone and expired):
                     kept.append(record)
                     # A tombstone may only expire after a cleaning has removed the older records of its key.

@@ -8,8 +8,7 @@ This half of a log knows files and offsets.  What a batch means (producers, epoc
 partition_log.py, which stands on it.  Methods raise OSError; nobody here decides what a failing disk means.
 
 A segment is appended when the active one is full.  Old ones are deleted from the front or replaced by the cleaner, and newer
-ones are dropped at a truncation.
-Deleted files are renamed first and removed later, so that who reads them now can finish.
+ones are dropped at a truncation.  Deleted files are renamed first and removed later, so that their readers can finish.
 
 Source: Kafka's `LocalLog.java`, `LogSegments.java`.
 """

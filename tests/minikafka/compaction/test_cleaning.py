@@ -1,17 +1,19 @@
 """What a cleaning keeps, when it is due, and what a power failure in the middle of it leaves."""
 
 from contextlib import suppress
-from itertools import count
+from itertools import count, product
 
 import pytest
 
-from minikafka.records.batch import BadBatch, build_batch, read_records
+from minikafka.compaction.batches import keyed_records, payload_of
+from minikafka.records.batch import BadBatch, build_batch, read_header, read_records
 from minikafka.records.compression import Codec
 from minikafka.records.marker import ABORT, COMMIT
 from minikafka.records.record import Record
 from simulation.disk import Struck
 from tests.minikafka.compaction.logs import RETENTION_MS, batches, clean, end, new_log, roll, shown, write
 from tests.minikafka.log.fixtures import NOW, open_log
+from tests.minikafka.log.test_compacted import copied, held, opened
 
 
 @pytest.mark.parametrize("codec", Codec)
@@ -25,6 +27,14 @@ def test_the_last_record_of_each_key_stays_as_it_was(codec):
     [(batch, data)] = batches(log)
     assert (list(read_records(data)), batch.codec, batch.base_timestamp) == (records[1:], codec, NOW + RETENTION_MS)
     assert log.offset_of_max_timestamp().offset == 1
+
+
+def test_keys_are_found_whatever_the_sizes_of_the_varints():
+    sizes = product((0, 63, 64), (*range(70), *range(8110, 8200)))
+    records = [Record(b"k" * key, bytes(value) or None, (), NOW + value) for key, value in sizes]
+    data = memoryview(build_batch(records, timestamp_ms=NOW))
+    found = keyed_records(read_header(data), payload_of(read_header(data), data))
+    assert [each[:3] for each in found] == [(each.key, each.offset, each.value is None) for each in read_records(data)]
 
 
 def test_a_tombstone_stays_until_its_horizon_and_the_last_batch_stays_empty():
@@ -110,6 +120,14 @@ def test_a_lost_end_of_a_segment_is_not_taken_for_compaction():
     write(log, "c=1")
     log.disk.open(log.segments[1].path, "a").truncate(0)
     assert open_log(log.disk, clean=False, recovery_point=2).log_end_offset == 2
+
+
+def test_a_log_that_apache_kafka_has_compacted_is_compacted_further():
+    log = opened(copied(), clean=False)
+    newest = {key: offset for offset, key in held(log).items()}
+    roll(log)
+    assert clean(log)
+    assert held(opened(log.disk, clean=False)) == {offset: key for key, offset in newest.items()}
 
 
 def committed_values(log):
