@@ -6,7 +6,7 @@
 
 A seed draws the weather, the faults, when records are flushed, and times so short that a whole life of a cluster, with
 its elections, fits into some seconds.  One seed in four leaves the brokers in peace and handles their data folders instead:
-kafka_folders.py.
+kafka_folders.py.  Another one in four runs transactions and the log cleaner: kafka_transactions.py.
 """
 
 import asyncio
@@ -19,6 +19,7 @@ import click
 from cli import campaign
 from cli.campaign import seed_options
 from cli.kafka_folders import judge_folders
+from cli.kafka_transactions import judge_transactions
 from cli.simulated_kafka import NODES, Shape, SimulatedCluster, name_of, watch
 from scenarios import kafka as scenario
 from scenarios.kafka_clients import Pace
@@ -27,7 +28,7 @@ from scenarios.kafka_nemesis import FAULTS, FLUSHED_FAULTS, Weather
 from simulation.world import World
 
 UNTIL_S = 600.0
-AT_THE_FOLDERS = 0.25
+AT_THE_FOLDERS = WITH_TRANSACTIONS = 0.25
 LONGEST_S = 12.0  # after which no further fault begins: a seed takes no more than two seconds of a quiet machine
 STALL_S = 0.05, 0.3  # of an fsync now and then; a slow disk's stall is this many times longer
 
@@ -89,7 +90,10 @@ async def kafka_run(world: World, plan: scenario.Plan, shape: Shape) -> scenario
 
 async def judge_kafka(world: World) -> object:
     """What the runner runs: at the top of a module, as it goes to other processes."""
-    if world.random("course").random() < AT_THE_FOLDERS:
+    course = world.random("course").random()
+    if course >= 1 - WITH_TRANSACTIONS:
+        return await judge_transactions(world)
+    if course < AT_THE_FOLDERS:
         return await judge_folders(world)
     flushed = world.random("profile").random() < 0.5
     plan = drawn_plan(world.random("plan"), flushed)
@@ -98,7 +102,10 @@ async def judge_kafka(world: World) -> object:
 
 @click.command()
 @seed_options(200)
-def kafka(**seeds: Any) -> None:
+@click.option("--transactions", is_flag=True, help="Run transactional workers and the log cleaner in every seed.")
+def kafka(transactions: bool = False, **seeds: Any) -> None:
     """Crashes, power failures, pauses, cuts, slow disks, drifting clocks, rolling restarts, data folders that are missing or
     put back; and every log read back."""
+    if transactions:
+        sys.exit(campaign.run("kafka --transactions", judge_transactions, until=UNTIL_S, **seeds))
     sys.exit(campaign.run("kafka", judge_kafka, until=UNTIL_S, **seeds))

@@ -202,9 +202,9 @@ def name_of(node: int) -> str:
     return f"n{node}"
 
 
-async def watch(cluster: SimulatedCluster) -> None:
+async def watch(cluster: SimulatedCluster, every_s: float = WATCH_S) -> None:
     """For ever.  Raises InvariantViolated."""
     invariants = Invariants()
     while True:
         invariants.look(cluster.live())
-        await asyncio.sleep(WATCH_S)
+        await asyncio.sleep(every_s)

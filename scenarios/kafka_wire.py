@@ -96,9 +96,11 @@ class Connection:
         self.client = client
         self.number = 0
 
-    def send(self, key: int, body: bytes) -> None:
+    def send(self, key: int, body: bytes, version: int | None = None) -> None:
         self.number += 1
-        header = struct.pack(">hhi", key, VERSIONS[key], self.number) + string(self.client)
+        header = struct.pack(">hhi", key, VERSIONS[key] if version is None else version, self.number) + string(
+            self.client
+        )
         self.writer.write(struct.pack(">i", len(header) + len(body)) + header + body)
 
     async def receive(self) -> Reader:
