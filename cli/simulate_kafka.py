@@ -100,6 +100,11 @@ async def judge_kafka(world: World) -> object:
     return await kafka_run(world, plan, Shape(world.random("shape"), flushed))
 
 
+async def judge_only_transactions(world: World) -> object:
+    """Run a seed with transactions.  It stands here so that workers import campaign.py, which mutes the logs."""
+    return await judge_transactions(world)
+
+
 @click.command()
 @seed_options(200)
 @click.option("--transactions", is_flag=True, help="Run transactional workers and the log cleaner in every seed.")
@@ -107,5 +112,5 @@ def kafka(transactions: bool = False, **seeds: Any) -> None:
     """Crashes, power failures, pauses, cuts, slow disks, drifting clocks, rolling restarts, data folders that are missing or
     put back; and every log read back."""
     if transactions:
-        sys.exit(campaign.run("kafka --transactions", judge_transactions, until=UNTIL_S, **seeds))
+        sys.exit(campaign.run("kafka --transactions", judge_only_transactions, until=UNTIL_S, **seeds))
     sys.exit(campaign.run("kafka", judge_kafka, until=UNTIL_S, **seeds))

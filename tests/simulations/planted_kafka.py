@@ -17,6 +17,7 @@ from cli.simulated_kafka import Shape
 from minikafka.broker import Broker
 from minikafka.controller import brokers, elections, isr
 from minikafka.controller.elections import Elected
+from minikafka.controller.features import FEATURES, TRANSACTION_VERSION
 from minikafka.controller.image import Broker as BrokerRegistration
 from minikafka.controller.image import Partition as Registered
 from minikafka.coordination import Coordinating
@@ -87,6 +88,9 @@ async def judge_planted(world, name):
     """A seed with one bug."""
     entry = BUGS[name]
     with ExitStack() as stack:
+        # These bugs need no transactions, and their seeds were found without the feature, whose bytes move the dice.
+        stack.enter_context(patch.dict(FEATURES))
+        del FEATURES[TRANSACTION_VERSION]
         for owner, attribute, wrong in entry.replaced:
             stack.enter_context(patch.object(owner, attribute, wrong, create=attribute in SET_BY_EACH))
         if entry.course is not None:
