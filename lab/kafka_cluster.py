@@ -30,10 +30,14 @@ STOP_S = 15.0
 class RealCluster:
     """Nodes by number.  `async with` starts them, until each sees all, and stops them.
 
-    say    where the timeline goes, line by line
+    say        where the timeline goes, line by line
+    settings   more properties for every node
     """
 
-    def __init__(self, folder: Path, watched: tuple[str, int], say: Callable[[str], None]) -> None:
+    def __init__(
+        self, folder: Path, watched: tuple[str, int], say: Callable[[str], None], settings: dict[str, str] | None = None
+    ) -> None:
+        self.settings = settings or {}
         self.folder = folder
         self.say = say
         self.silent = (
@@ -58,8 +62,7 @@ class RealCluster:
             await self._start_relays()
             for node in NODES:
                 self.data(node).mkdir(parents=True)
-                command = kafka_nodes.command_of(self._properties(node))
-                self.children[node] = Child(f"broker {node}", command, self.folder / f"{node}.log")
+                self.children[node] = self.child(node)
                 self.children[node].start()
             for node in NODES:
                 port = self.ports[node]
@@ -82,6 +85,10 @@ class RealCluster:
         for node, child in self.children.items():
             self._down.add(node)
             await child.stopped(STOP_S)
+
+    def child(self, node: int) -> Child:
+        """Return the process of a node, not yet started."""
+        return Child(f"broker {node}", kafka_nodes.command_of(self._properties(node)), self.folder / f"{node}.log")
 
     def data(self, node: int) -> Path:
         return self.folder / str(node)
@@ -111,6 +118,7 @@ class RealCluster:
             "controller.quorum.voters": ",".join(voters),
             "admin-port": str(self._admin_ports[node]),
             **dialled,
+            **self.settings,
         }
 
     # -- what a nemesis does ------------------------------------------------------------------------------------------
