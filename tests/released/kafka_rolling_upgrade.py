@@ -1,0 +1,107 @@
+"""A rolling upgrade of three brokers under load, from a released version to this tree, back, and up again for good.
+
+    python -m tests.released.kafka_rolling_upgrade [COMMIT]
+
+It is no part of `make test`, because it takes the released version out of the repository's history.
+"""
+
+import asyncio
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+from lab.child import ROOT, Child, our_program
+from lab.kafka_chaos import EVERY_S, PARTITIONS, TOPIC
+from lab.kafka_cluster import NODES, RealCluster
+from lab.kafka_load import Load, confluent, create_topic
+
+RELEASED = "b335aec"
+PATIENCE_S = 60.0
+
+
+class MixedCluster(RealCluster):
+    """Three brokers, each of which runs the source in the folder `source` as it was when the broker was replaced."""
+
+    source: Path
+
+    def child(self, node: int) -> Child:
+        usual = super().child(node)
+        return Child(usual.name, usual.command, usual.log, {"PYTHONPATH": str(self.source)})
+
+    async def replace(self, node: int, source: Path) -> None:
+        self.terminate(node)
+        assert await self.until(lambda: not self.running(node), PATIENCE_S)
+        self.source = source
+        self.children[node] = self.child(node)
+        self.start(node)
+
+    async def roll(self, source: Path, nodes: tuple[int, ...] = NODES) -> None:
+        for node in nodes:
+            await self.replace(node, source)
+            await asyncio.sleep(2)
+            assert await self.until(self.all_in_sync, PATIENCE_S), self.missing()
+
+    async def finalize(self) -> bool:
+        """Run `mini kafka features upgrade`, and return whether the cluster has agreed."""
+        command = our_program("cli.main", "kafka", "features", "upgrade", "--bootstrap-server", self.bootstrap)
+        return await (await asyncio.create_subprocess_exec(*command)).wait() == 0
+
+
+def transact(bootstrap: str) -> None:
+    producer = confluent().Producer({"bootstrap.servers": bootstrap, "transactional.id": "upgraded"})
+    producer.init_transactions(PATIENCE_S)
+    producer.begin_transaction()
+    producer.produce("upgraded", b"committed")
+    producer.commit_transaction(PATIENCE_S)
+
+
+async def upgrade(cluster: MixedCluster, released: Path) -> None:
+    """Go up, down and up again; then finalize the feature, after which the released version is refused."""
+    await cluster.roll(ROOT, NODES[:2])
+    assert not await cluster.finalize()
+    await cluster.roll(ROOT, NODES[2:])
+    await cluster.roll(released)
+    await cluster.roll(ROOT)
+    assert await cluster.finalize()
+    await asyncio.to_thread(transact, cluster.bootstrap)
+    await cluster.replace(1, released)
+    async with asyncio.timeout(PATIENCE_S):
+        while cluster.running(1):  # noqa: ASYNC110 — another process
+            await asyncio.sleep(0.1)
+    assert "no controller took this broker" in cluster.children[1].last_lines(), cluster.children[1].last_lines()
+    await cluster.roll(ROOT, NODES[:1])
+
+
+async def under_load(folder: Path, released: Path) -> None:
+    cluster = MixedCluster(folder, (TOPIC, PARTITIONS), print, {"initial.broker.registration.timeout.ms": "15000"})
+    cluster.source = released
+    async with cluster:
+        await asyncio.to_thread(create_topic, cluster.bootstrap, TOPIC, PARTITIONS)
+        load = Load(TOPIC, PARTITIONS, cluster.bootstrap, EVERY_S)
+        cluster.watch.start()
+        running = asyncio.create_task(load.run())
+        try:
+            assert await cluster.until(lambda: load.acknowledged > 500, PATIENCE_S)
+            await upgrade(cluster, released)
+            load.draining = True
+            assert await cluster.until(lambda: not load.waiting and load.read_all(), PATIENCE_S)
+        finally:
+            running.cancel()
+            await asyncio.gather(running, return_exceptions=True)
+            await asyncio.to_thread(load.close)
+        await cluster.stop()
+        load.history.verify({each: cluster.logs(TOPIC, each) for each in range(PARTITIONS)})
+    assert (load.refused, load.faults) == ({}, [])
+    print(f"{load.acknowledged:,} records were acknowledged; none is lost, and no producer has seen an error")
+
+
+def main(commit: str = RELEASED) -> None:
+    with tempfile.TemporaryDirectory() as released, tempfile.TemporaryDirectory() as data:
+        archive = subprocess.run(["git", "archive", commit], cwd=ROOT, capture_output=True, check=True).stdout
+        subprocess.run(["tar", "x", "-C", released], input=archive, check=True)
+        asyncio.run(under_load(Path(data), Path(released)))
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
