@@ -32,7 +32,13 @@ TIMEOUT_MS = 4000
 RECORDS_MAX = 12  # in one transaction
 GROUP, TRANSACTION = b"\0", b"\1"
 RETRIABLE = {*MAY_BE_REPEATED, 51, 88}  # CONCURRENT_TRANSACTIONS, UNSTABLE_OFFSET_COMMIT
-ENDS_SESSION = {47, 48, 90, 120}  # INVALID_PRODUCER_EPOCH, INVALID_TXN_STATE, PRODUCER_FENCED, TRANSACTION_ABORTABLE
+ENDS_SESSION = {
+    47: "INVALID_PRODUCER_EPOCH",
+    48: "INVALID_TXN_STATE",
+    49: "INVALID_PRODUCER_ID_MAPPING",  # from a coordinator that was cut off and replaced before the id was first used
+    90: "PRODUCER_FENCED",
+    120: "TRANSACTION_ABORTABLE",
+}
 
 Target = tuple[str, int | bytes]
 """Who is asked: the leader of (topic, partition), or the coordinator of (name, GROUP) or (name, TRANSACTION)."""
