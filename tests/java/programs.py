@@ -45,6 +45,10 @@ def transactions(kafka: Kafka, *arguments: str) -> list[str]:
     return _lines(kafka, f"{TOOLS}.TransactionsCommand", *arguments)
 
 
+def delete_records(kafka: Kafka, *arguments: str) -> list[str]:
+    return _lines(kafka, f"{TOOLS}.DeleteRecordsCommand", *arguments)
+
+
 def cluster(kafka: Kafka, command: str, *arguments: str) -> list[str]:
     return _run(f"{TOOLS}.ClusterTool", command, "--bootstrap-server", kafka.bootstrap, *arguments)
 

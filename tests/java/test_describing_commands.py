@@ -50,4 +50,4 @@ def test_producers_are_described_and_no_transaction_is_open(kafka: Kafka, topic:
     programs.console_producer(kafka, topic, ["one", "two"])
     [_, producer] = programs.transactions(kafka, "describe-producers", "--topic", topic, "--partition", "0")
     assert producer.split()[-1] == "None"
-    assert len(programs.transactions(kafka, "list")) == 1
+    assert [line for line in programs.transactions(kafka, "list") if "Ongoing" in line] == []

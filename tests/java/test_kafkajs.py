@@ -11,7 +11,7 @@ from tests.java.programs import PATIENCE_S
 pytestmark = pytest.mark.java
 
 PROGRAM = str(Path(__file__).parent / "kafkajs" / "clients.js")
-STORIES = ["produce-none", "produce-gzip", "produce-snappy", "idempotent", "group", "admin"]
+STORIES = ["produce-none", "produce-gzip", "produce-snappy", "idempotent", "group", "admin", "transactions"]
 
 
 @pytest.mark.parametrize(("brokers", "copies"), [("kafka", "1"), ("three", "3")])

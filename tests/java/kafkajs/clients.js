@@ -19,6 +19,7 @@ const stories = {
   idempotent: () => producesAndReadsBack("idempotent", CompressionTypes.None, { idempotent: true, maxInFlightRequests: 1 }),
   group: aGroupSharesTheWork,
   admin: topicsConfigsAndGroupsAreAdministered,
+  transactions: onlyCommittedTransactionsCount,
 };
 
 // -- stories ----------------------------------------------------------------------------------------------------------
@@ -46,6 +47,26 @@ async function producesAndReadsBack(name, compression, options = {}) {
     headers: { number: String(headers.number) },
   }));
   assert.deepEqual(seen, messages);
+}
+
+async function onlyCommittedTransactionsCount() {
+  const topic = await create("kafkajs-transactions", 1);
+  await connected(kafka.producer({ transactionalId: topic, idempotent: true, maxInFlightRequests: 1 }), async (producer) => {
+    for (const value of ["skipped", "first", "aborted", "last"]) {
+      const transaction = await producer.transaction();
+      await transaction.send({ topic, messages: [{ value }] });
+      const partitions = [{ partition: 0, offset: value === "aborted" ? "0" : "1" }];
+      await transaction.sendOffsets({ consumerGroupId: topic, topics: [{ topic, partitions }] });
+      await (value === "aborted" ? transaction.abort() : transaction.commit());
+    }
+  });
+  const read = [];
+  await connected(member(topic), async (consumer) => {
+    await consumer.subscribe({ topic, fromBeginning: true });
+    await consumer.run({ eachMessage: async ({ message }) => void read.push(String(message.value)) });
+    await until(() => read.includes("last"));
+  });
+  assert.deepEqual(read, ["first", "last"]);
 }
 
 async function aGroupSharesTheWork() {

@@ -1,0 +1,60 @@
+"""Transactions of the Java client, Kafka Streams and franz-go; kafka-transactions.sh and kafka-delete-records.sh."""
+
+import json
+import shutil
+import subprocess
+from pathlib import Path
+
+import confluent_kafka
+import pytest
+
+from lab.kafka_peers import Kafka
+from tests.java import programs
+from tests.java.programs import PATIENCE_S
+
+pytestmark = pytest.mark.java
+
+HERE = Path(__file__).parent
+
+
+@pytest.mark.parametrize(("brokers", "copies"), [("kafka", "1"), ("three", "3")])
+def test_the_java_client_and_streams_count_each_committed_word_once(request, brokers: str, copies: str):
+    printed = programs.java_source(str(HERE / "Transactions.java"), request.getfixturevalue(brokers).bootstrap, copies)
+    assert printed == ["fenced", "a b a", "a1 b1 a2", "a1 b1 a2 b2 a3"]
+
+
+@pytest.mark.parametrize("brokers", ["kafka", "three"])
+def test_franz_go_copies_only_committed_records(request, brokers: str):
+    assert shutil.which("go"), "franz-go needs Go, in the version that franz-go/go.mod names"
+    command = ["go", "run", ".", request.getfixturevalue(brokers).bootstrap]
+    ended = subprocess.run(
+        command, cwd=HERE / "franz-go", capture_output=True, text=True, timeout=PATIENCE_S, check=False
+    )
+    assert ended.stdout.split() == ["first", "last"], ended.stderr
+
+
+def test_an_open_transaction_is_described_and_aborted_by_hand(kafka: Kafka, topic: str):
+    programs.topics(kafka, "--create", "--topic", topic, "--partitions", "1")
+    producer = confluent_kafka.Producer(
+        {"bootstrap.servers": kafka.bootstrap, "transactional.id": topic, "transaction.timeout.ms": 900_000}
+    )
+    producer.init_transactions(PATIENCE_S)
+    producer.begin_transaction()
+    producer.produce(topic, b"open", timestamp=1)
+    producer.flush(PATIENCE_S)
+    programs.console_producer(kafka, topic, ["behind it"])
+    assert [line.split()[-1] for line in programs.transactions(kafka, "list") if topic in line.split()] == ["Ongoing"]
+    assert programs.transactions(kafka, "describe", "--transactional-id", topic)[1].split()[-1] == f"{topic}-0"
+    assert programs.transactions(kafka, "find-hanging", "--topic", topic)[1:] == []  # its coordinator knows it
+    programs.transactions(kafka, "abort", "--topic", topic, "--partition", "0", "--start-offset", "0")
+    assert programs.console_consumer(kafka, topic, 1, "--isolation-level", "read_committed") == ["behind it"]
+    producer.abort_transaction(PATIENCE_S)
+
+
+def test_records_are_deleted_up_to_an_offset(kafka: Kafka, topic: str, tmp_path: Path):
+    programs.topics(kafka, "--create", "--topic", topic, "--partitions", "1")
+    programs.console_producer(kafka, topic, ["one", "two", "three"])
+    wanted = tmp_path / "offsets.json"
+    wanted.write_text(json.dumps({"version": 1, "partitions": [{"topic": topic, "partition": 0, "offset": 2}]}))
+    assert programs.delete_records(kafka, "--offset-json-file", str(wanted))[-1].endswith("low_watermark: 2")
+    assert programs.console_consumer(kafka, topic, 1) == ["three"]
