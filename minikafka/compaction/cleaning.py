@@ -104,7 +104,6 @@ class Cleaning:
             suffix=CLEANED,
         )
         segment.create()
-        segment.transactions.clear()
         unread = sum(source.size for source in group)
         for batch, data in self._batches(group):
             unread -= batch.size

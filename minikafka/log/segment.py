@@ -119,6 +119,7 @@ class Segment:
     def create(self) -> None:
         """Make the file, and be active.  Raises OSError."""
         self.disk.open(self.path, "w").close()
+        self.transactions.clear()  # a power failure may have taken an earlier log of this name, and left its index
         self.index.start_afresh()
         self.time_index.start_afresh()
         self.active = True

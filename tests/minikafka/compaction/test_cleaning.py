@@ -130,6 +130,14 @@ def test_a_log_that_apache_kafka_has_compacted_is_compacted_further():
     assert held(opened(log.disk, clean=False)) == {offset: key for key, offset in newest.items()}
 
 
+def test_a_transaction_index_that_has_outlived_its_segment_is_not_taken_over():
+    log = new_log()
+    write(log, "a=1", producer=7)
+    end(log, 7, ABORT)
+    log.disk.unlink(log.active.path)
+    assert open_log(log.disk, clean=False).active.transactions.read() == []
+
+
 def committed_values(log):
     aborted = log.aborted_transactions(0, log.log_end_offset)
     hidden = {offset for each in aborted for offset in range(each.first_offset, each.last_offset)}
