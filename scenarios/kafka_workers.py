@@ -22,7 +22,7 @@ from typing import Any
 from scenarios import kafka_clients
 from scenarios import kafka_wire as wire
 from scenarios.kafka_checker import Violated
-from scenarios.kafka_clients import MAY_BE_REPEATED, OUT_OF_ORDER_SEQUENCE, Client, Pace
+from scenarios.kafka_clients import MAY_BE_REPEATED, OUT_OF_ORDER_SEQUENCE, OUT_OF_RANGE, Client, Pace
 from scenarios.kafka_transaction_wire import Pair, Place, Request, Session, fetch_committed, plain_commit, stable_offset
 
 INPUT, OUTPUT, TABLE = "input", ("output", 0), ("table", 0)
@@ -114,7 +114,8 @@ class Transactor(Client):
                 raise SessionEnded
             if error == OUT_OF_ORDER_SEQUENCE:
                 raise Violated(f"a batch of {self.session} to {target} is out of order: {answers}")
-            if error and error not in RETRIABLE:
+            # OFFSET_OUT_OF_RANGE comes from a former leader that is still catching up.  The verdict finds real losses.
+            if error and error not in RETRIABLE and error != OUT_OF_RANGE:
                 raise Violated(f"{self.session} meets the fatal error {error} at {target}")
 
     @property
