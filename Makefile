@@ -40,7 +40,7 @@ test: setup peers $(VENV)/riak  ## all tests, the comparison with the real serve
 # Not a part of `make test`: dozens of JVMs, one after the other.  The JDK compiles the program of ours among them.
 FETCHED := tests/java/kafkajs/node_modules tests/java/amqplib/node_modules tests/java/amqp-client/jars \
            tests/java/redis/node_modules
-test-java: setup real-kafka $(FETCHED)  ## Kafka's and RabbitMQ's clients for Java and Node.js against our brokers
+test-java: setup real-kafka $(FETCHED)  ## Kafka's and RabbitMQ's clients for Java, Node.js and Go against our brokers
 	@command -v javac >/dev/null || { echo "a JDK is needed: apt-get install openjdk-17-jdk-headless" >&2; exit 1; }
 	$(BIN)/pytest -q -m java tests/java
 

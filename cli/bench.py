@@ -67,6 +67,20 @@ def kafka(
         json_file.write_text(json.dumps(kafka_tables.as_json(results), indent=1) + "\n")
 
 
+@bench.command("kafka-transactions")
+@click.option("--rounds", default=3, type=click.IntRange(min=1), help="How often each server has its turn (3).")
+@click.option("--seconds", default=2.0, type=click.FloatRange(min=0.1), help="How long a row is measured (2).")
+def kafka_transactions(rounds: int, seconds: float) -> None:
+    """Apache Kafka and ours: transactions a second, the speed of compaction, and a produce beside it."""
+    from lab.benchmarks import kafka_transactions as benchmark
+    from lab.peers import PeerMissing
+
+    try:
+        click.echo("\n".join(benchmark.run(rounds, seconds, note=lambda text: click.echo(text, err=True))))
+    except PeerMissing as error:
+        raise click.ClickException(str(error)) from None
+
+
 @bench.command()
 @click.option("--quick", is_flag=True, help="One round of a second a row: three minutes, and figures to the eye only.")
 @click.option(

@@ -11,13 +11,14 @@ from typing import Any
 import click
 
 from lab import chaos as redis_chaos
-from lab import kafka_chaos, kv_chaos, lb_chaos, rabbit_chaos
+from lab import kafka_chaos, kafka_exactly_once, kv_chaos, lb_chaos, rabbit_chaos
 from lab.child import ChildError
 from lab.peers import PeerMissing
 
 SERVERS: dict[ModuleType, tuple[str, ...]] = {
     redis_chaos: ("rounds", "real"),
     kafka_chaos: ("seconds", "outage"),
+    kafka_exactly_once: ("seconds",),
     rabbit_chaos: ("rounds", "real"),
     kv_chaos: ("rounds",),
     lb_chaos: ("rounds",),

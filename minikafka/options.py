@@ -12,6 +12,7 @@ Defaults that differ from Kafka's, and why:
     broker.heartbeat.interval.ms  broker are led again in three seconds, not ten
     controller.quorum.election.timeout.ms   500 (drawn from 500 to 1000) instead of 1000, for the same reason
     offsets.topic.replication.factor        3, but when nobody says so 1 for a lone broker, which could never have three
+    transaction.state.log.replication.factor   the same
 
 Kafka also changes `listeners` and `max.connections` while it runs; here they are read once.
 Each row says what its own property may be.  Rules between several properties are in setting_rules.py and addresses.py.
@@ -28,10 +29,10 @@ from typing import Any
 from minikafka.addresses import check_addresses
 from minikafka.feature_options import FEATURE_OPTIONS
 from minikafka.java_values import trimmed
-from minikafka.kinds import Boolean, Int, JavaList, ListInText, Long, OneOf, Or, Roles, Short, told
+from minikafka.kinds import Boolean, Double, Int, JavaList, ListInText, Long, OneOf, Or, Roles, Short, told
 from minikafka.security_options import SECURITY_OPTIONS
 from minikafka.setting_rules import check_rules
-from minikafka.silent_options import SILENT_OPTIONS
+from minikafka.silent_options import DOUBLE_MAX, SILENT_OPTIONS
 from minikafka.topic_options import as_of_topics
 from serving.config import Given, Option, SettingError, Settings, Table
 from serving.kinds import Kind, Text
@@ -161,6 +162,17 @@ LOG = [
     fixed("producer.id.expiration.check.interval.ms", Int, 600_000, "How often to look.", minimum=1, hidden=True),
 ]
 
+CLEANER = [
+    fixed("log.cleaner.enable", Boolean, "true", "Whether logs with cleanup.policy=compact are compacted."),
+    dynamic("log.cleaner.backoff.ms", Long, 15_000, "The pause between two looks at all logs.", minimum=0),
+    dynamic("log.cleaner.dedupe.buffer.size", Long, 134_217_728, "Memory for the keys of one cleaning."),
+    dynamic("log.cleaner.io.max.bytes.per.second", Double, DOUBLE_MAX, "How fast a cleaning may read and write."),
+    dynamic("log.cleaner.min.cleanable.ratio", Double, 0.5, "How much of a log must be new.", minimum=0, maximum=1),
+    dynamic("log.cleaner.min.compaction.lag.ms", Long, 0, "How long a record is safe from the cleaner.", minimum=0),
+    dynamic("log.cleaner.max.compaction.lag.ms", Long, LONG_MAX, "How long it may wait for the cleaner.", minimum=1),
+    dynamic("log.cleaner.delete.retention.ms", Long, 86_400_000, "How long tombstones and markers stay.", minimum=0),
+]
+
 REPLICATION = [
     fixed(
         "unclean.leader.election.interval.ms",
@@ -207,6 +219,15 @@ GROUPS = [
     fixed("offsets.topic.segment.bytes", Int, 104_857_600, "Its segments.", minimum=1),
 ]
 
+TRANSACTIONS = [
+    fixed("transaction.max.timeout.ms", Int, 900_000, "The longest timeout that a producer may ask for.", minimum=1),
+    fixed("transactional.id.expiration.ms", Int, 604_800_000, "How long an unused id is remembered.", minimum=1),
+    fixed("transaction.state.log.num.partitions", Int, 50, "Partitions of __transaction_state.", minimum=1),
+    fixed("transaction.state.log.replication.factor", Short, 3, "Its replicas: 3, or 1 for a lone broker.", minimum=1),
+    fixed("transaction.state.log.min.isr", Int, 2, "Its min.insync.replicas.", minimum=1),
+    fixed("transaction.state.log.segment.bytes", Int, 104_857_600, "The size of its segments.", minimum=1),
+]
+
 
 class KafkaTable(Table):
     """A table whose settings are checked together, and trimmed, as Java trims what it reads."""
@@ -241,9 +262,11 @@ OPTIONS = KafkaTable(
         *NETWORK,
         *TOPICS,
         *LOG,
+        *CLEANER,
         *REPLICATION,
         *CONTROLLER,
         *GROUPS,
+        *TRANSACTIONS,
         *SILENT_OPTIONS,
         *SECURITY_OPTIONS,
         *FEATURE_OPTIONS,

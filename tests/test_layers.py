@@ -84,6 +84,7 @@ HANDED_DOWN = {"serving.clock", "serving.config", "serving.background", "serving
 MEETS_THE_MACHINE = {
     "durable/real_disk.py",  # the Disk of production
     "lb/machine.py",  # the files that lb.toml names, the access log, the real clocks
+    "minikafka/compaction/child.py",  # the process that compacts large logs
     "miniredis/machine.py",  # INFO about the process, CONFIG REWRITE
     "miniredis/main.py",  # chooses the real clock, dice, disk
     "miniredis/persistence/fork_snapshotter.py",  # fork

@@ -1,0 +1,132 @@
+"""Batches as the cleaner handles them: read from a file, searched for their keys, and rebuilt with fewer records.
+
+Values and headers are never decoded.  A rebuilt batch keeps its first and last offset, its producer and its sequence
+numbers, and each of its records keeps its offset and its timestamp.
+
+Source: Kafka `MemoryRecords.filterTo`; KIP-534.  records/record.py shows the layout of a record.
+"""
+
+from collections.abc import Iterator
+from contextlib import closing
+
+from durable.disk import Disk
+from minikafka.records.batch import (
+    CODEC_MASK,
+    DELETE_HORIZON,
+    HEADER,
+    HEADER_SIZE,
+    LENGTH_MIN,
+    BadBatch,
+    Batch,
+    checksum_holds,
+    read_header,
+    seal,
+)
+from minikafka.records.compression import pack, unpack
+from minikafka.records.varint import append_varint, read_varint
+
+READ_BYTES = 256 * 1024
+VARLONG_BYTES = 10
+NULL = 1
+"""The length -1 as a varint."""
+
+Keyed = tuple[bytes, int, bool, int, int, int]
+"""A record's key, its offset, whether it is a tombstone, and the positions of its length, its body and its end.
+
+A named tuple would take too long to build.
+"""
+
+
+def read_batches(disk: Disk, path: str, size: int) -> Iterator[tuple[Batch, memoryview]]:
+    """Yield the header and the bytes of each batch of a segment.  Raises OSError, or BadBatch for a damaged one."""
+    with closing(disk.open(path)) as file:
+        position, ahead = 0, memoryview(b"")
+        while position < size:
+            if len(ahead) < HEADER_SIZE:
+                ahead = memoryview(file.pread(READ_BYTES, position))
+            batch = read_header(ahead)
+            if len(ahead) < batch.size <= size - position:
+                ahead = memoryview(file.pread(max(READ_BYTES, batch.size), position))
+            if len(ahead) < batch.size or not checksum_holds(ahead, 0, batch):
+                raise BadBatch(f"{path} is damaged at position {position}")
+            yield batch, ahead[: batch.size]
+            position, ahead = position + batch.size, ahead[batch.size :]
+
+
+def payload_of(batch: Batch, data: memoryview) -> bytes:
+    """Return the records of a batch, uncompressed.  Raises CompressionError."""
+    return bytes(unpack(batch.codec, data[HEADER_SIZE:])) if batch.record_count else b""
+
+
+def keyed_records(batch: Batch, payload: bytes) -> list[Keyed]:
+    """Return the records in `payload` that have a key.  Raises BadBatch.
+
+    A cleaning spends most of its time here.  So varints of the usual sizes are decoded in place, without a call: the
+    lowest bit of the first byte is the sign, and the highest bit of a byte says that another follows.
+    """
+    found, start, base_offset = [], 0, batch.base_offset
+    try:
+        for _ in range(batch.record_count):
+            low, high = payload[start], payload[start + 1]
+            if low & 0x81 == 0x80 and high < 0x80:
+                length, body = (low & 0x7F) >> 1 | high << 6, start + 2
+            else:
+                length, body = read_varint(payload, start)
+            position, end = body + 2, body + length  # behind the attributes and the first byte of the timestamp
+            while payload[position - 1] > 0x7F:
+                position += 1
+            first, second = payload[position], payload[position + 1]
+            if (first | second) & 0x81:
+                offset_delta, position = read_varint(payload, position)
+                key_length, position = read_varint(payload, position)
+            else:
+                offset_delta, key_length, position = first >> 1, second >> 1, position + 2
+            value_at = position + key_length
+            if not start < value_at < end:
+                raise ValueError("a key is longer than its record")
+            if key_length >= 0:
+                key = payload[position:value_at]
+                found.append((key, base_offset + offset_delta, payload[value_at] == NULL, start, body, end))
+            start = end
+    except (IndexError, ValueError) as error:
+        raise BadBatch(f"the batch at offset {base_offset} cannot be read: {error}") from None
+    return found
+
+
+def horizon_of(batch: Batch) -> int | None:
+    """Return the time from which the tombstones or the marker of a batch may be removed, if a cleaning has set it."""
+    return batch.base_timestamp if batch.attributes & DELETE_HORIZON else None
+
+
+def rebuilt(batch: Batch, payload: bytes, kept: list[Keyed], horizon_ms: int | None) -> bytearray:
+    """Return `batch` with only the records `kept`, and with a delete horizon unless that is None.
+
+    The horizon takes the place of the base timestamp, so the timestamp delta of each record is written anew.
+    """
+    base_ms = batch.base_timestamp if horizon_ms is None else horizon_ms
+    records, newest_ms, view = bytearray(), -1, memoryview(payload)
+    for _, _, _, start, body, end in kept:
+        delta_ms, rest = read_varint(payload, body + 1, VARLONG_BYTES)
+        timestamp_ms = batch.base_timestamp + delta_ms
+        if timestamp_ms > newest_ms:
+            newest_ms = timestamp_ms
+        if base_ms == batch.base_timestamp:
+            records += view[start:end]
+        else:
+            head = bytearray(view[body : body + 1])
+            append_varint(head, timestamp_ms - base_ms)
+            append_varint(records, len(head) + end - rest)
+            records += head + view[rest:end]
+    codec = batch.codec if kept else 0
+    horizon_bit = DELETE_HORIZON if kept and horizon_ms is not None else 0
+    packed = pack(codec, records) if codec else records
+    header = batch._replace(
+        length=LENGTH_MIN + len(packed),
+        attributes=batch.attributes & ~(CODEC_MASK | DELETE_HORIZON) | codec | horizon_bit,
+        base_timestamp=base_ms if kept else -1,
+        max_timestamp=newest_ms if kept and not batch.is_log_append_time else batch.max_timestamp,
+        record_count=len(kept),
+    )
+    data = bytearray(HEADER.pack(*header)) + packed
+    seal(data)
+    return data
