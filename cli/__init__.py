@@ -1,0 +1,5 @@
+"""The command `mini`.  Start with main.py."""
+
+from mini_infra.moved import FormerNames
+
+FormerNames.install()

@@ -36,10 +36,10 @@ from minikafka.controller.quorum import controller_settings, encoded
 from minikafka.main import begin_collecting
 from minikafka.metadata_follower import read_snapshot
 from minikafka.node import Node
-from minikafka.options import OPTIONS
 from minikafka.records.batch import build_batch
 from minikafka.records.metadata_entries import decode_records, encode_records
 from minikafka.records.record import Record
+from minikafka.settings.options import OPTIONS
 from minikafka.turns import Turns
 from minikafka.wire.frame import request_frame
 from minikafka.wire.messages.metadata import MetadataRequest

@@ -14,8 +14,8 @@ from pathlib import Path
 
 import click
 
-from cli.raft_stage import Line, Stage
 from raft.ready import Role
+from testbeds.lessons.raft_stage import Line, Stage
 
 PAUSE_S = (0.02, 1.2)  # between two lines, at speed 1
 
@@ -150,7 +150,7 @@ def raft(seed: int, speed: float, no_color: bool) -> None:
 @click.option("--speed", default=1.0, show_default=True, help="2 is twice as fast; 0 does not wait at all.")
 def kafka(seed: int, speed: float) -> None:
     """A leader dies and comes back, by three brokers of minikafka."""
-    from cli.kafka_stage import perform as perform_failover  # the brokers take a moment to import
+    from testbeds.lessons.kafka_stage import perform as perform_failover  # the brokers take a moment to import
 
     for line in perform_failover(seed):
         click.echo(line)
@@ -166,8 +166,8 @@ def kafka(seed: int, speed: float) -> None:
 )
 def balancing(algorithms: tuple[str, ...], seed: int, svg: Path | None) -> None:
     """Where each algorithm of the load balancer sends requests: with equal, unequal and failing backends."""
-    from cli import balancing_plot, balancing_stage
     from lb.balancing import ALGORITHMS
+    from testbeds.lessons import balancing_plot, balancing_stage
 
     if unknown := set(algorithms) - set(ALGORITHMS):
         raise click.BadParameter(f"{', '.join(sorted(unknown))}; there are {', '.join(ALGORITHMS)}")
@@ -182,7 +182,7 @@ def balancing(algorithms: tuple[str, ...], seed: int, svg: Path | None) -> None:
 @learn.command()
 def hashing() -> None:
     """How many keys move when a node joins, by modulo and on a ring, and what virtual nodes are for."""
-    from cli import hashing_stage
+    from testbeds.lessons import hashing_stage
 
     for line in hashing_stage.perform():
         click.echo(line)
@@ -191,7 +191,7 @@ def hashing() -> None:
 @learn.command()
 def quorums() -> None:
     """R + W > N against stale reads, by five nodes of kvstore; and why a sloppy quorum promises less."""
-    from cli import kv_stage
+    from testbeds.lessons import kv_stage
 
     click.echo("\n".join(kv_stage.perform(kv_stage.quorums)))
 
@@ -199,6 +199,6 @@ def quorums() -> None:
 @learn.command()
 def siblings() -> None:
     """A shopping cart is changed on both sides of a partition, by five nodes of kvstore."""
-    from cli import kv_stage
+    from testbeds.lessons import kv_stage
 
     click.echo("\n".join(kv_stage.perform(kv_stage.siblings)))

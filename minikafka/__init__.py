@@ -3,5 +3,9 @@
 The study tour is README.md beside this file; `server.py` is where the process begins.
 """
 
+from mini_infra.moved import FormerNames
+
+FormerNames.install()
+
 KAFKA_VERSION = "4.1.1"
 """The Apache Kafka whose protocol, errors, settings and file formats these are."""

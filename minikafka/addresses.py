@@ -21,7 +21,7 @@ from ipaddress import ip_address
 from itertools import combinations
 from typing import Any
 
-from minikafka.security_options import PROTOCOLS
+from minikafka.settings.security_options import PROTOCOLS
 from serving.config import SettingError
 
 LISTENER = re.compile(r"([A-Za-z0-9_-]+)://(?:\[([0-9a-fA-F:.%]*)\]|([^:/\[\]\s]*)):(\d+)")

@@ -28,17 +28,17 @@ from minikafka.auto_creation import AutoCreation
 from minikafka.controller.image import NO_LEADER, Delta, MetadataImage, ResourceType, Topic
 from minikafka.controller.image import Partition as Registration
 from minikafka.controller_channel import ControllerChannel, ControllerUnavailable
-from minikafka.effective import Effective
 from minikafka.handlers.producer_ids import ProducerIds
 from minikafka.lifecycle import Lifecycle
 from minikafka.log.data_folders import DataFolders
-from minikafka.log_settings import TopicSettings
 from minikafka.replication.fetcher import FetchSettings
 from minikafka.replication.fetchers import Address, Fetchers
 from minikafka.replication.isr_changes import IsrChanges
 from minikafka.replication.partition import Partition
 from minikafka.replication.sessions import Sessions
 from minikafka.replication.waiting import Deadlines
+from minikafka.settings.effective import Effective
+from minikafka.settings.log_settings import TopicSettings
 from minikafka.transactions.service import Transactions
 from minikafka.turns import Turns
 from minikafka.wire.errors import ErrorCode, KafkaError

@@ -15,11 +15,11 @@ from typing import TYPE_CHECKING
 from durable.real_disk import RealDisk
 from minikafka import KAFKA_VERSION
 from minikafka.addresses import name_this_machine, parse_address
-from minikafka.broker_options import OF_A_LISTENER, refuse_if_lacking
 from minikafka.compaction.child import clean_in_child
-from minikafka.java_values import trimmed
 from minikafka.node import Node
-from minikafka.options import OPTIONS
+from minikafka.settings.broker_options import OF_A_LISTENER, refuse_if_lacking
+from minikafka.settings.java_values import trimmed
+from minikafka.settings.options import OPTIONS
 from serving.clock import SystemClock
 from serving.config import Given, SettingError
 from serving.encodings import decode_properties

@@ -9,7 +9,8 @@
     read back   the logs of all replicas, against what the clients were told       kafka_checker.py
                 and the group has read all of them                                      kafka_group_checker.py
 
-Source: Kafka's documentation, "Replication" and "Message Delivery Semantics".  Next: cli/simulate_kafka.py has the brokers.
+Source: Kafka's documentation, "Replication" and "Message Delivery Semantics".  Next: testbeds/simulate_kafka.py has the
+brokers.
 """
 
 from __future__ import annotations

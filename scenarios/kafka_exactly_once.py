@@ -9,7 +9,7 @@
 All is checked when the cluster is mended.  Then the clocks jump past the horizon, the cleaners finish, all brokers are
 killed and started, and all is checked again.
 
-Next: cli/kafka_transactions.py runs this on simulated brokers.
+Next: testbeds/kafka_transactions.py runs this on simulated brokers.
 """
 
 from __future__ import annotations

@@ -15,7 +15,7 @@ Between these, records are produced and groups commit.  The rules, each looked a
 
 Brokers are only stopped or killed here: what is lost with the power is the matter of kafka.py.
 
-Source: Kafka's `LogManager` on strays, `LogLoader` on recovery; KIP-858.  Next: cli/kafka_folders.py has the brokers.
+Source: Kafka's `LogManager` on strays, `LogLoader` on recovery; KIP-858.  Next: testbeds/kafka_folders.py has the brokers.
 """
 
 from __future__ import annotations

@@ -9,8 +9,8 @@
 Nobody has to leave before a fault: each client knows in which life of the server it was told what, and what was under way
 is unknown to it and to the checker.
 
-Source: RabbitMQ documentation, "Reliability Guide".  Next: lab/rabbit_chaos.py has real processes, cli/simulate_rabbit.py
-a simulated host.
+Source: RabbitMQ documentation, "Reliability Guide".  Next: lab/rabbit_chaos.py has real processes,
+testbeds/simulate_rabbit.py a simulated host.
 """
 
 from __future__ import annotations

@@ -16,7 +16,7 @@ event by event; here is only what a client can see.
               [number, "unknown", None]      nobody knows: sending it again is what sessions are for
               [number, "refused", reason]    not carried out, and will not be; of a retry nothing is known
 
-Sources: Ongaro (2014 thesis) §6.3, §6.4; Jepsen's nemeses for the faults.  Next: cli/simulate_raft.py has the nodes.
+Sources: Ongaro (2014 thesis) §6.3, §6.4; Jepsen's nemeses for the faults.  Next: testbeds/simulate_raft.py has the nodes.
 """
 
 from __future__ import annotations

@@ -29,6 +29,7 @@ PACKAGES = (
     "scenarios",
     "serving",
     "simulation",
+    "testbeds",
 )
 
 MAY_IMPORT = {
@@ -39,28 +40,15 @@ MAY_IMPORT = {
     "minirabbit": {"durable", "serving"},
     "miniredis": {"durable", "serving"},
     "raft": {"durable", "serving"},
-    "minikafka": {"durable", "raft", "serving"},
+    "minikafka": {"durable", "mini_infra", "raft", "serving"},
     "ratelimit": {"serving"},
     "hashring": set(),
     "kvstore": {"durable", "hashring", "serving"},
     "lb": {"hashring", "ratelimit", "serving"},
     "lab": {"scenarios", "serving"},
     "mini_infra": {"cli"},
-    "cli": {
-        "durable",
-        "hashring",
-        "kvstore",
-        "lab",
-        "lb",
-        "minikafka",
-        "minirabbit",
-        "miniredis",
-        "raft",
-        "ratelimit",
-        "scenarios",
-        "serving",
-        "simulation",
-    },
+    "testbeds": set(PACKAGES) - {"cli", "lab", "mini_infra"},
+    "cli": set(PACKAGES),
 }
 """Packages of ours that each may use beside itself."""
 

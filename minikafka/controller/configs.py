@@ -20,8 +20,8 @@ from enum import IntEnum
 from minikafka.controller.image import ResourceType
 from minikafka.controller.state import ControllerState, Decision, Options, decided
 from minikafka.records.metadata import ClearElrRecord, ConfigRecord, MetadataRecord
+from minikafka.settings.topic_options import TOPIC_OPTIONS
 from minikafka.topic_names import check_name
-from minikafka.topic_options import TOPIC_OPTIONS
 from minikafka.wire.errors import ErrorCode, KafkaError
 from minikafka.wire.messages.configs import (
     AlterConfigsRequest,

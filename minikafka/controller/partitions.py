@@ -17,9 +17,9 @@ from typing import Any, NamedTuple
 from minikafka.controller.elections import Election, can_lead, change
 from minikafka.controller.image import NO_LEADER, Partition, ResourceType, Topic
 from minikafka.controller.state import ControllerState
-from minikafka.effective import broker_layers, holding
 from minikafka.records.metadata import PartitionChangeRecord
-from minikafka.topic_options import TOPIC_OPTIONS
+from minikafka.settings.effective import broker_layers, holding
+from minikafka.settings.topic_options import TOPIC_OPTIONS
 
 REBALANCED_AT_ONCE_MAX = 1_000  # elections in one decision, as in Kafka
 

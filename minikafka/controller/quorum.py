@@ -28,16 +28,16 @@ from random import Random
 from typing import Any
 
 from durable.disk import Disk
-from minikafka.broker_options import BrokerOptions
 from minikafka.controller.controller import Controller
 from minikafka.controller.describe_quorum import describe_quorum
 from minikafka.controller.image import MetadataImage, ResourceType
 from minikafka.controller.sessions import Overheard
 from minikafka.controller.state import ControllerSettings, Decision
-from minikafka.group_options import GROUP_OPTIONS
-from minikafka.options import given
 from minikafka.records.metadata_entries import decode_records, encode_entry, encode_records
-from minikafka.topic_options import TOPIC_OPTIONS
+from minikafka.settings.broker_options import BrokerOptions
+from minikafka.settings.group_options import GROUP_OPTIONS
+from minikafka.settings.options import given
+from minikafka.settings.topic_options import TOPIC_OPTIONS
 from minikafka.turns import Turns
 from minikafka.wire.messages.cluster import DescribeQuorumRequest
 from minikafka.wire.messages.controller import BrokerHeartbeatRequest

@@ -13,9 +13,9 @@ from typing import Any, Protocol
 
 from minikafka.controller.image import MetadataImage, ResourceType
 from minikafka.controller.sessions import Sessions
-from minikafka.group_options import GROUP_OPTIONS
 from minikafka.records.metadata import MetadataRecord
-from minikafka.topic_options import TOPIC_OPTIONS
+from minikafka.settings.group_options import GROUP_OPTIONS
+from minikafka.settings.topic_options import TOPIC_OPTIONS
 
 
 class Options(Protocol):

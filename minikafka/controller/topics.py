@@ -18,10 +18,10 @@ from minikafka.controller.assignments import assigned, placed
 from minikafka.controller.configs import Change, Operation, checked_changes
 from minikafka.controller.image import MetadataImage, Partition, ResourceType, partition_record
 from minikafka.controller.state import ControllerSettings, ControllerState, Decision, decided
-from minikafka.effective import broker_layers, holding
 from minikafka.records.metadata import ConfigRecord, MetadataRecord, RemoveTopicRecord, TopicRecord
+from minikafka.settings.effective import broker_layers, holding
+from minikafka.settings.topic_options import TOPIC_OPTIONS
 from minikafka.topic_names import check_name
-from minikafka.topic_options import TOPIC_OPTIONS
 from minikafka.wire.errors import ErrorCode, KafkaError
 from minikafka.wire.messages.topics import (
     CreatePartitionsRequest,

@@ -11,16 +11,16 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Any
 
-from minikafka.broker_options import BrokerOptions, base_option, check_change
 from minikafka.controller.configs import Change, Operation, check_values, value_after
 from minikafka.controller.image import ResourceType
-from minikafka.effective import Said
-from minikafka.group_options import GROUP_OPTIONS, check_limits
 from minikafka.handlers.admin import forward
-from minikafka.java_values import Type
-from minikafka.kinds import type_of
+from minikafka.settings.broker_options import BrokerOptions, base_option, check_change
+from minikafka.settings.effective import Said
+from minikafka.settings.group_options import GROUP_OPTIONS, check_limits
+from minikafka.settings.java_values import Type
+from minikafka.settings.kinds import type_of
+from minikafka.settings.topic_options import TOPIC_OPTIONS, Source
 from minikafka.topic_names import check_name
-from minikafka.topic_options import TOPIC_OPTIONS, Source
 from minikafka.wire.errors import ErrorCode, KafkaError
 from minikafka.wire.messages.configs import (
     AlterConfigsRequest,

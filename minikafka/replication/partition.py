@@ -34,7 +34,7 @@ from minikafka.wire.errors import ErrorCode, KafkaError
 
 if TYPE_CHECKING:
     from minikafka.controller.image import Partition as Registration
-    from minikafka.log_settings import PartitionSettings
+    from minikafka.settings.log_settings import PartitionSettings
 
 NO_LEADER = -1
 NOT_KNOWN = -1

@@ -1,7 +1,7 @@
 """A run of many seeds that goes on where it ended."""
 
-from cli.campaign import Campaign
 from simulation.runner import SeedResult
+from testbeds.campaign import Campaign
 
 
 def result(seed, failure=None):

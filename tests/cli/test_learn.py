@@ -11,8 +11,8 @@ import click
 import pytest
 from click.testing import CliRunner
 
-from cli.kafka_stage import perform as perform_failover
 from cli.learn import learn, perform
+from testbeds.lessons.kafka_stage import perform as perform_failover
 
 TRACE = Path(__file__).parent.parent / "traces" / "learn_raft.txt"
 

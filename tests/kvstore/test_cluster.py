@@ -5,8 +5,6 @@ from asyncio import sleep
 
 import pytest
 
-from cli.kv_stage import BUCKET
-from cli.simulated_kv import SimulatedCluster
 from kvstore.errors import Conflict, NoQuorum
 from kvstore.keys import partition_of
 from kvstore.network.route import ignore
@@ -17,6 +15,8 @@ from serving.program import StartError
 from simulation.disk import DiskOptions
 from simulation.network import NetworkOptions
 from simulation.world import World
+from testbeds.kv_cluster import SimulatedCluster
+from testbeds.lessons.kv_stage import BUCKET
 
 NO_TREES, NO_HINTS = "--anti-entropy-interval 0", "--hint-interval 0"
 

@@ -11,9 +11,9 @@ from functools import partial
 from typing import Any, TypeVar
 
 from minikafka.node import Node
-from minikafka.options import OPTIONS
 from minikafka.records.batch import build_batch
 from minikafka.records.record import Record
+from minikafka.settings.options import OPTIONS
 from minikafka.wire.apis import APIS
 from minikafka.wire.compile import decode
 from minikafka.wire.frame import request_frame

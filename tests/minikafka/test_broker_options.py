@@ -2,10 +2,10 @@
 
 import pytest
 
-from minikafka.broker_options import BrokerOptions, check_change
 from minikafka.controller.image import MetadataImage, ResourceType
-from minikafka.effective import Effective
-from minikafka.options import OPTIONS
+from minikafka.settings.broker_options import BrokerOptions, check_change
+from minikafka.settings.effective import Effective
+from minikafka.settings.options import OPTIONS
 from minikafka.wire.errors import ErrorCode, KafkaError
 
 BROKER_OPTIONS = BrokerOptions(OPTIONS)

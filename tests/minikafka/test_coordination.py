@@ -13,12 +13,12 @@ from minikafka.coordination import Coordination
 from minikafka.groups.loading import SLICE
 from minikafka.groups.placement import partition_for
 from minikafka.handlers.internal_topics import GROUP_OFFSETS
-from minikafka.options import OPTIONS
 from minikafka.records.batch import build_batch, read_records, walk
 from minikafka.records.coordinator import OffsetCommitKey, OffsetCommitValue, encode_key, encode_versioned
 from minikafka.records.record import Record
 from minikafka.replication.partition import Partition
 from minikafka.replication.waiting import Deadlines
+from minikafka.settings.options import OPTIONS
 from minikafka.wire.errors import ErrorCode, KafkaError
 from minikafka.wire.messages.groups import HeartbeatRequest
 from minikafka.wire.messages.offsets import OffsetCommitRequest, OffsetFetchRequest

@@ -3,10 +3,10 @@
 import pytest
 
 from minikafka.controller.image import MetadataImage, ResourceType
-from minikafka.effective import Effective, Said
-from minikafka.group_options import GROUP_OPTIONS
-from minikafka.options import OPTIONS, defaults
-from minikafka.topic_options import TOPIC_OPTIONS, Source
+from minikafka.settings.effective import Effective, Said
+from minikafka.settings.group_options import GROUP_OPTIONS
+from minikafka.settings.options import OPTIONS, defaults
+from minikafka.settings.topic_options import TOPIC_OPTIONS, Source
 from serving.config import Given
 
 TOPIC, BROKER, GROUP = ResourceType.TOPIC, ResourceType.BROKER, ResourceType.GROUP

@@ -4,8 +4,8 @@ import re
 
 import pytest
 
-from minikafka.kinds import Double, told, type_of
-from minikafka.options import OPTIONS, defaults, given
+from minikafka.settings.kinds import Double, told, type_of
+from minikafka.settings.options import OPTIONS, defaults, given
 from serving.config import Given, SettingError
 from tests.golden.files import FOLDER
 

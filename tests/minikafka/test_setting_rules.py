@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from minikafka.options import OPTIONS
+from minikafka.settings.options import OPTIONS
 from serving.config import Given, SettingError, Settings
 from tests.minikafka.settings_asked import REFUSED, REFUSED_HERE, TAKEN, said
 

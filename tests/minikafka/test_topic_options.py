@@ -2,9 +2,9 @@
 
 import pytest
 
-from minikafka.group_options import GROUP_OPTIONS, check_limits
-from minikafka.options import OPTIONS
-from minikafka.topic_options import TOPIC_OPTIONS
+from minikafka.settings.group_options import GROUP_OPTIONS, check_limits
+from minikafka.settings.options import OPTIONS
+from minikafka.settings.topic_options import TOPIC_OPTIONS
 from minikafka.wire.errors import ErrorCode, KafkaError
 
 COMPLAINTS = """

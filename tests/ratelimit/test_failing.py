@@ -5,7 +5,6 @@ from functools import partial
 
 import pytest
 
-from cli.simulate import miniredis
 from ratelimit import Ask, CostTooHigh, Decision, Limit, MemoryStore
 from ratelimit.circuit_breaker import CircuitBreaker
 from ratelimit.failing import RETRY_MS, GuardedStore, SyncGuardedStore, share
@@ -13,6 +12,7 @@ from ratelimit.redis_link import AddressError, RedisLink, StoreUnavailable
 from ratelimit.redis_store import RedisStore
 from simulation.network import NetworkOptions
 from simulation.world import World
+from testbeds.simulate_redis import miniredis
 from tests.oracles.real_redis import real_redis
 
 LIMIT = Limit(3, 60_000)

@@ -4,9 +4,9 @@ from random import Random
 
 import pytest
 
-from cli.simulate_ratelimit import limit_of
 from ratelimit.algorithms import ALGORITHMS, algorithm
 from scenarios.ratelimit import BUCKETS, Arena, Hit, Limit, Plan
+from testbeds.simulate_ratelimit import limit_of
 
 RATE, PER_MS = 5, 1000
 

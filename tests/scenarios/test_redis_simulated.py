@@ -5,9 +5,9 @@ from dataclasses import replace
 
 import pytest
 
-from cli.simulate import drawn_plan, redis_run
 from scenarios.redis import DISK_FAULTS, Plan, Violated
 from simulation.world import World
+from testbeds.simulate_redis import drawn_plan, redis_run
 from tests.scenarios.sketch_redis import Sketch
 
 SEEDS = range(1, 21)

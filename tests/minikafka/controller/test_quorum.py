@@ -9,8 +9,8 @@ import pytest
 
 from minikafka.controller.image import MetadataImage
 from minikafka.controller.quorum import TICK_S, Quorum
-from minikafka.options import OPTIONS
 from minikafka.records.metadata_entries import decode_records
+from minikafka.settings.options import OPTIONS
 from minikafka.wire.errors import ErrorCode
 from minikafka.wire.messages.controller import (
     AllocateProducerIdsRequest,

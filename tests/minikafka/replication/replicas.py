@@ -5,10 +5,10 @@ from random import Random
 
 from minikafka.controller.image import Partition as Registration
 from minikafka.log.partition_log import LogSettings, PartitionLog
-from minikafka.log_settings import FOREVER, PartitionSettings
 from minikafka.records.batch import build_batch
 from minikafka.records.record import Record
 from minikafka.replication.partition import Partition
+from minikafka.settings.log_settings import FOREVER, PartitionSettings
 from simulation.disk import DiskOptions, SimulatedDisk
 
 TOPIC_ID = bytes(range(16))

@@ -10,10 +10,10 @@ import os
 import signal
 import sys
 
-from cli.idempotency_stage import serve, text
 from ratelimit.idempotency import IdempotencyMiddleware, Policy, RedisStore, header
 from ratelimit.idempotency.asgi import SCOPE_KEY, say
 from ratelimit.redis_link import RedisLink
+from testbeds.idempotency_shop import serve, text
 
 
 async def main(redis_port, dies, takeover, lease_ms):

@@ -1,0 +1,1 @@
+"""The settings of nodes, topics and groups, as tables.  Start with options.py."""

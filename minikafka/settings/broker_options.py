@@ -1,0 +1,153 @@
+"""Settings of brokers as clients may change them while they run.
+
+The table of server.properties (options.py) says what there is and what may change; the rows that topics follow
+(topic_options.py) say it in Kafka's words.  Names nobody knows are kept: a plugin of some broker may know them.
+
+    IncrementalAlterConfigs broker "" log.retention.ms=x    INVALID_REQUEST   Invalid value x for configuration ...
+    IncrementalAlterConfigs broker "" node.id=7             INVALID_REQUEST   Cannot update these configs dynamically: ...
+    IncrementalAlterConfigs broker "1" num.io.threads=100   INVALID_REQUEST   ... not be greater than double the current ...
+
+It is looked at twice.  The broker that is asked knows its file and what holds now (`check_change`); the controller, who
+writes the setting down, knows the table alone (`BrokerOptions`).
+
+Source: KIP-226; Kafka `DynamicBrokerConfig`, `DynamicThreadPool`, `LogCleaner.validateReconfiguration`.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping
+from typing import TYPE_CHECKING
+
+from minikafka.settings.java_values import Type, trimmed
+from minikafka.settings.kinds import type_of
+from minikafka.settings.security_options import NO_LIMIT
+from minikafka.settings.setting_rules import check_rules
+from minikafka.settings.topic_options import FOLLOWED
+from minikafka.wire.errors import ErrorCode, KafkaError
+from serving.config import Option, SettingError, Table
+
+if TYPE_CHECKING:
+    from minikafka.settings.effective import Effective
+
+OF_A_LISTENER = re.compile(r"listener\.name\.[^.]*\.(.*)")
+"""A setting for one listener alone: its name, then that of the setting it takes the place of."""
+
+OF_EACH_BROKER = re.compile(r"(ssl|sasl)\..*|principal\.builder\.class|listeners|listener\.security\.protocol\.map")
+"""What differs from broker to broker, and cannot be set for all of them."""
+
+THREADS = (
+    "num.io.threads",
+    "num.network.threads",
+    "num.replica.fetchers",
+    "num.recovery.threads.per.data.dir",
+    "background.threads",
+    "log.cleaner.threads",
+)
+
+
+def invalid(reason: str) -> KafkaError:
+    return KafkaError(ErrorCode.INVALID_REQUEST, reason)
+
+
+def base_option(table: Table, name: str) -> Option | None:
+    """The row of a setting, also where it is said for one listener: `listener.name.internal.max.connections`."""
+    match = OF_A_LISTENER.fullmatch(name)
+    return table.find(match[1] if match else name)
+
+
+def refuse_if_lacking(table: Table, name: str, text: str) -> None:
+    """Raises ValueError if a setting asks for a protection that this broker does not have, or only as a whole."""
+    option = base_option(table, name)
+    if option is None:
+        return
+    if option.name == "max.connections" and name != option.name:
+        raise ValueError(NO_LIMIT)
+    option.refuse_if_lacking(option.parse([trimmed(text)]))
+
+
+class BrokerOptions:
+    """What the controller asks before it writes a broker's setting (`controller.state.Options`)."""
+
+    def __init__(self, table: Table) -> None:
+        self.table = table
+
+    def validate(self, values: Mapping[str, str]) -> None:
+        """Raises KafkaError with INVALID_REQUEST."""
+        fixed = [name for name in values if self._is_fixed(name)]
+        if fixed:
+            raise invalid(f"Cannot update these configs dynamically: Set({', '.join(fixed)})")
+        for name, text in values.items():
+            self._check(name, text)
+
+    def _is_fixed(self, name: str) -> bool:
+        option = self.table.find(name)
+        return option is not None and not option.mutable
+
+    def _check(self, name: str, text: str) -> None:
+        option = base_option(self.table, name)
+        try:
+            if name in FOLLOWED:
+                FOLLOWED[name].parse(text)
+            elif option is not None:
+                option.parse([trimmed(text)])
+                refuse_if_lacking(self.table, name, text)
+        except KafkaError as error:
+            raise invalid(str(error)) from None
+        except ValueError as error:
+            said = option.name if option is not None else name
+            raise invalid(f"Invalid value {text} for configuration {said}: {error}") from None
+
+    def is_list(self, name: str) -> bool:
+        if name in FOLLOWED:
+            return FOLLOWED[name].type is Type.LIST
+        option = self.table.find(name)
+        return option is not None and type_of(option.kind) is Type.LIST
+
+    def default(self, name: str) -> str | None:
+        if name in FOLLOWED:
+            return FOLLOWED[name].default
+        option = self.table.find(name)
+        return None if option is None or option.default is None else option.kind.text(option.default)
+
+
+def check_change(effective: Effective, broker: str, after: Mapping[str, str]) -> None:
+    """Whether this broker can run with the dynamic settings `after`.  Raises KafkaError with INVALID_REQUEST.
+
+    broker   whose settings they are: this broker's id, or "" for those of all
+    """
+    table = effective.settings.table
+    BrokerOptions(table).validate(after)
+    if secured := [name for name in after if name.startswith("ssl.")]:
+        raise invalid(
+            "These security configs can be dynamically updated only per-listener using the listener prefix: "
+            f"Set({', '.join(secured)})"
+        )
+    if not broker and (own := list(settings_of_each(table, after))):
+        raise invalid(
+            f"Cannot update these configs at default cluster level, broker id must be specified: Set({', '.join(own)})"
+        )
+    then = effective.settings_with(broker, after)
+    try:
+        check_rules(then)
+    except SettingError as error:
+        raise invalid(f"{error.name}: {error.reason}") from None
+    for name in THREADS:
+        check_threads(name, effective.broker_value(name), getattr(then, table.named[name].attribute))
+
+
+def settings_of_each(table: Table, names: Iterable[str]) -> Iterable[str]:
+    """Select those of `names` that each broker sets for itself."""
+    for name in names:
+        option = base_option(table, name)
+        if option is not None and OF_EACH_BROKER.fullmatch(option.name):
+            yield name
+
+
+def check_threads(name: str, now: int, then: int) -> None:
+    """Threads are halved or doubled at most: a slip of the keyboard stops no broker.  Raises KafkaError."""
+    refused = f"Dynamic thread count update validation failed for {name}={then}, value should "
+    if then < now // 2:
+        raise invalid(f"{refused}be at least half the current value {now}")
+    if then > now * 2:
+        raise invalid(f"{refused}not be greater than double the current value {now}")

@@ -1,0 +1,1 @@
+"""The experiments that `mini learn` plays in the terminal."""

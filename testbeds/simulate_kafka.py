@@ -1,0 +1,116 @@
+"""`mini simulate kafka`: three brokers under virtual time, which are the controllers as well.
+
+    World ─┬─ n1 n2 n3           hosts that run minikafka.node.Node, unmodified: each broker and controller
+           ├─ clients, nemesis   scenarios/kafka.py
+           └─ Invariants         testbeds/kafka_invariants.py: looks into all nodes again and again while they run
+
+A seed draws the weather, the faults, when records are flushed, and times so short that a whole life of a cluster, with
+its elections, fits into some seconds.  One seed in four leaves the brokers in peace and handles their data folders instead:
+kafka_folders.py.  Another one in four runs transactions and the log cleaner: kafka_transactions.py.
+"""
+
+import asyncio
+import sys
+from random import Random
+from typing import Any
+
+import click
+
+from scenarios import kafka as scenario
+from scenarios.kafka_clients import Pace
+from scenarios.kafka_group import Ways
+from scenarios.kafka_nemesis import FAULTS, FLUSHED_FAULTS, Weather
+from simulation.world import World
+from testbeds import campaign
+from testbeds.campaign import seed_options
+from testbeds.kafka_cluster import NODES, Shape, SimulatedCluster, name_of, watch
+from testbeds.kafka_folders import judge_folders
+from testbeds.kafka_transactions import judge_transactions
+
+UNTIL_S = 600.0
+AT_THE_FOLDERS = WITH_TRANSACTIONS = 0.25
+LONGEST_S = 12.0  # after which no further fault begins: a seed takes no more than two seconds of a quiet machine
+STALL_S = 0.05, 0.3  # of an fsync now and then; a slow disk's stall is this many times longer
+
+
+def drawn_plan(random: Random, flushed: bool) -> scenario.Plan:
+    """How hard this seed pushes."""
+    faults = FAULTS + FLUSHED_FAULTS if flushed else FAULTS
+    return scenario.Plan(
+        partitions=random.choice((1, 2)),
+        producers=4,
+        consumers=random.choice((1, 2)),
+        pace=Pace(
+            think_s=random.choice(((0.005, 0.05), (0.02, 0.2))),
+            batch_records=random.choice((1, 3)),
+            produce_timeout_ms=random.choice((300, 1500)),
+            answer_s=random.choice((0.8, 2.0)),
+        ),
+        weather=Weather(
+            faults=tuple(random.sample(faults, random.randint(2, 6))),
+            flushed=flushed,
+            strikes=random.randint(3, 7),
+            between_s=random.choice(((0.05, 0.3), (0.1, 1.0))),
+            lasts_s=random.choice(((0.05, 0.5), (0.1, 1.5), (1.0, 3.0))),
+            overlap=random.choice((0.0, 0.3, 0.8)),
+            most_s=LONGEST_S,
+        ),
+        group=Ways(
+            members=random.choice((2, 3)),
+            static=random.random() < 0.3,
+            session_s=random.choice((0.8, 2.0)),
+            rebalance_s=random.choice((0.5, 1.5)),
+            between_s=random.choice(((0.3, 1.5), (1.0, 4.0))),
+        ),
+    )
+
+
+async def kafka_run(world: World, plan: scenario.Plan, shape: Shape) -> scenario.Report:
+    """One seed.  Raises Violated, or what the invariants raise."""
+    world.note(f"plan {plan}")
+    cluster = SimulatedCluster(world, shape)
+    for node in NODES:
+        world.host(name_of(node)).disk.options.stall_s = STALL_S
+        cluster.start(node)
+    running = asyncio.create_task(scenario.run(cluster, plan, world.random("scenario")))
+    watching = asyncio.create_task(watch(cluster))
+    ends: list[asyncio.Task[Any]] = [watching, running]
+    try:
+        await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
+        if watching.done():
+            watching.result()
+        report = await running
+    finally:
+        for task in ends:
+            task.cancel()
+        await asyncio.gather(*ends, return_exceptions=True)
+    world.note(f"report {report}")
+    return report
+
+
+async def judge_kafka(world: World) -> object:
+    """What the runner runs: at the top of a module, as it goes to other processes."""
+    course = world.random("course").random()
+    if course >= 1 - WITH_TRANSACTIONS:
+        return await judge_transactions(world)
+    if course < AT_THE_FOLDERS:
+        return await judge_folders(world)
+    flushed = world.random("profile").random() < 0.5
+    plan = drawn_plan(world.random("plan"), flushed)
+    return await kafka_run(world, plan, Shape(world.random("shape"), flushed))
+
+
+async def judge_only_transactions(world: World) -> object:
+    """Run a seed with transactions.  It stands here so that workers import campaign.py, which mutes the logs."""
+    return await judge_transactions(world)
+
+
+@click.command()
+@seed_options(200)
+@click.option("--transactions", is_flag=True, help="Run transactional workers and the log cleaner in every seed.")
+def kafka(transactions: bool = False, **seeds: Any) -> None:
+    """Crashes, power failures, pauses, cuts, slow disks, drifting clocks, rolling restarts, data folders that are missing or
+    put back; and every log read back."""
+    if transactions:
+        sys.exit(campaign.run("kafka --transactions", judge_only_transactions, until=UNTIL_S, **seeds))
+    sys.exit(campaign.run("kafka", judge_kafka, until=UNTIL_S, **seeds))
