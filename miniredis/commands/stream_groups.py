@@ -57,7 +57,7 @@ def seen_consumer(db: Database, key: bytes, group: Group, name: bytes) -> Consum
 
 
 def log_delivery(db: Database, key: bytes, group: Group, entry_id: StreamId, delivery: Delivery) -> None:
-    """Write to the log that an entry is pending, and where the group stands."""
+    """Write to the log that an entry is pending, and the group's last id."""
     if db.engine.propagate_to is not None:
         request = (
             b"XCLAIM", key, group.name, delivery.consumer.name, b"0", format_id(entry_id), b"TIME", b"%d" % delivery.at_ms,
@@ -67,7 +67,7 @@ def log_delivery(db: Database, key: bytes, group: Group, entry_id: StreamId, del
 
 
 def log_position(db: Database, key: bytes, group: Group) -> None:
-    """Write to the log where the group stands."""
+    """Write the group's last id to the log."""
     position = (format_id(group.last_id), b"ENTRIESREAD", b"%d" % group.entries_read)
     db.engine.propagate(db.index, (b"XGROUP", b"SETID", key, group.name, *position))
 

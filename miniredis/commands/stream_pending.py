@@ -38,7 +38,7 @@ def xack(db: Database, key: bytes, name: bytes, *id_texts: bytes) -> int:
         return 0
     group, acknowledged = stream.groups[name], 0
     # An invalid id must stop the command before its first change.
-    for entry_id in [parse_id(text) for text in id_texts]:
+    for entry_id in [*map(parse_id, id_texts)]:
         acknowledged += group.acknowledge(entry_id)
     if acknowledged:
         db.metadata_changed(key, None, acknowledged)

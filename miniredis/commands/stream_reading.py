@@ -87,6 +87,21 @@ def _parse(session: Session, name: str, words: tuple[bytes, ...]) -> Reading:
     return reading
 
 
+_REMEMBERED: dict[tuple[bytes, ...], Reading] = {}
+"""The parsed arguments of recent XREADGROUP requests.  A consumer sends the same request again and again."""
+REMEMBERED_MAX, REMEMBERED_WORDS_MAX, REMEMBERED_BYTES_MAX = 1024, 32, 512
+
+
+def _parse_and_remember(session: Session, words: tuple[bytes, ...]) -> Reading:
+    """Read the arguments of XREADGROUP, and remember the result if they are short.  Raises RedisError."""
+    reading = _parse(session, "xreadgroup", words)
+    if len(words) <= REMEMBERED_WORDS_MAX and sum(map(len, words)) <= REMEMBERED_BYTES_MAX:
+        if len(_REMEMBERED) >= REMEMBERED_MAX:
+            _REMEMBERED.clear()
+        _REMEMBERED[words] = reading
+    return reading
+
+
 def stream_keys(request: Request) -> Request:
     """Return the keys of XREAD or XREADGROUP: the first half of the words after STREAMS.
 
@@ -145,7 +160,9 @@ def _position(db: Database, key: bytes, id_text: bytes) -> StreamId:
 def xreadgroup(session: Session, *words: bytes) -> Any:
     """Deliver new entries to a consumer of a group (id `>`), or its pending entries again.  O(N) in the entries returned."""
     # Check every stream before anything is delivered.
-    db, reading = session.database, _parse(session, "xreadgroup", words)
+    db, reading = session.database, _REMEMBERED.get(words)
+    if reading is None or session.in_script:  # a script may not use BLOCK
+        reading = _parse_and_remember(session, words)
     if reading.group is None:
         raise RedisError("ERR Missing GROUP option for XREADGROUP")
     sources = []
@@ -203,7 +220,7 @@ def _deliver_new(
 def _deliver_again(
     db: Database, stream: Stream, group: Group, consumer: Consumer, after: StreamId, count: int
 ) -> list[Any]:
-    """Return the pending entries of `consumer` after an id.  An entry that was deleted meanwhile has nil for its fields."""
+    """Return the pending entries of `consumer` after an id.  An entry that was deleted since has nil for its fields."""
     found: list[Any] = []
     for entry_id in islice(consumer.pending_ids.irange(after + 1), count):
         entry = stream.get(entry_id)

@@ -14,7 +14,7 @@ Source: Redis 7.2 `t_stream.c`.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 
 from sortedcontainers import SortedList
 
@@ -24,16 +24,50 @@ UNKNOWN = -1
 """The value of `Group.entries_read` if it cannot be computed, and of `Consumer.active_ms` before the first delivery."""
 
 GROUP_BYTES, CONSUMER_BYTES, PENDING_BYTES = 800, 600, 180  # of memory
+UNSORTED_MAX = 512
+
+
+@dataclass(slots=True, eq=False, kw_only=True)
+class PendingIds:
+    """The ids that are pending for a group or for a consumer.
+
+    Most entries are acknowledged soon after their delivery.  So new ids wait in a set, and are sorted only when a command
+    needs their order or when there are many.
+    """
+
+    _unsorted: set[StreamId] = field(default_factory=set)
+    _sorted: SortedList = field(default_factory=SortedList)
+
+    @property
+    def pending_ids(self) -> SortedList:
+        """The ids in ascending order.  The caller must not change this list."""
+        self._sort()
+        return self._sorted
+
+    def add_id(self, entry_id: StreamId) -> None:
+        self._unsorted.add(entry_id)
+        if len(self._unsorted) > UNSORTED_MAX:
+            self._sort()
+
+    def remove_id(self, entry_id: StreamId) -> None:
+        if entry_id in self._unsorted:
+            self._unsorted.remove(entry_id)
+        else:
+            self._sorted.remove(entry_id)
+
+    def _sort(self) -> None:
+        if self._unsorted:
+            self._sorted.update(self._unsorted)
+            self._unsorted.clear()
 
 
 @dataclass(slots=True, eq=False)
-class Consumer:
+class Consumer(PendingIds):
     """One member of a group.  It is a name and not a connection, so it outlives its client."""
 
     name: bytes
     seen_ms: int  # when it last asked for entries
     active_ms: int = UNKNOWN  # when it last got one
-    pending_ids: SortedList = field(default_factory=SortedList)
 
 
 @dataclass(slots=True)
@@ -46,7 +80,7 @@ class Delivery:
 
 
 @dataclass(slots=True, eq=False)
-class Group:
+class Group(PendingIds):
     """One consumer group of one stream."""
 
     name: bytes
@@ -54,15 +88,14 @@ class Group:
     entries_read: int = UNKNOWN  # how many entries the stream has ever had up to `last_id`
     consumers: dict[bytes, Consumer] = field(default_factory=dict)
     pending: dict[StreamId, Delivery] = field(default_factory=dict)
-    pending_ids: SortedList = field(default_factory=SortedList)  # the keys of `pending`, in order
 
     def deliver(self, entry_id: StreamId, delivery: Delivery) -> None:
         """Make an entry pending.  If it is pending already, its former consumer loses it."""
         if (former := self.pending.get(entry_id)) is None:
-            self.pending_ids.add(entry_id)
+            self.add_id(entry_id)
         else:
-            former.consumer.pending_ids.remove(entry_id)
-        delivery.consumer.pending_ids.add(entry_id)
+            former.consumer.remove_id(entry_id)
+        delivery.consumer.add_id(entry_id)
         self.pending[entry_id] = delivery
 
     def acknowledge(self, entry_id: StreamId) -> bool:
@@ -70,8 +103,8 @@ class Group:
         delivery = self.pending.pop(entry_id, None)
         if delivery is None:
             return False
-        self.pending_ids.remove(entry_id)
-        delivery.consumer.pending_ids.remove(entry_id)
+        self.remove_id(entry_id)
+        delivery.consumer.remove_id(entry_id)
         return True
 
     def remove_consumer(self, name: bytes) -> int:
@@ -89,7 +122,7 @@ class Group:
 
     def copy(self) -> Group:
         """Return an equal group that shares nothing with this one."""
-        consumers = {name: replace(consumer, pending_ids=SortedList()) for name, consumer in self.consumers.items()}
+        consumers = {name: Consumer(name, one.seen_ms, one.active_ms) for name, one in self.consumers.items()}
         copy = Group(self.name, self.last_id, self.entries_read, consumers)
         for entry_id, delivery in self.pending.items():
             copy.deliver(entry_id, Delivery(consumers[delivery.consumer.name], delivery.at_ms, delivery.count))

@@ -146,8 +146,10 @@ class Stream:
             ids, entries = block.read()
             low = bisect_left(ids, start)
             high = len(ids) if block.last_id <= end else bisect_right(ids, end, low)
-            if high > low + count:
+            if high >= low + count:
                 high = low + count
+                if not found:  # one block holds all that is wanted
+                    return ids[low:high], entries[low:high]
             found_ids += ids[low:high]
             found += entries[low:high]
             count -= high - low
@@ -246,7 +248,7 @@ class Stream:
 
     def advance(self, group: Group, entry_id: StreamId) -> None:
         """Move `group` to `entry_id`, which is the next entry after its last id."""
-        if group.entries_read != UNKNOWN and not self._has_gap_from(entry_id):
+        if group.entries_read != UNKNOWN and not (self.max_deleted_id and self._has_gap_from(entry_id)):
             group.entries_read += 1
         elif self.entries_added:
             group.entries_read = self.entries_up_to(entry_id)
