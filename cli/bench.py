@@ -1,4 +1,4 @@
-"""`mini bench redis`: ours beside the real server, in one run."""
+"""`mini bench ...`: each command measures one of our servers beside the real one, in the same run."""
 
 import json
 from dataclasses import replace
@@ -15,12 +15,14 @@ def bench() -> None:
 
 @bench.command()
 @click.option(
-    "--quick", is_flag=True, help="A fifth of the requests: a minute or two instead of ten, and wider errors."
+    "--quick", is_flag=True, help="Send a fifth of the requests.  It takes two minutes, and the figures are rough."
 )
-@click.option("--rounds", type=click.IntRange(min=1), help="How often each server has its turn (3).")
-@click.option("--json", "json_file", type=click.Path(dir_okay=False, path_type=Path), help="Keep every figure here.")
+@click.option("--rounds", type=click.IntRange(min=1), help="How often each server is measured (3).")
+@click.option(
+    "--json", "json_file", type=click.Path(dir_okay=False, path_type=Path), help="Write all figures to this file."
+)
 def redis(quick: bool, rounds: int | None, json_file: Path | None) -> None:
-    """redis-server, fakeredis, ours and a bare floor: rates, server CPU, bulk load and memory."""
+    """Measure miniredis, redis-server, fakeredis and a floor: rates, CPU, bulk load and memory."""
     from lab.benchmarks import redis as benchmark
     from lab.benchmarks import redis_tables
     from lab.peers import PeerMissing
@@ -38,18 +40,24 @@ def redis(quick: bool, rounds: int | None, json_file: Path | None) -> None:
 
 
 @bench.command()
-@click.option("--quick", is_flag=True, help="One round of a second a row: three minutes, and figures to the eye only.")
 @click.option(
-    "--rounds", type=click.IntRange(min=1), help="How often each server has its turn, one more not counted (3)."
+    "--quick",
+    is_flag=True,
+    help="Measure each row once for a second.  It takes three minutes, and the figures are rough.",
 )
+@click.option("--rounds", type=click.IntRange(min=1), help="How often each server is measured after its warm-up (3).")
 @click.option("--seconds", type=click.FloatRange(min=0.1), help="How long a row is measured (4).")
-@click.option("--rows", default="", help="Only these, comma between: full,100,10,1,small,consume,latency,3-full ...")
-@click.option("--servers", default="", help="Only these, comma between: kafka,mini,floor.")
-@click.option("--json", "json_file", type=click.Path(dir_okay=False, path_type=Path), help="Keep every figure here.")
+@click.option(
+    "--rows", default="", help="Only these, separated by commas: full,100,10,1,small,consume,latency,3-full ..."
+)
+@click.option("--servers", default="", help="Only these, separated by commas: kafka,mini,floor.")
+@click.option(
+    "--json", "json_file", type=click.Path(dir_okay=False, path_type=Path), help="Write all figures to this file."
+)
 def kafka(
     quick: bool, rounds: int | None, seconds: float | None, rows: str, servers: str, json_file: Path | None
 ) -> None:
-    """Apache Kafka, ours and a bare floor: rates, broker CPU, latencies, start and memory; one broker and three."""
+    """Measure minikafka, Apache Kafka and a floor, with one broker and three: rates, CPU, latency, start and memory."""
     from lab.benchmarks import kafka as benchmark
     from lab.benchmarks import kafka_servers, kafka_tables
     from lab.peers import PeerMissing
@@ -68,10 +76,10 @@ def kafka(
 
 
 @bench.command("kafka-transactions")
-@click.option("--rounds", default=3, type=click.IntRange(min=1), help="How often each server has its turn (3).")
+@click.option("--rounds", default=3, type=click.IntRange(min=1), help="How often each server is measured (3).")
 @click.option("--seconds", default=2.0, type=click.FloatRange(min=0.1), help="How long a row is measured (2).")
 def kafka_transactions(rounds: int, seconds: float) -> None:
-    """Apache Kafka and ours: transactions a second, the speed of compaction, and a produce beside it."""
+    """Measure transactions and compaction in minikafka and Apache Kafka."""
     from lab.benchmarks import kafka_transactions as benchmark
     from lab.peers import PeerMissing
 
@@ -82,18 +90,24 @@ def kafka_transactions(rounds: int, seconds: float) -> None:
 
 
 @bench.command()
-@click.option("--quick", is_flag=True, help="One round of a second a row: three minutes, and figures to the eye only.")
 @click.option(
-    "--rounds", type=click.IntRange(min=1), help="How often each broker has its turn, one more not counted (3)."
+    "--quick",
+    is_flag=True,
+    help="Measure each row once for a second.  It takes three minutes, and the figures are rough.",
 )
+@click.option("--rounds", type=click.IntRange(min=1), help="How often each broker is measured after its warm-up (3).")
 @click.option("--seconds", type=click.FloatRange(min=0.1), help="How long a row is measured (4).")
-@click.option("--rows", default="", help="Only these, comma between: transient,kept-100,drain,fanout,topic,restart ...")
-@click.option("--servers", default="", help="Only these, comma between: RabbitMQ,mini,floor.")
-@click.option("--json", "json_file", type=click.Path(dir_okay=False, path_type=Path), help="Keep every figure here.")
+@click.option(
+    "--rows", default="", help="Only these, separated by commas: transient,kept-100,drain,fanout,topic,restart ..."
+)
+@click.option("--servers", default="", help="Only these, separated by commas: RabbitMQ,mini,floor.")
+@click.option(
+    "--json", "json_file", type=click.Path(dir_okay=False, path_type=Path), help="Write all figures to this file."
+)
 def rabbit(
     quick: bool, rounds: int | None, seconds: float | None, rows: str, servers: str, json_file: Path | None
 ) -> None:
-    """RabbitMQ, ours and a bare floor: rates, broker CPU, latency, connections, start, memory and restart."""
+    """Measure minirabbit, RabbitMQ and a floor: rates, CPU, latency, connections, start, memory and restart."""
     from lab.benchmarks import rabbit as benchmark
     from lab.benchmarks import rabbit_tables
     from lab.peers import PeerMissing
@@ -112,12 +126,16 @@ def rabbit(
 
 
 @bench.command()
-@click.option("--quick", is_flag=True, help="One round of a fifth: two minutes, and figures to the eye only.")
-@click.option("--rounds", type=click.IntRange(min=1), help="How often each has its turn (3).")
-@click.option("--sections", default="", help="Only these, comma between: one key,many keys,redis-server,attack ...")
-@click.option("--json", "json_file", type=click.Path(dir_okay=False, path_type=Path), help="Keep every figure here.")
+@click.option("--quick", is_flag=True, help="Run one short round.  It takes two minutes, and the figures are rough.")
+@click.option("--rounds", type=click.IntRange(min=1), help="How often each is measured (3).")
+@click.option(
+    "--sections", default="", help="Only these, separated by commas: one key,many keys,redis-server,attack ..."
+)
+@click.option(
+    "--json", "json_file", type=click.Path(dir_okay=False, path_type=Path), help="Write all figures to this file."
+)
 def ratelimit(quick: bool, rounds: int | None, sections: str, json_file: Path | None) -> None:
-    """Our limiters beside limits, throttled-py and pyrate-limiter: in process, over Redis, under attack."""
+    """Measure our limiters, limits, throttled-py and pyrate-limiter: in process, over Redis and under attack."""
     from lab.benchmarks import ratelimit as benchmark
     from lab.benchmarks import ratelimit_tables
 
@@ -132,21 +150,23 @@ def ratelimit(quick: bool, rounds: int | None, sections: str, json_file: Path | 
 
 @bench.command()
 @click.option(
-    "--wall", is_flag=True, help="Waiting for the disk counts, too; on a busy machine so does everybody else."
+    "--wall", is_flag=True, help="Measure elapsed time, which includes waiting for the disk and for other processes."
 )
 def slices(wall: bool) -> None:
-    """For how long one callback holds a broker's loop: 1,000 partitions made, led, recovered, deleted; large snapshots."""
+    """Measure the longest callbacks of a Kafka broker with 1,000 partitions and large snapshots."""
     from cli import kafka_slices
 
     kafka_slices.run(wall)
 
 
 @bench.command()
-@click.option("--rounds", default=9, show_default=True, type=click.IntRange(min=1), help="How often each has its turn.")
-@click.option("--seconds", default=1, show_default=True, type=click.IntRange(min=1), help="The length of one turn.")
-@click.option("--rows", default="", help="Only these, with commas between: small,varied,tls,large,tcp,slow,crowd.")
+@click.option("--rounds", default=9, show_default=True, type=click.IntRange(min=1), help="How often each is measured.")
+@click.option(
+    "--seconds", default=1, show_default=True, type=click.IntRange(min=1), help="The length of one measurement."
+)
+@click.option("--rows", default="", help="Only these, separated by commas: small,varied,tls,large,tcp,slow,crowd.")
 def lb(rounds: int, seconds: int, rows: str) -> None:
-    """The load balancer beside haproxy, nginx and a bare floor; with a slow backend; and in a crowd."""
+    """Measure the load balancer, haproxy, nginx and a floor, also with a slow backend and with many connections."""
     from lab.benchmarks import lb as benchmark
     from lab.child import ChildError
     from lab.peers import PeerMissing
@@ -159,13 +179,13 @@ def lb(rounds: int, seconds: int, rows: str) -> None:
 
 
 @bench.command(context_settings={"show_default": True})
-@click.option("--rounds", default=5, type=click.IntRange(min=1), help="How often each has its turn.")
-@click.option("--seconds", default=2.0, type=click.FloatRange(0.1, 600), help="The length of one turn.")
+@click.option("--rounds", default=5, type=click.IntRange(min=1), help="How often each is measured.")
+@click.option("--seconds", default=2.0, type=click.FloatRange(0.1, 600), help="The length of one measurement.")
 @click.option(
     "--keys", default=1_000_000, type=click.IntRange(min=1), help="The keys of the node whose start is timed."
 )
 def kv(rounds: int, seconds: float, keys: int) -> None:
-    """The key-value store beside miniredis and a bare floor; with a frozen node; and its start."""
+    """Measure the key-value store, miniredis and a floor, also with a frozen node; and time a start."""
     from lab.benchmarks import kv as benchmark
     from lab.child import ChildError
     from lab.peers import PeerMissing
@@ -180,7 +200,7 @@ Named = TypeVar("Named")
 
 
 def named(wanted: str, known: dict[str, Named], option: str) -> list[Named]:
-    """Those of `known` that `wanted` names, all when it names none.  Raises click.BadParameter."""
+    """Return the values of `known` that `wanted` names, or all if it names none.  Raises click.BadParameter."""
     names = [name.strip() for name in wanted.split(",") if name.strip()] or list(known)
     if unknown := [name for name in names if name not in known]:
         raise click.BadParameter(f"{', '.join(unknown)}; there are {', '.join(known)}", param_hint=option)

@@ -1,7 +1,7 @@
 """`mini chaos run DRILL`: a scenario against real processes.
 
-Which drills there are is said by the lab, a module for each server; each has DRILLS, run(), report_lines(), and the names
-of those options below that mean something to it.
+The drills are in modules of lab/, each with DRILLS, run() and report_lines().  SERVERS says which options each module
+takes.
 """
 
 import sys
@@ -44,7 +44,7 @@ def chaos() -> None:
 
 @chaos.command("list")
 def list_drills() -> None:
-    """What can be run."""
+    """List the drills."""
     for name, (_, drill) in DRILLS.items():
         click.echo(f"{name:26} {drill.doc}")
 
@@ -54,14 +54,14 @@ def list_drills() -> None:
 @click.option(
     "--rounds",
     type=click.IntRange(min=1),
-    help="How many faults (redis, rabbit, kv, lb); the drill's own number without it.",
+    help="The number of faults (redis, rabbit, kv, lb).  Each drill has its own default.",
 )
-@click.option("--seconds", type=click.FloatRange(min=1), help="For how long faults begin (kafka); 120 without it.")
-@click.option("--outage", type=float, help="Seconds that a partition may take nothing (kafka); 5 without it.")
-@click.option("--seed", default=1, show_default=True, help="Fixes what is written and whom we strike.")
-@click.option("--real", is_flag=True, help="Against Debian's server (redis, rabbit): shows that the checker is fair.")
+@click.option("--seconds", type=click.FloatRange(min=1), help="How long to cause faults (kafka).  [default: 120]")
+@click.option("--outage", type=float, help="The seconds that a partition may be unavailable (kafka).  [default: 5]")
+@click.option("--seed", default=1, show_default=True, help="Decides the workload and the targets of faults.")
+@click.option("--real", is_flag=True, help="Use the real server (redis, rabbit), to show that the checker is fair.")
 def run(drill: str, seed: int, **options: Any) -> None:
-    """Run one drill, and report what was acknowledged, lost, and out of reach."""
+    """Run one drill, and report what was acknowledged, what was lost, and how long the server was unavailable."""
     lab, chosen = DRILLS[drill]
     given = {name: value for name, value in options.items() if value}
     for name in given:

@@ -1,7 +1,6 @@
-"""`mini kafka ...`: start a broker or a cluster, and the tools that ask one.
+"""`mini kafka ...`: the commands that start brokers, and the tools that talk to them.
 
-Named and answered as Kafka's own shell scripts, with words instead of dashes: `kafka-topics.sh --create --topic t` is
-`mini kafka topics create t`.
+The tools follow Kafka's shell scripts: `kafka-topics.sh --create --topic t` is `mini kafka topics create t`.
 """
 
 import sys
@@ -54,8 +53,7 @@ def kafka() -> None:
 def start(argv: tuple[str, ...]) -> None:
     """Start a node in the foreground: broker, controller, or both.
 
-    Its arguments are handed to minikafka as they stand: kafka-server-start's way of naming properties is not click's, and
-    the table of properties, `--help` included, is the server's.
+    The arguments follow kafka-server-start, so minikafka reads them itself, including `--help`.
     """
     node = import_module("minikafka.main")
     sys.exit(node.main(list(argv)))

@@ -1,4 +1,4 @@
-"""What the tools of `mini kafka` share: the option that says where the cluster is, and how failures are told.
+"""What the tools of `mini kafka` share: the option `--bootstrap-server`, and the reporting of failures.
 
 Exit codes: 0 done, 1 the cluster refused or cannot be reached, 2 the command line makes no sense, 130 Ctrl-C.
 """
@@ -19,11 +19,11 @@ Command = TypeVar("Command", bound=Callable[..., Any])
 
 INTERRUPTED = 130
 PATIENCE_S = 3.0
-"""How long a topic may take to appear: it may have been created a moment ago, or by the asking."""
+"""How long to wait for a topic.  It may have been created a moment ago, or by our own request."""
 
 
 def addresses(text: str) -> list[Address]:
-    """host:port, several with commas between, for an option's `type`."""
+    """Parse an option's list of host:port, separated by commas."""
     try:
         return parse_bootstrap(text)
     except ValueError as error:
@@ -31,7 +31,7 @@ def addresses(text: str) -> list[Address]:
 
 
 def setting(text: str) -> tuple[str, str]:
-    """key=value, for an option's `type`."""
+    """Parse an option's key=value."""
     key, equals, value = text.partition("=")
     if not key or not equals:
         raise click.BadParameter(f"{text!r} is not key=value")
@@ -39,7 +39,7 @@ def setting(text: str) -> tuple[str, str]:
 
 
 def bootstrap_option(command: Command) -> Command:
-    """`--bootstrap-server`, the same for all."""
+    """Add the option `--bootstrap-server` to a command."""
     option = click.option(
         "--bootstrap-server",
         "bootstrap",
@@ -53,7 +53,7 @@ def bootstrap_option(command: Command) -> Command:
 
 
 def with_cluster(bootstrap: list[Address], work: Callable[[Cluster], Awaitable[T]], *, auto_create: bool = False) -> T:
-    """What `work` returns, given a cluster.  Failures end the program with a line on stderr."""
+    """Connect to the cluster and return the result of `work`.  A failure ends the program with a line on stderr."""
 
     async def run() -> T:
         cluster = Cluster(
@@ -75,5 +75,5 @@ def with_cluster(bootstrap: list[Address], work: Callable[[Cluster], Awaitable[T
 
 
 def text_of(error: KafkaError) -> str:
-    """The error's name, so that it can be looked up, and what the broker says about it."""
+    """Return the name of an error and the broker's message."""
     return f"{error.code.name}: {error}"

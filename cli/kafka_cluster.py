@@ -1,6 +1,6 @@
 """`mini kafka cluster --brokers 3`: several nodes on this machine, as child processes.
 
-One stops in the order in which it would be done in earnest: one node after the other, each handing over what it leads.
+They stop one after the other, as in production, so that each can hand over the partitions that it leads.
 """
 
 import signal
@@ -33,7 +33,11 @@ Examples:
 @click.command(epilog=EPILOG)
 @click.option("--brokers", type=click.IntRange(1, 9), default=3, show_default=True, help="How many nodes.")
 @click.option(
-    "--base-port", type=click.IntRange(1, 65500), default=9092, show_default=True, help="Of the first; each takes two."
+    "--base-port",
+    type=click.IntRange(1, 65500),
+    default=9092,
+    show_default=True,
+    help="The first node's port.  Each node takes two.",
 )
 @click.option(
     "--data",
@@ -43,7 +47,7 @@ Examples:
     help="The folder of their data and logs.",
 )
 @click.option(
-    "--override", "overrides", type=setting, metavar="KEY=VALUE", multiple=True, help="A property for all of them."
+    "--override", "overrides", type=setting, metavar="KEY=VALUE", multiple=True, help="A property for all nodes."
 )
 def cluster(brokers: int, base_port: int, data: Path, overrides: tuple[tuple[str, str], ...]) -> None:
     """Start several nodes, say where they listen, and stop them on Ctrl-C."""
@@ -79,7 +83,7 @@ def cluster(brokers: int, base_port: int, data: Path, overrides: tuple[tuple[str
 
 
 def run(children: list[Child], base_port: int, data: Path, ending: threading.Event) -> int:
-    """Start, wait, watch; returns the exit code."""
+    """Start the nodes and watch them until `ending` is set.  Returns the exit code."""
     ports = [port_of(base_port, number) for number in range(1, len(children) + 1)]
     for child in children:
         child.start()
@@ -108,7 +112,7 @@ def run(children: list[Child], base_port: int, data: Path, ending: threading.Eve
 
 
 def stop(children: list[Child]) -> None:
-    """One after the other; a second Ctrl-C ends the rest at once."""
+    """Stop the nodes one after the other.  A second Ctrl-C kills the rest."""
     try:
         for child in reversed(children):
             if child.running:

@@ -44,7 +44,7 @@ Examples:
 
 
 def entity_options(command: Command) -> Command:
-    """Whose settings, in the long way and in the short."""
+    """Add the options that choose a topic, a broker or a group."""
     for option in reversed(
         [
             click.option(
@@ -71,7 +71,7 @@ def entity(
     broker_defaults: bool,
     group: str | None,
 ) -> tuple[str, str | None]:
-    """The type, and the name: "" for all brokers, None for every one there is.  Raises click.UsageError."""
+    """Return the chosen type and name.  The name is "" for broker defaults, and None for all.  Raises click.UsageError."""
     said: list[tuple[str, str | None]] = [
         (kind, name) for kind, name in (("topics", topic), ("brokers", broker), ("groups", group)) if name is not None
     ]
@@ -90,15 +90,15 @@ def entity(
 
 @click.group(epilog=EPILOG)
 def configs() -> None:
-    """Settings of topics, brokers and groups."""
+    """Show and change the settings of topics, brokers and groups."""
 
 
 @configs.command()
 @bootstrap_option
 @entity_options
-@click.option("--all", "show_all", is_flag=True, help="Also what was never changed.")
+@click.option("--all", "show_all", is_flag=True, help="Also show the settings that were never changed.")
 def describe(bootstrap: list[Address], show_all: bool, **who: str | bool | None) -> None:
-    """Show settings with where each comes from."""
+    """Show settings, and where each comes from."""
     kind, name = entity(**who)  # type: ignore[arg-type]
 
     async def work(cluster: Cluster) -> None:
@@ -116,9 +116,9 @@ def describe(bootstrap: list[Address], show_all: bool, **who: str | bool | None)
 @bootstrap_option
 @entity_options
 @click.option("--add-config", metavar="K=V,K=[V,V],...", default="", help="Settings to set.")
-@click.option("--delete-config", metavar="K,K,...", default="", help="Settings to go back to what they are without.")
+@click.option("--delete-config", metavar="K,K,...", default="", help="Settings to reset to their defaults.")
 def alter(bootstrap: list[Address], add_config: str, delete_config: str, **who: str | bool | None) -> None:
-    """Change settings while everything runs."""
+    """Change settings while the cluster runs."""
     kind, name = entity(**who)  # type: ignore[arg-type]
     if name is None:
         raise click.UsageError("--entity-name or --entity-default must say whose settings")
@@ -139,7 +139,7 @@ def alter(bootstrap: list[Address], add_config: str, delete_config: str, **who: 
 
 
 def pairs(text: str) -> list[tuple[str, str]]:
-    """`a=1,b=[2,3]` as [("a", "1"), ("b", "2,3")].  Raises click.BadParameter."""
+    """Parse `a=1,b=[2,3]` into [("a", "1"), ("b", "2,3")].  Raises click.BadParameter."""
     found: list[tuple[str, str]] = []
     rest = text.strip()
     while rest:
@@ -159,7 +159,7 @@ def pairs(text: str) -> list[tuple[str, str]]:
 
 
 async def names_of(cluster: Cluster, kind: str) -> list[str]:
-    """Every resource of a type that there is.  Raises KafkaError."""
+    """Return the names of all resources of a type.  Raises KafkaError."""
     if kind == "topics":
         await cluster.refresh()
         return sorted(cluster.topics)
@@ -176,7 +176,7 @@ def heading(kind: str, name: str, show_all: bool) -> str:
 
 
 def line_of(config: DescribeConfigsResponse.Resource.Config) -> str:
-    """name=value sensitive=... synonyms={SOURCE:name=value, ...}"""
+    """Return a setting as `name=value sensitive=... synonyms={SOURCE:name=value, ...}`."""
     value = "null" if config.is_sensitive or config.value is None else config.value
     synonyms = ", ".join(
         f"{SOURCES.get(each.source, 'UNKNOWN')}:{each.name}={'null' if config.is_sensitive else each.value}"

@@ -1,7 +1,7 @@
 """`mini kafka consume TOPIC`: records become lines, as with kafka-console-consumer.
 
-Alone it reads every partition and keeps nothing; with `--group` it shares them with the group's other members, and what
-it has read is committed, so that the next one goes on from there.
+Without `--group` it reads every partition and commits nothing.  With `--group` it shares the partitions with the other
+members and commits its offsets, so that the next consumer continues from there.
 """
 
 import asyncio
@@ -19,7 +19,7 @@ from minikafka.client.group_member import MemberSettings
 from minikafka.client.offsets import EARLIEST, LATEST
 
 POLL_S = 60.0
-"""How long to wait for records when nothing else ends it; news end it at once."""
+"""The longest wait of one poll.  A poll returns as soon as records arrive."""
 
 EPILOG = """
 \b
@@ -37,7 +37,7 @@ Examples:
 @click.option(
     "--from-beginning", is_flag=True, help="Begin at the oldest record; with --group, where it has no offset."
 )
-@click.option("--partition", type=click.IntRange(min=0), help="Read this one only.")
+@click.option("--partition", type=click.IntRange(min=0), help="Read only this partition.")
 @click.option("--offset", metavar="OFFSET", help="With --partition: earliest, latest, or a number.")
 @click.option("--group", metavar="NAME", help="Read as a member of this group.")
 @click.option("--instance-id", metavar="NAME", help="With --group: be a static member of this name.")
@@ -46,10 +46,10 @@ Examples:
     type=click.Choice(["range", "roundrobin"]),
     default="range",
     show_default=True,
-    help="With --group: how the members share.",
+    help="With --group: how partitions are assigned to members.",
 )
-@click.option("--max-messages", type=click.IntRange(min=1), help="End after so many.")
-@click.option("--timeout-ms", type=click.IntRange(min=1), help="End when nothing came for so long.")
+@click.option("--max-messages", type=click.IntRange(min=1), help="Stop after this many messages.")
+@click.option("--timeout-ms", type=click.IntRange(min=1), help="Stop if nothing arrives for this long.")
 @click.option(
     "--isolation-level",
     type=click.Choice(["read_committed", "read_uncommitted"]),
@@ -63,7 +63,7 @@ Examples:
 @click.option("--print-headers", is_flag=True)
 @click.option("--print-key", is_flag=True)
 @click.option(
-    "--key-separator", metavar="TEXT", default="\t", help="Between what is printed of a record.  [default: a tab]"
+    "--key-separator", metavar="TEXT", default="\t", help="The text between the printed fields.  [default: a tab]"
 )
 def consume(
     topic: str,
@@ -85,6 +85,7 @@ def consume(
     key_separator: str,
 ) -> None:
     """Print the records of TOPIC as they come; Ctrl-C ends."""
+    # Check the options, and choose what to print of each record.
     if offset is not None and partition is None:
         raise click.UsageError("--offset is one partition's: name it with --partition")
     if group is not None and partition is not None:
@@ -112,6 +113,7 @@ def consume(
         nonlocal count
         known = await cluster.topic(topic, PATIENCE_S)
         async with AsyncExitStack() as stack:
+            # Join the group, or choose the partitions here.
             consumer: Consumer
             if group is not None:
                 member = MemberSettings(assignors=(assignor,), instance_id=instance_id)
@@ -120,6 +122,7 @@ def consume(
                 consumer = await stack.enter_async_context(Consumer(cluster, settings))
                 partitions = range(len(known.partitions)) if partition is None else [partition]
                 await consumer.assign({(topic, index): start for index in partitions})
+            # Print records until the count or the timeout is reached.
             loop = asyncio.get_running_loop()
             while max_messages is None or count < max_messages:
                 most = 500 if max_messages is None else min(500, max_messages - count)
@@ -138,7 +141,7 @@ def consume(
 
 
 def begin(offset: str | None, from_beginning: bool) -> int:
-    """Where to start.  Raises click.BadParameter."""
+    """Return the offset at which reading starts.  Raises click.BadParameter."""
     if offset is None:
         return EARLIEST if from_beginning else LATEST
     if offset in ("earliest", "latest"):
@@ -149,13 +152,13 @@ def begin(offset: str | None, from_beginning: bool) -> int:
 
 
 def formatter(columns: list[tuple[bool, Callable[[Consumed], bytes]]], separator: bytes) -> Callable[[Consumed], bytes]:
-    """A record as a line of the wanted columns, in the order in which kafka-console-consumer prints them."""
+    """Return a function that formats the wanted columns of a record, in kafka-console-consumer's order."""
     wanted = [column for is_wanted, column in columns if is_wanted]
     return lambda record: separator.join([column(record) for column in wanted]) + b"\n"
 
 
 def headers_of(record: Consumed) -> bytes:
-    """name:value,name:value"""
+    """Return the headers of a record as `name:value,name:value`."""
     return b",".join(name.encode() + b":" + text(value) for name, value in record.headers) or b"NO_HEADERS"
 
 

@@ -1,4 +1,4 @@
-"""`mini kafka dump-log FILE...` and `mini kafka show Produce 9`: what stands on the disk, and how messages are read."""
+"""`mini kafka dump-log FILE...` prints Kafka's files, and `mini kafka show Produce 9` prints the code of a message."""
 
 from pathlib import Path
 
@@ -20,15 +20,15 @@ Examples:
 
 @click.command("dump-log", epilog=DUMP_EPILOG)
 @click.argument("names", metavar="[FILE]...", nargs=-1, type=click.Path(path_type=Path))
-@click.option("--files", metavar="FILE,...", default="", help="The same, with commas between, as Kafka's tool has it.")
-@click.option("--deep-iteration", "deep", is_flag=True, help="Also every record of each batch.")
-@click.option("--print-data-log", "print_data", is_flag=True, help="Also keys, values and headers.")
+@click.option("--files", metavar="FILE,...", default="", help="The files, separated by commas, as in Kafka's tool.")
+@click.option("--deep-iteration", "deep", is_flag=True, help="Also print every record of each batch.")
+@click.option("--print-data-log", "print_data", is_flag=True, help="Also print keys, values and headers.")
 @click.option("--offsets-decoder", "offsets", is_flag=True, help="The records are those of __consumer_offsets.")
-@click.option("--verify-index-only", "quiet", is_flag=True, help="Only what is wrong.")
+@click.option("--verify-index-only", "quiet", is_flag=True, help="Print only the faults.")
 def dump_log(names: tuple[Path, ...], files: str, deep: bool, print_data: bool, offsets: bool, quiet: bool) -> None:
-    """Print segments, indexes and snapshots, ours or Kafka's, and what is wrong with them.
+    """Print and check segments, indexes and snapshots, ours or Kafka's.
 
-    Exit code 1 when something is.
+    The exit code is 1 if a file is damaged.
     """
     paths = [*names, *(Path(each) for each in files.split(",") if each)]
     if not paths:

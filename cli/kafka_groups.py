@@ -119,7 +119,7 @@ class Topics:
             raise click.UsageError("either --topic, which may be repeated, or --all-topics")
 
     async def places(self, cluster: Cluster, committed: Iterable[Place]) -> list[Place]:
-        """Raises KafkaError for topics that are not there."""
+        """Return the chosen partitions.  Raises KafkaError if a topic does not exist."""
         if self.everything:
             return sorted(committed)
         found: list[Place] = []
@@ -140,14 +140,16 @@ class Topics:
 @click.option("--all-topics", is_flag=True, help="Every partition that the group has committed.")
 @click.option("--to-earliest", is_flag=True)
 @click.option("--to-latest", is_flag=True)
-@click.option("--to-current", is_flag=True, help="Where they are.")
+@click.option("--to-current", is_flag=True, help="Keep the committed offsets.")
 @click.option("--to-offset", type=click.IntRange(min=0))
 @click.option("--shift-by", type=int, help="Forward, or back if negative.")
 @click.option(
-    "--to-datetime", metavar="YYYY-MM-DDThh:mm:ss[.sss]", help="The first record not older; UTC unless it says."
+    "--to-datetime",
+    metavar="YYYY-MM-DDThh:mm:ss[.sss]",
+    help="Go to the first record from this time on.  The default zone is UTC.",
 )
-@click.option("--by-duration", metavar="PnDTnHnMnS", help="The first record younger than that.")
-@click.option("--execute", is_flag=True, help="Do it.")
+@click.option("--by-duration", metavar="PnDTnHnMnS", help="Go to the first record that is younger than this.")
+@click.option("--execute", is_flag=True, help="Commit the new offsets.")
 @click.option("--dry-run", is_flag=True, help="Show what would be done.  [default]")
 def reset_offsets(
     group: str,
@@ -165,6 +167,7 @@ def reset_offsets(
     dry_run: bool,
 ) -> None:
     """Move a group without members to other offsets: to read again, or to skip."""
+    # Check that the options name exactly one target.
     which = Topics(topics, all_topics)
     ways = [to_earliest, to_latest, to_current, to_offset is not None, shift_by is not None, to_datetime, by_duration]
     if sum(map(bool, ways)) != 1:
@@ -174,12 +177,14 @@ def reset_offsets(
     since_ms = moment_of(to_datetime) if to_datetime else ago(by_duration) if by_duration else None
 
     async def work(cluster: Cluster) -> None:
+        # A member would overwrite the new offsets, so the group must be empty.
         described = await admin.describe_group(cluster, group)
         if described.group_state not in INACTIVE:
             raise KafkaError(
                 ErrorCode.NON_EMPTY_GROUP,
                 f"offsets can only be reset while the group '{group}' is inactive; it is {described.group_state}",
             )
+        # Find the target of each partition, and keep it inside the log.
         committed = await admin.committed_offsets(cluster, group)
         places = await which.places(cluster, committed)
         await cluster.refresh(sorted({topic for topic, _ in places}))
@@ -198,6 +203,7 @@ def reset_offsets(
             shift = shift_by or 0
             wanted = {place: committed[place].offset + shift if place in committed else last[place] for place in places}
         wanted = {place: min(max(offset, first[place]), last[place]) for place, offset in wanted.items()}
+        # Commit, unless this is a dry run.
         if execute and wanted:
             await admin.commit_offsets(cluster, group, wanted)
         rows = [[group, topic, partition, offset] for (topic, partition), offset in sorted(wanted.items())]
@@ -236,7 +242,7 @@ def delete_offsets(group: str, bootstrap: list[Address], topics: tuple[str, ...]
         raise SystemExit(1)
 
 
-# -- what is shown ----------------------------------------------------------------------------------------------------
+# -- output -----------------------------------------------------------------------------------------------------------
 
 OFFSET_COLUMNS = [
     "GROUP", "TOPIC", "PARTITION", "CURRENT-OFFSET", "LOG-END-OFFSET", "LAG", "CONSUMER-ID", "HOST", "CLIENT-ID",
@@ -245,7 +251,7 @@ MEMBER_COLUMNS = ["GROUP", "CONSUMER-ID", "GROUP-INSTANCE-ID", "HOST", "CLIENT-I
 
 
 async def known_group(cluster: Cluster, name: str) -> admin.Group:
-    """Raises KafkaError(GROUP_ID_NOT_FOUND)."""
+    """Return the description of a group.  Raises KafkaError(GROUP_ID_NOT_FOUND)."""
     group = await admin.describe_group(cluster, name)
     if group.error_code or group.group_state == "Dead":
         raise KafkaError(ErrorCode.GROUP_ID_NOT_FOUND, f"Consumer group '{name}' does not exist.")
@@ -253,7 +259,7 @@ async def known_group(cluster: Cluster, name: str) -> admin.Group:
 
 
 async def offset_rows(cluster: Cluster, group: admin.Group) -> list[list[object]]:
-    """A row per partition that is committed or assigned."""
+    """Return a row for each partition that is committed or assigned."""
     committed = await admin.committed_offsets(cluster, group.group_id)
     readers = {place: member for member in group.members for place in decode_share(member.member_assignment)}
     places = sorted({*committed, *readers})
@@ -288,7 +294,7 @@ def member_rows(group: admin.Group) -> list[list[object]]:
 
 
 def share_text(share: Sequence[Place]) -> str:
-    """orders:0,1, payments:2"""
+    """Return partitions as text, such as `orders:0,1, payments:2`."""
     topics: dict[str, list[int]] = {}
     for topic, partition in sorted(share):
         topics.setdefault(topic, []).append(partition)
@@ -301,14 +307,14 @@ async def offsets_at(cluster: Cluster, places: Iterable[Place], when: int) -> di
 
 
 def print_table(head: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
-    """Columns as wide as what stands in them; "-" for nothing."""
+    """Print rows in aligned columns, with "-" for None."""
     lines = [list(head), *(["-" if cell is None else str(cell) for cell in row] for row in rows)]
     widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
     for line in lines:
         click.echo("  ".join(cell.ljust(width) for cell, width in zip(line, widths, strict=True)).rstrip())
 
 
-# -- what is said -----------------------------------------------------------------------------------------------------
+# -- parsing of options -----------------------------------------------------------------------------------------------
 
 
 def numbers_of(text: str) -> list[int]:
@@ -319,7 +325,7 @@ def numbers_of(text: str) -> list[int]:
 
 
 def moment_of(text: str) -> int:
-    """An ISO 8601 moment in ms.  Raises click.BadParameter."""
+    """Return an ISO 8601 time in milliseconds since 1970.  Raises click.BadParameter."""
     try:
         moment = datetime.fromisoformat(text)
     except ValueError as error:
@@ -330,7 +336,7 @@ def moment_of(text: str) -> int:
 
 
 def ago(text: str) -> int:
-    """The moment that lies an ISO 8601 duration in the past, in ms.  Raises click.BadParameter."""
+    """Return the time in ms that is an ISO 8601 duration before now.  Raises click.BadParameter."""
     days, _, clock = text.upper().removeprefix("P").partition("T")
     amounts: Mapping[str, timedelta] = {"D": timedelta(days=1)}
     of_clock = {"H": timedelta(hours=1), "M": timedelta(minutes=1), "S": timedelta(seconds=1)}

@@ -38,16 +38,16 @@ Examples:
 @click.command(epilog=EPILOG)
 @click.argument("topic")
 @bootstrap_option
-@click.option("--key-separator", metavar="TEXT", help="What stands before it is the record's key.")
+@click.option("--key-separator", metavar="TEXT", help="The part of a line before TEXT is the record's key.")
 @click.option("--null-marker", metavar="TEXT", help="A key or value of just this text is null.")
 @click.option("--header", "headers", type=setting, metavar="KEY=VALUE", multiple=True, help="A header of every record.")
-@click.option("--partition", type=click.IntRange(min=0), help="Write there, whatever the key.")
+@click.option("--partition", type=click.IntRange(min=0), help="Write to this partition, whatever the key is.")
 @click.option(
     "--acks",
     type=click.Choice(list(ACKS)),
     default="all",
     show_default=True,
-    help="Who must have a record before it counts as written.",
+    help="How many replicas must have a record before it is acknowledged.",
 )
 @click.option(
     "--codec",
@@ -62,14 +62,18 @@ Examples:
     help="Number batches, so that none is written twice.  [default: with --acks all]",
 )
 @click.option(
-    "--linger-ms", type=click.IntRange(min=0), default=5, show_default=True, help="How long a record waits for company."
+    "--linger-ms",
+    type=click.IntRange(min=0),
+    default=5,
+    show_default=True,
+    help="How long a batch waits for more records.",
 )
 @click.option(
     "--batch-size",
     type=click.IntRange(min=1),
     default=16384,
     show_default=True,
-    help="Bytes at which a batch leaves at once.",
+    help="A batch of this many bytes is sent at once.",
 )
 @click.option(
     "--request-timeout-ms",
@@ -101,6 +105,7 @@ def produce(
     delivery_timeout_ms: int,
 ) -> None:
     """Write lines from the input to TOPIC, a record each."""
+    # Turn the options into the producer's settings.
     everyone = ACKS[acks] == -1
     if idempotent and not everyone:
         raise click.UsageError("--idempotent needs --acks all: the log that counts the batches must not be lost")
@@ -124,6 +129,7 @@ def produce(
             failures[text_of(error)] = failures.get(text_of(error), 0) + 1
 
     async def work(cluster: Cluster) -> None:
+        # Send each line without waiting for its answer.  Leaving the block waits for all answers.
         await cluster.topic(topic, PATIENCE_S)
         async with Producer(cluster, SystemClock(), settings) as producer:
             number = 0
@@ -133,7 +139,7 @@ def produce(
                     try:
                         key, value = parted(line, separator, number)
                     except click.ClickException:
-                        await producer.flush()  # what came before it
+                        await producer.flush()  # the earlier lines are still written
                         raise
                     promise = await producer.send(
                         topic,
@@ -152,7 +158,7 @@ def produce(
 
 
 def parted(line: bytes, separator: bytes | None, number: int) -> tuple[bytes | None, bytes]:
-    """Key and value of a line.  Raises click.ClickException for one without the separator, as Kafka does."""
+    """Return the key and value of a line.  Raises click.ClickException if the separator is missing, as Kafka does."""
     if separator is None:
         return None, line
     key, found, value = line.partition(separator)
@@ -162,7 +168,7 @@ def parted(line: bytes, separator: bytes | None, number: int) -> tuple[bytes | N
 
 
 async def pieces() -> AsyncIterator[list[bytes]]:
-    """The lines of the input as they come, some at a time, without their ends."""
+    """Yield lists of input lines as they arrive, without their line ends."""
     loop, news = asyncio.get_running_loop(), asyncio.Event()
     read_ahead: queue.Queue[list[bytes] | None] = queue.Queue(PIECES_AHEAD)
 
@@ -186,7 +192,7 @@ async def pieces() -> AsyncIterator[list[bytes]]:
 
 
 def lines_of_input() -> Iterator[list[bytes]]:
-    """Blocks until there is more."""
+    """Yield lists of input lines, and block while there are none."""
     read = reader()
     prompt = sys.stdin.isatty()
     rest = b""
@@ -204,9 +210,10 @@ def lines_of_input() -> Iterator[list[bytes]]:
 
 
 def reader() -> Callable[[], bytes]:
-    """Returns what has come, b"" at the end.
+    """Return a function that reads the next bytes of the input, or b"" at its end.
 
-    From the descriptor where there is one: Python cannot end while a thread holds the lock of `sys.stdin`.
+    It reads the file descriptor if there is one, because Python cannot exit while a thread holds the lock of
+    `sys.stdin`.
     """
     try:
         descriptor = sys.stdin.fileno()

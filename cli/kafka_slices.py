@@ -1,11 +1,11 @@
-"""`mini bench slices`: for how long a broker's event loop is held by one callback, while much is asked of it at once.
+"""`mini bench slices`: how long one callback blocks a broker's event loop during large jobs.
 
-    1,000 partitions made, led, described, kept within retention, recovered after a crash, closed, deleted
-    a cluster of 10,000 partitions kept as a snapshot, read from it, taken over by a new controller
+    1,000 partitions are created, led, described, checked for retention, recovered after a crash, closed and deleted
+    the metadata of 10,000 partitions is written as a snapshot, read back, and taken over by a new controller
 
-While one callback runs nobody else is served: no heartbeat goes out, no tick of Raft.  So each piece of work has a budget
-of some milliseconds.  Time is that of the loop's thread on the processor, so that a busy machine does not count, unless
---wall is given: then waiting for the disk counts, too.
+While a callback runs, no heartbeat is sent and Raft does not tick.  So each slice of work may take only some
+milliseconds.  The benchmark counts the CPU time of the loop's thread, which a busy machine does not change much.  With
+--wall, waiting for the disk counts too.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ TOPIC = "orders"
 IMAGE_PARTITIONS = 10_000
 REPLICAS = 3
 OWN = ("node_stages:", "image_stages:")
-"""Tasks that are this program's."""
+"""The names of the benchmark's own tasks."""
 
 
 @dataclass(frozen=True)
@@ -75,7 +75,7 @@ class Probe:
 
     @contextmanager
     def watching(self) -> Iterator[None]:
-        """asyncio's own debug mode times callbacks as well, but slows them down by its other checks."""
+        """Time every callback during a block.  asyncio's debug mode could do that, but its other checks are slow."""
         run, probe = asyncio.events.Handle._run, self
 
         def timed(handle: asyncio.events.Handle) -> None:
@@ -92,13 +92,13 @@ class Probe:
             asyncio.events.Handle._run = run  # type: ignore[method-assign]
 
     def worst(self) -> list[Slice]:
-        """The longest of those since the last call."""
+        """Return the longest callbacks since the last call."""
         slices, self.slices = self.slices, []
         return sorted(slices, key=lambda each: -each.milliseconds)[:SHOWN]
 
 
 def name_of(handle: asyncio.events.Handle) -> str:
-    """The function that is called back, or that goes on in a task."""
+    """Return the name of the function that a handle calls or resumes."""
     callback: Any = handle._callback  # type: ignore[attr-defined]
     task = getattr(callback, "__self__", None)
     if not isinstance(task, asyncio.Task):
@@ -112,7 +112,7 @@ def name_of(handle: asyncio.events.Handle) -> str:
 
 
 class Stage:
-    """A node on a real disk and this thread's loop, and what is asked of it."""
+    """A node on the real disk and on this thread's event loop."""
 
     def __init__(self, probe: Probe, folder: Path) -> None:
         self.probe = probe
@@ -142,7 +142,7 @@ class Stage:
         return node
 
     async def measure(self, title: str, work: Coroutine[Any, Any, Any]) -> Any:
-        """Do `work`, and a moment of what follows from it."""
+        """Time the callbacks during `work` and for a moment after it."""
         self.probe.worst()
         began = time.perf_counter()
         result = await asyncio.get_running_loop().create_task(work)
@@ -160,7 +160,7 @@ def report(title: str, slices: list[Slice]) -> None:
 
 
 async def node_stages(stage: Stage) -> None:
-    """From an empty folder to an empty cluster."""
+    """Measure the life of 1,000 partitions, from an empty folder to their deletion."""
     node = await stage.measure("started with nothing", stage.start("data"))
     assert node.broker is not None
     await stage.measure(f"{PARTITIONS:,} partitions made", create(node))
@@ -209,7 +209,7 @@ async def checkpoints(node: Node) -> None:
 
 
 def fill(node: Node) -> None:
-    """Twenty batches in each partition."""
+    """Append twenty batches to each partition."""
     assert node.broker is not None
     records = [Record(None, bytes(100))] * 10
     for partition in node.broker.partitions.values():
@@ -219,7 +219,7 @@ def fill(node: Node) -> None:
 
 
 async def described(node: Node) -> None:
-    """A client in another thread asks for all topics."""
+    """Ask for all topics, with a client in another thread."""
     answered: asyncio.Future[None] = asyncio.get_running_loop().create_future()
     loop, port = asyncio.get_running_loop(), node.port_of("PLAINTEXT")
 
@@ -235,7 +235,7 @@ async def described(node: Node) -> None:
 
 
 async def image_stages(stage: Stage) -> None:
-    """What a large image costs those who write it down, read it, and begin to decide."""
+    """Measure the writing and reading of a large image, and the start of a controller on it."""
     settings = controller_settings(OPTIONS.load(read_arguments(["--node.id", "1"]).given))
     image = large_image(settings)
     gc.freeze()
@@ -257,7 +257,7 @@ async def image_stages(stage: Stage) -> None:
 
 
 def large_image(settings: Any) -> MetadataImage:
-    """As after topics of 100 partitions each have been made."""
+    """Return an image with many topics of 100 partitions each."""
     from minikafka.wire.messages.controller import BrokerHeartbeatRequest, BrokerRegistrationRequest
 
     controller = Controller(MetadataImage(), settings, Random(1))
@@ -286,7 +286,7 @@ def large_image(settings: Any) -> MetadataImage:
 
 
 def run(wall: bool) -> None:
-    """All stages, one after the other."""
+    """Run all measurements and print their results."""
     logging.disable(logging.ERROR)
     gc.set_threshold(70_000, 20, 100)  # as minikafka/main.py
     probe = Probe(time.perf_counter if wall else time.thread_time)

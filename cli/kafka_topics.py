@@ -24,7 +24,7 @@ Examples:
 
 
 def assignment(text: str) -> list[list[int]]:
-    """Brokers of each partition: `1:2,2:3` places two partitions with two replicas each."""
+    """Parse the brokers of each partition: `1:2,2:3` places two partitions with two replicas each."""
     try:
         return [[int(broker) for broker in partition.split(":")] for partition in text.split(",")]
     except ValueError:
@@ -38,7 +38,7 @@ def topics() -> None:
 
 @topics.command("list")
 @bootstrap_option
-@click.option("--exclude-internal", is_flag=True, help="Leave out topics that Kafka made for itself.")
+@click.option("--exclude-internal", is_flag=True, help="Leave out Kafka's internal topics.")
 def list_topics(bootstrap: list[Address], exclude_internal: bool) -> None:
     """Print the names of all topics, one a line."""
 
@@ -54,11 +54,15 @@ def list_topics(bootstrap: list[Address], exclude_internal: bool) -> None:
 @topics.command()
 @click.argument("name")
 @bootstrap_option
-@click.option("--partitions", type=click.IntRange(min=1), help="How many.  [default: num.partitions of the brokers]")
+@click.option(
+    "--partitions",
+    type=click.IntRange(min=1),
+    help="The number of partitions.  [default: num.partitions of the brokers]",
+)
 @click.option(
     "--replication-factor",
     type=click.IntRange(1, 32767),
-    help="Replicas of each.  [default: default.replication.factor of the brokers]",
+    help="The replicas of each partition.  [default: default.replication.factor of the brokers]",
 )
 @click.option(
     "--replica-assignment",
@@ -74,7 +78,7 @@ def list_topics(bootstrap: list[Address], exclude_internal: bool) -> None:
     metavar="KEY=VALUE",
     help="A setting of the topic.  May be repeated.",
 )
-@click.option("--if-not-exists", is_flag=True, help="Be content when it is there already.")
+@click.option("--if-not-exists", is_flag=True, help="Do not fail if the topic exists.")
 def create(
     name: str,
     bootstrap: list[Address],
@@ -84,7 +88,7 @@ def create(
     configs: tuple[tuple[str, str], ...],
     if_not_exists: bool,
 ) -> None:
-    """Make a topic."""
+    """Create a topic."""
     if replica_assignment and (partitions or replication_factor):
         raise click.UsageError("--replica-assignment says how many partitions and replicas there are")
 
@@ -111,31 +115,35 @@ def create(
 @topics.command()
 @click.argument("names", metavar="[NAME]...", nargs=-1)
 @bootstrap_option
-@click.option("--if-exists", is_flag=True, help="Say nothing of topics that are not there.")
-@click.option("--exclude-internal", is_flag=True, help="Leave out topics that Kafka made for itself.")
+@click.option("--if-exists", is_flag=True, help="Ignore topics that do not exist.")
+@click.option("--exclude-internal", is_flag=True, help="Leave out Kafka's internal topics.")
 @click.option(
     "--under-replicated-partitions",
     "filters",
     multiple=True,
     flag_value="under-replicated",
-    help="Only those with a replica that is not in sync.",
+    help="Show only partitions with a replica that is not in sync.",
 )
 @click.option(
-    "--unavailable-partitions", "filters", multiple=True, flag_value="unavailable", help="Only those without a leader."
+    "--unavailable-partitions",
+    "filters",
+    multiple=True,
+    flag_value="unavailable",
+    help="Show only partitions without a leader.",
 )
 @click.option(
     "--under-min-isr-partitions",
     "filters",
     multiple=True,
     flag_value="under-min-isr",
-    help="Only those that refuse acks=all.",
+    help="Show only partitions that refuse acks=all.",
 )
 @click.option(
     "--at-min-isr-partitions",
     "filters",
     multiple=True,
     flag_value="at-min-isr",
-    help="Only those that would refuse it after one more loss.",
+    help="Show only partitions that would refuse acks=all after one more loss.",
 )
 @click.option(
     "--topics-with-overrides", is_flag=True, help="Only topics with settings of their own, without partitions."
@@ -171,9 +179,9 @@ def describe(
 @topics.command()
 @click.argument("name")
 @bootstrap_option
-@click.option("--partitions", type=click.IntRange(min=1), required=True, help="How many there shall be, all told.")
+@click.option("--partitions", type=click.IntRange(min=1), required=True, help="The new total number of partitions.")
 @click.option("--replica-assignment", type=assignment, metavar="1:2,2:3", help="Brokers of the added partitions.")
-@click.option("--if-exists", is_flag=True, help="Be content when there is no such topic.")
+@click.option("--if-exists", is_flag=True, help="Do not fail if the topic does not exist.")
 def alter(
     name: str,
     bootstrap: list[Address],
@@ -196,7 +204,7 @@ def alter(
 @topics.command()
 @click.argument("names", metavar="NAME...", nargs=-1, required=True)
 @bootstrap_option
-@click.option("--if-exists", is_flag=True, help="Be content when there is no such topic.")
+@click.option("--if-exists", is_flag=True, help="Do not fail if the topic does not exist.")
 def delete(names: tuple[str, ...], bootstrap: list[Address], if_exists: bool) -> None:
     """Delete topics and all their records."""
 
@@ -209,7 +217,7 @@ def delete(names: tuple[str, ...], bootstrap: list[Address], if_exists: bool) ->
 
 
 async def known_topics(cluster: Cluster, names: Sequence[str], if_exists: bool) -> list[Topic]:
-    """The named topics, or all; those that are not there are errors unless `if_exists`.  Raises KafkaError."""
+    """Return the named topics, or all.  Raises KafkaError for a missing one, unless `if_exists` is set."""
     errors = await cluster.refresh(names or None)
     for error in errors.values():
         if not (if_exists and error.code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION):
@@ -218,7 +226,7 @@ async def known_topics(cluster: Cluster, names: Sequence[str], if_exists: bool) 
 
 
 def headline(topic: Topic, configs: list[admin.Config]) -> str:
-    """The line of a topic, as kafka-topics prints it."""
+    """Return the line of a topic, as kafka-topics prints it."""
     own = ",".join(f"{each.name}={each.value}" for each in configs if each.config_source != DEFAULT_CONFIG)
     replicas = len(topic.partitions[0].replicas) if topic.partitions else 0
     return "\t".join(
@@ -233,7 +241,7 @@ def headline(topic: Topic, configs: list[admin.Config]) -> str:
 
 
 def line_of(topic: str, partition: Partition, cluster: Cluster, eligible: tuple[list[int], list[int]] | None) -> str:
-    """The line of a partition.  eligible: its eligible leader replicas, None where the brokers do not tell."""
+    """Return the line of a partition.  `eligible` is None if the brokers do not report eligible leader replicas."""
     elr, last_known_elr = ("N/A", "N/A") if eligible is None else map(numbers, eligible)
     return "\t".join(
         [
@@ -254,7 +262,7 @@ def numbers(brokers: list[int]) -> str:
 
 
 def matches(wanted: str, partition: Partition, cluster: Cluster, min_insync: int) -> bool:
-    """Whether a filter lets the partition through."""
+    """Return whether a partition passes the filter `wanted`."""
     least = min(min_insync, len(partition.replicas))
     return {
         "under-replicated": len(partition.isr) < len(partition.replicas),

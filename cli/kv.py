@@ -52,7 +52,7 @@ PORT = click.IntRange(0, 65500)
 
 
 @click.command(context_settings={"ignore_unknown_options": True, "show_default": True})
-@click.option("--nodes", type=click.IntRange(1, 32), default=5, help="How many.")
+@click.option("--nodes", type=click.IntRange(1, 32), default=5, help="The number of nodes.")
 @click.option("--http", type=PORT, default=8098, help="The first node's HTTP port; 0 lets the kernel choose all ports.")
 @click.option("--resp", type=PORT, default=7001, help="The first node's port for Redis clients.")
 @click.option("--peer", type=PORT, default=7101, help="The first node's port for other nodes.")

@@ -27,7 +27,7 @@ def admin_options(function: Callable[..., None]) -> Callable[..., None]:
 
 
 def ask(method: str, *path: str, admin: str, password: str) -> Status:
-    """Call the admin API, and return the balancer's status behind the call.  Raises ClickException."""
+    """Call the admin API, and return the balancer's status after the call.  Raises ClickException."""
     address = f"127.0.0.1:{admin}" if admin.isdecimal() else admin.removeprefix("http://").rstrip("/")
     credentials = {"Authorization": b"Basic " + base64.b64encode(f"admin:{password}".encode())} if password else {}
     try:

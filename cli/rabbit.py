@@ -50,8 +50,8 @@ def rabbit() -> None:
 def start(argv: tuple[str, ...]) -> None:
     """Start a server in the foreground.
 
-    Its arguments are handed to minirabbit as they stand: the names of rabbitmq.conf have dots and variable parts, and the
-    table of settings, `--help` included, is the server's.
+    The names in rabbitmq.conf have dots and variable parts, so minirabbit reads the arguments itself, including
+    `--help`.
     """
     server = import_module("minirabbit.main")  # only now: `mini --help` need not wait for it
     sys.exit(server.main(list(argv)))

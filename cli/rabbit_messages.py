@@ -26,11 +26,11 @@ Command = TypeVar("Command", bound=Callable[..., Any])
 
 INTERRUPTED = 130
 WINDOW = 1000
-"""Messages on their way to the broker before the oldest must be confirmed."""
+"""How many published messages may be unconfirmed at a time."""
 
 
 def url(text: str) -> str:
-    """A URL of a broker, for an option's `type`."""
+    """Check an option's broker URL, and return it."""
     try:
         Address.parse(text)
     except ValueError as error:
@@ -39,7 +39,7 @@ def url(text: str) -> str:
 
 
 def header(text: str) -> tuple[str, Any]:
-    """NAME=TEXT or NAME:=JSON, for an option's `type`."""
+    """Parse an option's NAME=TEXT or NAME:=JSON."""
     name, equals, value = text.partition("=")
     if not equals or not name.rstrip(":"):
         raise click.BadParameter(f"{text!r} is neither NAME=TEXT nor NAME:=JSON")
@@ -52,7 +52,7 @@ def header(text: str) -> tuple[str, Any]:
 
 
 def message_property(text: str) -> tuple[str, Any]:
-    """NAME=VALUE of one message property, for an option's `type`."""
+    """Parse an option's NAME=VALUE as a message property."""
     name, equals, value = text.partition("=")
     name = name.replace("-", "_")
     if not equals or name not in PROPERTIES or name == "headers":
@@ -66,7 +66,7 @@ def message_property(text: str) -> tuple[str, Any]:
 
 
 def url_option(command: Command) -> Command:
-    """`--url`, the same for all."""
+    """Add the option `--url` to a command."""
     option = click.option(
         "--url",
         type=url,
@@ -81,7 +81,7 @@ def url_option(command: Command) -> Command:
 
 
 def with_channel(url: str, work: Callable[[Channel], Awaitable[T]]) -> T:
-    """What `work` returns, given a channel.  Failures end the program with a line on stderr."""
+    """Open a channel and return the result of `work`.  A failure ends the program with a line on stderr."""
 
     async def run() -> T:
         async with await connect(url, name="mini rabbit") as connection:
@@ -93,7 +93,7 @@ def with_channel(url: str, work: Callable[[Channel], Awaitable[T]]) -> T:
     except (AmqpError, ConnectionLost, PublishFailed, QueueGone, ValueError) as error:
         raise click.ClickException(str(error)) from None
     except BrokenPipeError:
-        sys.exit(1)  # who read the output has gone
+        sys.exit(1)  # the reader of our output has closed it
     except TimeoutError:
         raise click.ClickException(f"{place_of(url)} did not answer in time") from None
     except OSError as error:
@@ -106,12 +106,12 @@ def with_channel(url: str, work: Callable[[Channel], Awaitable[T]]) -> T:
 
 
 def tell_of_alarm(reason: str | None) -> None:
-    """Says why a publish waits, and when it goes on."""
+    """Print that the broker blocks publishers, or that it has stopped doing so."""
     click.echo(f"The broker holds back publishers: {reason}" if reason else "The broker goes on", err=True)
 
 
 def place_of(url: str) -> str:
-    """host:port"""
+    """Return the host:port of a URL."""
     address = Address.parse(url)
     return f"{address.host}:{address.port}"
 
@@ -131,7 +131,9 @@ Examples:
 @click.command(epilog=PUBLISH)
 @click.argument("body", required=False)
 @url_option
-@click.option("--exchange", metavar="NAME", default="", help="Where to.  [default: straight to the queue of the key]")
+@click.option(
+    "--exchange", metavar="NAME", default="", help="The exchange.  [default: straight to the queue of the key]"
+)
 @click.option("--key", metavar="KEY", default="", help="The routing key; without --exchange the name of a queue.")
 @click.option(
     "--header", "headers", type=header, metavar="NAME=TEXT", multiple=True, help="NAME:=JSON for other types."
@@ -173,7 +175,7 @@ def publish(
         await send(channel, sys.stdin.buffer.read() if body is None else body.encode("utf-8", "surrogateescape"))
 
     async def each_line(channel: Channel) -> None:
-        from cli.kafka_produce import pieces  # only now: it brings the other server's client along
+        from cli.kafka_produce import pieces  # imported late, because it loads the Kafka client
 
         waiting: deque[asyncio.Future[None]] = deque()
         async for some in pieces():
@@ -195,10 +197,10 @@ def publish(
 
 
 async def declare_if_missing(channel: Channel, queue: str) -> None:
-    """Creates a durable queue, unless there is one of that name, whatever its arguments are."""
+    """Create a durable queue, unless a queue of that name exists with any arguments."""
     try:
         await (await channel.connection.channel()).declare_queue(queue, passive=True)
-    except NotFound:  # which ended the other channel
+    except NotFound:  # this error has closed the other channel
         await channel.declare_queue(queue, durable=True)
 
 
@@ -214,17 +216,19 @@ Examples:
 
 
 def printing_options(command: Command) -> Command:
-    """What to print of a message."""
-    return click.option("--json", "as_json", is_flag=True, help="Whole messages, each an object on a line.")(command)
+    """Add the option that chooses how messages are printed."""
+    return click.option("--json", "as_json", is_flag=True, help="Print each message as a line of JSON.")(command)
 
 
 @click.command(epilog=CONSUME)
 @click.argument("queue", required=False)
 @url_option
-@click.option("--exchange", metavar="NAME", help="Instead of QUEUE: read along, by a queue of our own.")
+@click.option("--exchange", metavar="NAME", help="Instead of QUEUE, read a temporary queue bound to this exchange.")
 @click.option("--key", metavar="KEY", default="#", show_default=True, help="With --exchange: the binding key.")
-@click.option("--count", type=click.IntRange(min=1), help="End after so many.")
-@click.option("--timeout", type=click.FloatRange(min=0), metavar="SECONDS", help="End when nothing came for so long.")
+@click.option("--count", type=click.IntRange(min=1), help="Stop after this many messages.")
+@click.option(
+    "--timeout", type=click.FloatRange(min=0), metavar="SECONDS", help="Stop if nothing arrives for this long."
+)
 @click.option(
     "--ack/--requeue", default=True, show_default=True, help="Take the messages, or give them back at the end."
 )
@@ -267,7 +271,9 @@ def consume(
 @click.command()
 @click.argument("queue")
 @url_option
-@click.option("--count", type=click.IntRange(min=1), default=1, show_default=True, help="So many, if there are.")
+@click.option(
+    "--count", type=click.IntRange(min=1), default=1, show_default=True, help="Get at most this many messages."
+)
 @click.option("--ack/--requeue", default=False, show_default=True, help="Take the messages, or give them back.")
 @printing_options
 def get(queue: str, url: str, count: int, ack: bool, as_json: bool) -> None:
@@ -288,7 +294,7 @@ def get(queue: str, url: str, count: int, ack: bool, as_json: bool) -> None:
 
 
 def show(message: Message, as_json: bool) -> None:
-    """Prints a message: its body, or an object named as in the management API."""
+    """Print the body of a message, or the whole message with the field names of the management API."""
     line = message.body
     if as_json:
         try:
@@ -309,7 +315,7 @@ def show(message: Message, as_json: bool) -> None:
 
 
 def plain(value: object) -> str:
-    """A header that JSON has no type for, as text."""
+    """Return a header value as text, for the types that JSON lacks."""
     return value.decode("utf-8", "backslashreplace") if isinstance(value, bytes) else str(value)
 
 
@@ -320,7 +326,7 @@ def plain(value: object) -> str:
 @click.argument("queue")
 @url_option
 def purge(queue: str, url: str) -> None:
-    """Remove all messages that wait in QUEUE; those that consumers hold stay theirs."""
+    """Remove all messages that wait in QUEUE.  Unacknowledged deliveries stay."""
 
     async def work(channel: Channel) -> int:
         return (await channel.ask(QueuePurge(queue=queue), QueuePurgeOk)).message_count

@@ -20,7 +20,7 @@ DEADLINE_S = 30
 
 
 def api_options(command: Command) -> Command:
-    """`--api` and `--vhost`, the same for all."""
+    """Add the options `--api` and `--vhost` to a command."""
     api = click.option(
         "--api",
         metavar="URL",
@@ -35,7 +35,7 @@ def api_options(command: Command) -> Command:
 
 
 def ask(api: str, path: str, vhost: str | None = None, body: bytes | None = None) -> Any:
-    """What the API answers at `path`, below `vhost` if one is given.  A `body` is posted.  Raises ClickException."""
+    """Return the API's answer at `path`, below `vhost` if one is given.  A `body` is posted.  Raises ClickException."""
     parts = urlsplit(api)
     if parts.scheme not in ("http", "https") or not parts.hostname:
         raise click.BadParameter(f"{api!r} is no URL such as http://guest:guest@127.0.0.1:15672", param_hint="--api")
@@ -56,7 +56,7 @@ def ask(api: str, path: str, vhost: str | None = None, body: bytes | None = None
 
 
 def reason_of(error: urllib.error.HTTPError) -> str:
-    """Why the API refused: its own words if it has any."""
+    """Return why the API refused a request, in its own words if it gave any."""
     try:
         said = json.loads(error.read())
         return f"{said['error']}: {said['reason']}"
@@ -65,7 +65,7 @@ def reason_of(error: urllib.error.HTTPError) -> str:
 
 
 def columns(head: Sequence[str], rows: Iterable[Sequence[object]]) -> str:
-    """Rows below their heads, in columns."""
+    """Lay out a heading and rows in aligned columns."""
     lines = [list(head), *([str(cell) for cell in row] for row in rows)]
     widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
     return "\n".join(
@@ -74,12 +74,12 @@ def columns(head: Sequence[str], rows: Iterable[Sequence[object]]) -> str:
 
 
 def arguments_of(arguments: dict[str, Any]) -> str:
-    """Arguments for people: name=value, ..."""
+    """Return arguments as `name=value, ...`."""
     return ", ".join(f"{name}={value}" for name, value in arguments.items())
 
 
 def features(thing: dict[str, Any]) -> str:
-    """How a queue or an exchange was declared."""
+    """Return words that say how a queue or an exchange was declared."""
     flags = [name.replace("_", "-") for name in ("durable", "auto_delete", "exclusive", "internal") if thing.get(name)]
     return ", ".join([*flags, *filter(None, [arguments_of(thing.get("arguments") or {})])])
 
@@ -87,7 +87,7 @@ def features(thing: dict[str, Any]) -> str:
 @click.command()
 @api_options
 def queues(api: str, vhost: str | None) -> None:
-    """List queues: how many messages are ready, and how many consumers hold."""
+    """List queues, with their ready and unacknowledged messages."""
     rows = [
         (
             queue["vhost"],

@@ -14,7 +14,7 @@ Try it:
   mini ratelimit start rules.toml           a service on port 8429
   curl -i localhost:8429/auth               200, and 429 when you asked too often
   mini ratelimit check --ip 203.0.113.9 --path /login --times 7
-  mini ratelimit watch                      whom it hears of most, live
+  mini ratelimit watch                      the busiest keys, live
   mini ratelimit plot boundary-burst        every algorithm on one trace
 """
 
@@ -29,7 +29,7 @@ WORDS = {
 
 @click.command(cls=Words, words=WORDS, epilog=EPILOG, context_settings={"help_option_names": ["-h", "--help"]})
 def ratelimit() -> None:
-    """Rate limiting: rules, a service that keeps them, and a look at how algorithms differ."""
+    """Run a rate limiter, check its rules, and compare algorithms."""
 
 
 @click.command(
@@ -43,12 +43,12 @@ def ratelimit() -> None:
 )
 @click.argument("argv", nargs=-1, type=click.UNPROCESSED, metavar="")
 def start(argv: tuple[str, ...]) -> None:
-    """Start the service in the foreground; its own table of options knows what may follow, `--help` included."""
+    """Start the service in the foreground.  It reads its arguments itself, including `--help`."""
     service = import_module("ratelimit.main")  # only now: `mini --help` need not wait for it
     sys.exit(service.main(list(argv)))
 
 
 @click.command()
 def example() -> None:
-    """Print a file of rules that shows what can be said."""
+    """Print an example file of rules."""
     click.echo(resources.files("ratelimit").joinpath("example.toml").read_text(), nl=False)

@@ -1,8 +1,8 @@
-"""`mini ratelimit check`: is a file of rules good, and what becomes of a request?
+"""`mini ratelimit check`: check a file of rules, or show the decision for a request.
 
-mini ratelimit check rules.toml                                every mistake, or what the rules are
-mini ratelimit check rules.toml --path /login --times 7        what they would do, in a memory of its own
-mini ratelimit check --path /login                             what the running service does; it counts
+mini ratelimit check rules.toml                            lists the rules, or their mistakes
+mini ratelimit check rules.toml --path /login --times 7    decides in this process, with empty counters
+mini ratelimit check --path /login                         asks the running service, which counts the request
 """
 
 import sys
@@ -19,11 +19,11 @@ from cli.ratelimit_service import asked, url_option
 @url_option
 @click.option("--ip", help="The client's address.")
 @click.option("--user", help="Who has signed in.")
-@click.option("--path", help="What is asked for.")
+@click.option("--path", help="The path of the request.")
 @click.option("--method", help="GET, POST, ...")
 @click.option("--header", "headers", multiple=True, metavar="NAME:VALUE", help="May be repeated.")
 @click.option("--cost", type=click.IntRange(min=1), help="How much the request weighs.")
-@click.option("--times", type=click.IntRange(1, 10_000), default=1, help="How often it is made.")
+@click.option("--times", type=click.IntRange(1, 10_000), default=1, help="How often the request is sent.")
 def check(
     rules: Path | None,
     url: str,
@@ -35,7 +35,7 @@ def check(
     cost: int | None,
     times: int,
 ) -> None:
-    """Ask a service, or the file RULES, about a request.  Ends with 1 when the last one was denied."""
+    """Ask a service, or the file RULES, about a request.  The exit code is 1 if the last request was denied."""
     described = {"ip": ip, "user": user, "path": path, "method": method, "cost": cost, "headers": parsed(headers)}
     question = {name: value for name, value in described.items() if value}
     if rules is None:
@@ -54,7 +54,7 @@ def check(
 
 
 def parsed(headers: tuple[str, ...]) -> dict[str, str]:
-    """NAME:VALUE words as a dict.  Raises click.BadParameter."""
+    """Return NAME:VALUE words as a dict.  Raises click.BadParameter."""
     found = {}
     for word in headers:
         name, colon, value = word.partition(":")
@@ -65,7 +65,7 @@ def parsed(headers: tuple[str, ...]) -> dict[str, str]:
 
 
 def read(rules: Path) -> Any:
-    """The file as a RuleSet.  Raises click.ClickException with every mistake in it."""
+    """Return the RuleSet of a file.  Raises click.ClickException with every mistake in it."""
     from ratelimit.reload import read_text
     from ratelimit.rules_file import RulesError, read_rules
 
@@ -78,7 +78,7 @@ def read(rules: Path) -> Any:
 
 
 def decided_here(file: Path, question: dict[str, Any], times: int) -> Any:
-    """Status and answer, as the service would give them, from a fresh memory."""
+    """Yield the statuses and answers that a newly started service would give."""
     from ratelimit.answers import described
     from ratelimit.decision import CostTooHigh
     from ratelimit.memory_store import MemoryStore
@@ -95,7 +95,7 @@ def decided_here(file: Path, question: dict[str, Any], times: int) -> Any:
 
 
 def line(status: int, answer: dict[str, Any]) -> str:
-    """One answer for people."""
+    """Return one answer of the service as a line of text."""
     if "allowed" not in answer:
         return f"{status}  {answer.get('detail', '')}"
     if "rule" not in answer:
@@ -113,7 +113,7 @@ def line(status: int, answer: dict[str, Any]) -> str:
 
 
 def rows_of(file: Path) -> list[str]:
-    """What a good file says, a line each."""
+    """Return a table of the policies in a file of rules."""
     rules = read(file)
     policies = [(rule, policy) for rule in rules.rules for policy in rule.policies]
     policies += [(rule, policy) for rule in rules.rules for route in rule.routes for policy in route.policies]

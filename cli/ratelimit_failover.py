@@ -1,17 +1,17 @@
-"""How many hits does a Redis forget when its master fails and a replica takes over?  `python -m cli.ratelimit_failover`
+"""Measures how many hits Redis forgets when a replica replaces its master: `python -m cli.ratelimit_failover`.
 
-Redis answers a caller before the replica has the write, so whatever was on its way when the master died was admitted and
-is not known to the new master: it can be admitted once more.  This is measured here with two redis-servers, a relay
-between them, and 64 callers who count what they were granted:
+Redis answers a caller before the replica has the write.  So the new master does not know the hits that were in flight,
+and can admit as many again.  The measurement uses two redis-servers, a relay between them, and 64 callers that count
+their admitted hits:
 
-    process dies        SIGKILL; what the kernel had been handed still arrives
-    machine dies        SIGKILL, and the link is cut in the same moment; it delays by so much
-    replica was behind  the link stood still for a second before
-    split               the link is cut, the replica promoted, and the callers stay with the old master for a second
+    process dies        SIGKILL; the bytes that the kernel already has still arrive
+    machine dies        SIGKILL, and a link with some delay is cut at the same moment
+    replica was behind  the link was blocked for a second before the failure
+    split               the link is cut, the replica is promoted, and the callers use the old master for a second more
 
-The first three are: granted before the failure, minus counted by the new master after it.  The last is what the old
-master granted after the promotion.  Over-admission in a period is never more than this, and never more than the limit
-itself once more, for each failover.
+For the first three, the result is the hits admitted before the failure, minus those that the new master knows.  For the
+split, it is the hits that the old master admitted after the promotion.  One failover admits at most that many hits too
+many in a period, and never more than twice the limit in all.
 """
 
 import asyncio
@@ -80,7 +80,7 @@ class Crowd:
 
 
 async def failover(failure: Failure, master: Peer, replica: Peer, relay: Relay) -> tuple[int, float]:
-    """(hits forgotten or granted twice, hits a second before)."""
+    """Cause one failover.  Returns the hits that were forgotten, and the hits a second before the failure."""
     now = asyncio.get_running_loop().time
     admin = RedisLink(f"redis://127.0.0.1:{replica.port}", timeout_ms=10_000)
     await admin.call("REPLICAOF", "127.0.0.1", relay.port)

@@ -1,4 +1,4 @@
-"""One trace played to every algorithm: who was admitted, and the most that ever got through within one period."""
+"""Plays one trace to every algorithm, and finds the most requests that each admitted within one period."""
 
 from collections.abc import Sequence
 from typing import NamedTuple
@@ -15,15 +15,16 @@ NAMES = {
     "leaking_queue": "leaking queue",
     "gcra": "GCRA",
 }
-"""In the order of the textbook: each mends a fault of the one before.  The queue is the leaking bucket whose admitted
-requests wait for their turn: drawn when they leave."""
+"""The algorithms in textbook order: each mends a fault of the one before.  The queue is a leaking bucket whose admitted
+requests wait for their turn.  They are drawn at the time when they leave.
+"""
 
 
 class Played(NamedTuple):
     """What one algorithm did.
 
     admitted, denied   times in ms
-    most               admitted within some period at most; it begins at `most_from_ms`
+    most               the most requests admitted within one period; that period begins at `most_from_ms`
     """
 
     name: str
@@ -34,12 +35,12 @@ class Played(NamedTuple):
 
 
 def play(trace: Sequence[int], limit: Limit, algorithms: Sequence[str] = tuple(NAMES)) -> list[Played]:
-    """Every algorithm on `trace`; `limit` says how much, and its burst is for those that have one."""
+    """Play `trace` to each algorithm.  The burst of `limit` applies only to algorithms that have one."""
     return [play_one(trace, limit, name) for name in algorithms]
 
 
 def play_one(trace: Sequence[int], limit: Limit, name: str) -> Played:
-    """One of NAMES on `trace`."""
+    """Play `trace` to the algorithm `name`."""
     queue = name == "leaking_queue"
     row = "leaking_bucket" if queue else name
     burst = limit.burst if "burst" in VARIANTS[row] else None
@@ -57,7 +58,7 @@ def play_one(trace: Sequence[int], limit: Limit, name: str) -> Played:
 
 
 def most_within(times: Sequence[int], period_ms: int) -> tuple[int, int]:
-    """How many of `times`, sorted, fall into one half-open period at most, and where the first such begins."""
+    """Return the largest number of the sorted `times` in one half-open period, and the start of the first such period."""
     most, begin, first = 0, 0, 0
     for last, time_ms in enumerate(times):
         while time_ms - times[first] >= period_ms:

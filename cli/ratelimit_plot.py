@@ -24,12 +24,14 @@ DENIED = " ░▒▓"
 @click.command()
 @click.argument("trace", default="boundary-burst", metavar="TRACE")
 @click.option(
-    "--limit", "text", default="10 per minute", show_default=True, help="How much; `burst` is for the buckets."
+    "--limit", "text", default="10 per minute", show_default=True, help="The limit.  `burst` applies to the buckets."
 )
-@click.option("--algorithms", default="", help="Only these, comma between: gcra,fixed_window ...")
-@click.option("--seed", type=int, default=1, show_default=True, help="Of the random trace.")
+@click.option("--algorithms", default="", help="Only these, separated by commas: gcra,fixed_window ...")
+@click.option("--seed", type=int, default=1, show_default=True, help="The seed of the random trace.")
 @click.option("--svg", "svg_file", type=click.Path(dir_okay=False, path_type=Path), help="Write a picture, too.")
-@click.option("--width", type=click.IntRange(20, 400), default=72, show_default=True, help="Columns of a row.")
+@click.option(
+    "--width", type=click.IntRange(20, 400), default=72, show_default=True, help="The width of the plot, in columns."
+)
 def plot(trace: str, text: str, algorithms: str, seed: int, svg_file: Path | None, width: int) -> None:
     """Show what every algorithm does with TRACE: boundary-burst, steady, poisson, spike, or a file with a time in
     milliseconds on each line; `all` shows each of the four."""
@@ -65,7 +67,7 @@ def plot(trace: str, text: str, algorithms: str, seed: int, svg_file: Path | Non
 
 
 def times_of(trace: str, limit: "Limit", seed: int) -> list[int]:
-    """A trace by name or from a file.  Raises click.ClickException."""
+    """Return the trace of that name, or the one in that file.  Raises click.ClickException."""
     from cli.ratelimit_traces import TRACES, read_trace
 
     if trace in TRACES:
@@ -79,7 +81,7 @@ def times_of(trace: str, limit: "Limit", seed: int) -> list[int]:
 
 
 def rows(title: str, played: Sequence["Played"], limit: "Limit", length_ms: int, width: int) -> list[str]:
-    """The plot as lines: for each algorithm one of heights, one of denials, one between."""
+    """Return the lines of the plot.  Each algorithm has one for admitted requests, one for denied ones, and a gap."""
     from cli.ratelimit_svg import binned
 
     names = max(len(one.name) for one in played)
@@ -98,13 +100,13 @@ def rows(title: str, played: Sequence["Played"], limit: "Limit", length_ms: int,
 
 
 def edge_at(column: int, limit: "Limit", length_ms: int, width: int) -> bool:
-    """Whether a window begins within the column."""
+    """Return whether a window begins within the column."""
     begin, end = column * length_ms // width, (column + 1) * length_ms // width
     return -(-begin // limit.per_ms) * limit.per_ms < end
 
 
 def drawn(counts: Sequence[int], most: int, letters: str, edges: str) -> str:
-    """A letter for each count, the highest for `most`; edges of windows show where nothing is."""
+    """Return a character for each count, the tallest for `most`.  Empty columns show the edges of windows."""
     top = len(letters) - 1
     return "".join(
         letters[max(1, count * top // most)] if count else edge for count, edge in zip(counts, edges, strict=True)

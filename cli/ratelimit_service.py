@@ -1,4 +1,4 @@
-"""The limiter's service as the command line asks it: JSON over HTTP, without a client library."""
+"""The command line's client of the limiter service, which speaks JSON over HTTP."""
 
 import json
 from typing import Any
@@ -13,11 +13,11 @@ url_option = click.option("--url", default=DEFAULT_URL, show_default=True, help=
 
 
 def asked(url: str, path: str, body: Any = None) -> tuple[int, dict[str, Any]]:
-    """Status and JSON of an answer; a POST when there is a body.  Raises click.ClickException when nobody answers."""
+    """Send a GET, or a POST if there is a body, and return status and JSON.  Raises click.ClickException."""
     data = None if body is None else json.dumps(body).encode()
     try:
         request = Request(url.rstrip("/") + path, data, {"Content-Type": "application/json"})
-        opener = build_opener(ProxyHandler({}))  # a service beside us is not asked through anybody's proxy
+        opener = build_opener(ProxyHandler({}))  # ignore the proxies named in the environment
         try:
             with opener.open(request, timeout=5) as answer:
                 return answer.status, json.load(answer)

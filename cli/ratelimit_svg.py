@@ -1,6 +1,6 @@
-"""What every algorithm did with one trace, as a picture: a lane each, bars of admitted above and denied below the line.
+"""Draws what each algorithm did with a trace.  Admitted requests are bars above its line, and denied ones below.
 
-Plain SVG, the same bytes for the same trace, readable on light and on dark pages.
+The same trace always gives the same SVG, which is readable on light and on dark pages.
 """
 
 from collections.abc import Sequence
@@ -11,7 +11,7 @@ from ratelimit.limit import Limit
 
 WIDTH, LANE, LEFT, RIGHT, TOP, BOTTOM = 930, 84, 130, 220, 46, 34  # RIGHT holds the longest words in a wide bold font
 BINS = 160
-LETTER = 8  # pixels of one, in a wide bold font
+LETTER = 8  # the width of a letter in pixels, in a wide bold font
 UP, DOWN = 44, 22  # pixels of the tallest bar above and below the line
 
 STYLE = """
@@ -26,7 +26,7 @@ STYLE = """
 
 
 def binned(times: Sequence[int], length_ms: int, bins: int) -> list[int]:
-    """How many of `times` fall into each of `bins` equal parts of the trace."""
+    """Return how many of `times` fall into each of `bins` equal parts of the trace."""
     counts = [0] * bins
     for time_ms in times:
         counts[min(bins - 1, time_ms * bins // length_ms)] += 1
@@ -34,7 +34,7 @@ def binned(times: Sequence[int], length_ms: int, bins: int) -> list[int]:
 
 
 def svg(title: str, played: Sequence[Played], limit: Limit, length_ms: int) -> str:
-    """The whole file."""
+    """Return the text of the SVG file."""
     height = TOP + LANE * len(played) + BOTTOM
     scale = (WIDTH - LEFT - RIGHT) / length_ms
     tallest = max([1, *(max(binned(one.admitted, length_ms, BINS)) for one in played)])
@@ -59,7 +59,7 @@ def svg(title: str, played: Sequence[Played], limit: Limit, length_ms: int) -> s
 
 
 def lane(one: Played, line: int, scale: float, limit: Limit, length_ms: int, up: float, down: float) -> list[str]:
-    """One algorithm, its zero at height `line`."""
+    """Draw the bars of one algorithm, with their base at the height `line`."""
     width = (WIDTH - LEFT - RIGHT) / BINS
     begin, end = LEFT + one.most_from_ms * scale, LEFT + min(length_ms, one.most_from_ms + limit.per_ms) * scale
     parts = [
@@ -83,7 +83,7 @@ def lane(one: Played, line: int, scale: float, limit: Limit, length_ms: int, up:
 
 
 def time_text(ms: int) -> str:
-    """A time on the axis."""
+    """Return the label of a time on the axis."""
     for size, unit in ((86_400_000, "d"), (3_600_000, "h"), (60_000, "min"), (1000, "s")):
         if ms >= size:
             return f"{ms / size:g} {unit}"

@@ -1,7 +1,7 @@
-"""Traces of requests on which algorithms differ: when each comes, in milliseconds.
+"""Traces on which the algorithms differ.  A trace is the arrival times of requests, in milliseconds.
 
-Each is built from the limit, so that it means the same for 10 per minute and 5000 per hour.  The epoch is the edge of a
-window, as windows are aligned to it.
+Each is built from the limit, so it has the same shape for 10 per minute and for 5000 per hour.  A window begins at time
+0.
 """
 
 from collections.abc import Callable
@@ -12,11 +12,11 @@ from ratelimit.limit import Limit
 from serving.encodings import decode_utf8
 
 PERIODS = 4
-"""How long a trace is."""
+"""The length of a trace, in periods."""
 
 
 def boundary_burst(limit: Limit, random: Random) -> list[int]:
-    """As many as allowed just before the edge of a window, and as many just after it; the same again, a period later.
+    """Return a full burst just before the edge of a window and one just after it, and later another such pair.
 
     A fixed window admits both bursts: twice its limit within a moment.
     """
@@ -28,12 +28,12 @@ def boundary_burst(limit: Limit, random: Random) -> list[int]:
 
 
 def steady(limit: Limit, random: Random) -> list[int]:
-    """One and a half times as many as allowed, evenly spaced."""
+    """Return evenly spaced requests at 1.5 times the allowed rate."""
     return [number * limit.per_ms * 2 // (3 * max(1, limit.rate)) for number in range(PERIODS * limit.rate * 3 // 2)]
 
 
 def poisson(limit: Limit, random: Random) -> list[int]:
-    """One and a fifth times as many as allowed, at random: as independent users come."""
+    """Return random requests at 1.2 times the allowed rate, as independent users would send them."""
     times, now = [], 0.0
     while (now := now + random.expovariate(1.2 * max(1, limit.rate) / limit.per_ms)) < PERIODS * limit.per_ms:
         times.append(int(now))
@@ -41,7 +41,7 @@ def poisson(limit: Limit, random: Random) -> list[int]:
 
 
 def spike(limit: Limit, random: Random) -> list[int]:
-    """Half of what is allowed, and in the middle a sixth of a period with ten times as many."""
+    """Return requests at half the allowed rate, with a tenfold spike in the middle for a sixth of a period."""
     period, rate = limit.per_ms, max(1, limit.rate)
     calm = [number * 2 * period // rate for number in range(PERIODS * rate // 2)]
     begin, length = period * 8 // 5, period // 6
@@ -57,7 +57,7 @@ TRACES: dict[str, Callable[[Limit, Random], list[int]]] = {
 
 
 def read_trace(file: Path) -> list[int]:
-    """A time in milliseconds on each line, the first being 0; `#` begins a comment.  Raises ValueError."""
+    """Read a time in ms from each line, and count from the first.  `#` begins a comment.  Raises ValueError."""
     times = []
     for number, line in enumerate(decode_utf8(file.read_bytes()).splitlines(), start=1):
         word = line.partition("#")[0].strip()

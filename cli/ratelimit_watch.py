@@ -1,4 +1,4 @@
-"""`mini ratelimit watch`: the busiest keys of a service, who is denied, as a table that lives."""
+"""`mini ratelimit watch`: a live table of the busiest keys of a service."""
 
 import sys
 import time
@@ -15,10 +15,12 @@ BAR = 24
 @click.command()
 @url_option
 @click.option("--top", type=click.IntRange(1, 200), default=20, show_default=True, help="How many keys.")
-@click.option("--every", type=click.FloatRange(min=0.1), default=1.0, show_default=True, help="Seconds between looks.")
-@click.option("--once", is_flag=True, help="One look, and no more.")
+@click.option(
+    "--every", type=click.FloatRange(min=0.1), default=1.0, show_default=True, help="Seconds between updates."
+)
+@click.option("--once", is_flag=True, help="Print the table once.")
 def watch(url: str, top: int, every: float, once: bool) -> None:
-    """Show whom the service hears of most.  Ctrl-C ends it."""
+    """Show the keys with the most requests, until Ctrl-C."""
     terminal = sys.stdout.isatty()
     while True:
         lines = picture(asked(url, f"/busiest?top={top}")[1]["busiest"], asked(url, "/rules")[1])
@@ -32,7 +34,7 @@ def watch(url: str, top: int, every: float, once: bool) -> None:
 
 
 def picture(busiest: list[dict[str, Any]], rules: dict[str, Any]) -> list[str]:
-    """The table, and a warning while the file of rules is not good."""
+    """Return the lines of the table, with a warning if the file of rules has a mistake."""
     lines = [f"{rules['file']}: {len(rules['rules'])} rules"]
     if rules["trouble"]:
         lines += ["", "The file has changed and is not good; the older rules are in use:", rules["trouble"]]

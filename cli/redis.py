@@ -1,7 +1,7 @@
-"""`mini redis start`: argv goes to miniredis as it stands.
+"""`mini redis start`, which passes its arguments to miniredis unchanged.
 
-redis-server's own way of naming options (`--save "60 1000" --save ""`, a redis.conf as first argument) is not click's,
-and the table of options that understands it, `--help` included, is the server's.
+Click cannot parse the arguments of redis-server, such as `--save "60 1000" --save ""`.  So the server reads them
+itself, including `--help`.
 """
 
 import sys

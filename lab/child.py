@@ -1,14 +1,13 @@
-"""One child process: started, watched, paused, killed, and never taken for another.
+"""One child process, which can be started, paused, stopped and killed.
 
-A child is known by the pid that we were given when we started it; nothing here looks a process up by name.  It runs in
-a session of its own, so that Ctrl-C in the terminal reaches the lab alone, which then stops its children in order; and
-it is told by the kernel to end when the thread that started it ends, however that comes about (Linux): start children
-from the main thread.
+A child is known by the pid that its start returned, never by its name.  It runs in a session of its own, so Ctrl-C in
+the terminal reaches only the parent, which then stops its children in order.  On Linux, the kernel ends a child when
+the thread that started it ends.  So start children from the main thread.
 
     start -> running -> terminate (SIGTERM, a deadline, SIGKILL) -> exit_code
                      -> kill (SIGKILL)    pause (SIGSTOP)    resume (SIGCONT)
 
-Waiting comes twice, as `wait_ready` for plain programs and as `until_ready` for those on an event loop.
+Blocking programs wait for a child with `wait_ready`, and programs on an event loop with `until_ready`.
 """
 
 import asyncio
@@ -24,10 +23,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import IO
 
-PORT_TAKEN = 2  # the exit code by which our servers say so
+PORT_TAKEN = 2  # the exit code of our servers if their port is in use
 POLL_S = 0.02
 PR_SET_PDEATHSIG = 1
-ROOT = Path(__file__).resolve().parent.parent  # where our packages lie, for `python -m`
+ROOT = Path(__file__).resolve().parent.parent  # the folder of our packages
 
 _libc = ctypes.CDLL(None) if sys.platform == "linux" else None
 
@@ -47,7 +46,7 @@ class Child:
         self._log_start = 0  # where this run's lines begin
 
     def start(self) -> None:
-        """Run the program; it is not ready yet.  Raises ChildError when it cannot be run at all."""
+        """Start the program, without waiting until it is ready.  Raises ChildError if it cannot be run."""
         assert not self.running, f"{self.name} runs already"
         self._paused = False
         self.log.parent.mkdir(parents=True, exist_ok=True)
@@ -75,7 +74,7 @@ class Child:
 
     @property
     def exit_code(self) -> int | None:
-        """None while it runs or was never started; negative, as subprocess has it, when a signal ended it."""
+        """The exit code, negative if a signal ended the child.  None if the child runs or was never started."""
         return self._process.poll() if self._process else None
 
     @property
@@ -84,13 +83,13 @@ class Child:
 
     @property
     def state(self) -> str:
-        """One of: running, paused, stopped."""
+        """The word "running", "paused" or "stopped"."""
         if not self.running:
             return "stopped"
         return "paused" if self._paused else "running"
 
     def kill(self) -> None:
-        """SIGKILL, and wait until the kernel has taken it away."""
+        """Send SIGKILL, and wait until the child has ended."""
         self._signal(signal.SIGKILL)
         if self._process:
             self._process.wait()
@@ -104,12 +103,12 @@ class Child:
         self._paused = False
 
     def terminate(self) -> None:
-        """Ask it to end.  A paused child is woken first: a stopped process does not hear SIGTERM."""
+        """Send SIGTERM.  A paused child is resumed, because it could not handle the signal otherwise."""
         self._signal(signal.SIGTERM)
         self.resume()
 
     def stop(self, deadline_s: float = 10.0) -> int | None:
-        """SIGTERM, `deadline_s` to comply, then SIGKILL.  Returns the exit code."""
+        """Send SIGTERM, and SIGKILL if the child still runs after `deadline_s`.  Returns the exit code."""
         if self._process and self.running:
             self.terminate()
             try:
@@ -119,7 +118,7 @@ class Child:
         return self.exit_code
 
     async def stopped(self, deadline_s: float = 10.0) -> int | None:
-        """The same for callers on an event loop."""
+        """Stop the child as `stop` does, without blocking the event loop."""
         self.terminate()
         deadline = time.monotonic() + deadline_s
         while self.running and time.monotonic() < deadline:  # noqa: ASYNC110  a process sets no event
@@ -129,27 +128,27 @@ class Child:
         return self.exit_code
 
     def wait_ready(self, answers: Callable[[], bool], deadline_s: float = 20.0) -> None:
-        """Until `answers()` is true.  Raises ChildError when the child ends first or the deadline passes."""
+        """Wait until `answers()` is true.  Raises ChildError if the child ends first or the deadline passes."""
         deadline = time.monotonic() + deadline_s
         while not self._ready(answers, deadline):
             time.sleep(POLL_S)
 
     async def until_ready(self, answers: Callable[[], bool], deadline_s: float = 20.0) -> None:
-        """The same for callers on an event loop; `answers` runs on a thread, as it may block for a moment."""
+        """Wait as `wait_ready` does, without blocking the event loop.  `answers` runs on a thread."""
         deadline = time.monotonic() + deadline_s
         while not await asyncio.to_thread(self._ready, answers, deadline):  # noqa: ASYNC110  nor does a port
             await asyncio.sleep(POLL_S)
 
     def _ready(self, answers: Callable[[], bool], deadline: float) -> bool:
         answered = answers()
-        if not self.running:  # asked after the answer: it may have come from another program on that port
+        if not self.running:  # checked second, because the answer may be from another program on that port
             raise ChildError(f"{self.name} ended with exit code {self.exit_code}\n{self.last_lines()}".rstrip())
         if not answered and time.monotonic() > deadline:
             raise ChildError(f"{self.name} runs but does not answer\n{self.last_lines()}".rstrip())
         return answered
 
     def last_lines(self, count: int = 8) -> str:
-        """The end of what this run has logged, for an error message."""
+        """Return the last lines that the child has logged since its start."""
         with suppress(OSError), self.log.open("rb") as log:
             log.seek(max(self._log_start, self.log.stat().st_size - 8192))
             return "\n".join(log.read().decode(errors="replace").splitlines()[-count:])
@@ -161,13 +160,13 @@ class Child:
 
 
 def die_with_parent() -> None:
-    """Between fork and exec: have the kernel end us when the lab dies, and hear every signal the lab may ignore."""
+    """Ask the kernel to send SIGTERM to this process when its parent dies.  This runs between fork and exec."""
     assert _libc is not None
     _libc.prctl(PR_SET_PDEATHSIG, signal.SIGTERM, 0, 0, 0)
 
 
 def our_program(module: str, *words: str) -> list[str]:
-    """The command that runs one of our own modules as a child, whatever lies in the user's folder.
+    """Return the command that runs one of our modules as a child.
 
     Without `-P`, `python -m` looks into the current folder first: a user's `cli/main.py` would be run in place of ours.
     """
@@ -175,14 +174,14 @@ def our_program(module: str, *words: str) -> list[str]:
 
 
 def python_path() -> str:
-    """The PYTHONPATH of children: our packages come first, so that `our_program` finds them, installed or not."""
+    """Return the PYTHONPATH of children.  Our packages come first, whether mini is installed or not."""
     return os.pathsep.join(filter(None, [str(ROOT), os.environ.get("PYTHONPATH")]))
 
 
 def free_port(preferred: int = 0, host: str = "127.0.0.1") -> int:
-    """`preferred` or the next free one after it; the kernel's choice for 0.
+    """Return `preferred` or the next free port after it.  For 0, the kernel chooses.
 
-    Bound, noted and released: another program can still take it, so a child that exits with PORT_TAKEN is tried again.
+    The port is not reserved, so another program can still take it.  A child then exits with PORT_TAKEN.
     """
     for port in (*range(preferred, min(preferred + 100, 65536)), 0) if preferred else (0,):
         with socket.socket() as probe, suppress(OSError):
@@ -193,7 +192,7 @@ def free_port(preferred: int = 0, host: str = "127.0.0.1") -> int:
 
 
 def free_ports(preferred: int, count: int, host: str = "127.0.0.1") -> int:
-    """The first of `count` neighbouring ports that are free: `preferred` or later; anywhere for 0.  Raises ChildError."""
+    """Return the first of `count` consecutive free ports, from `preferred` on or anywhere for 0.  Raises ChildError."""
     for _ in range(100):
         first = free_port(preferred, host)
         if all(free_port(port, host) == port for port in range(first + 1, min(first + count, 65536))):

@@ -1,10 +1,10 @@
-"""The second terminal: one request and one answer, as lines of JSON, over a Unix socket in the data folder.
+"""The control socket of `mini up`: one request and one answer, as lines of JSON, over a Unix socket in the data folder.
 
     {"do": "kill", "name": "redis"}   ->   {"ok": true, "text": "redis: killed", "servers": [...]}
 
-Who may steer a lab is who may enter its folder; no port is opened for it.  A socket left behind by a lab that died is
-told from a living one by the lock beside it (`lab.lock`, flock): the kernel drops that with the process, so it never
-lies, while a file with a pid in it might.
+No port is opened, so the permissions of the socket decide who can control the servers.  A lock (`lab.lock`, flock)
+shows whether the supervisor is alive.  The kernel releases that lock when the process ends, while a socket or a pid
+file could be left behind.
 """
 
 import asyncio
@@ -26,11 +26,11 @@ Answer = dict[str, Any]
 
 
 class NotRunning(Exception):
-    """No lab answers in this folder."""
+    """No `mini up` answers in this folder."""
 
 
 class AlreadyRunning(Exception):
-    """Another lab holds this folder."""
+    """Another `mini up` uses this folder."""
 
 
 def hold(data: Path) -> int:
@@ -50,7 +50,7 @@ def hold(data: Path) -> int:
 
 @contextlib.contextmanager
 def socket_address(data: Path) -> Iterator[str]:
-    """A name for the socket that fits into sockaddr_un however deep the folder lies: by way of an open descriptor."""
+    """Yield a name of the socket that fits into sockaddr_un.  A long path is shortened through an open descriptor."""
     path = str(data / SOCKET)
     if len(os.fsencode(path)) <= PATH_BYTES_MAX:
         yield path

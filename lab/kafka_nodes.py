@@ -1,9 +1,9 @@
-"""A cluster of ours on one machine: which node listens where, keeps its data where, and how it is started.
+"""The ports, folders and commands of a minikafka cluster on one machine.
 
     base port    node 1: clients on base, controllers on base + 1;  node 2: base + 2, base + 3;  ...
 
-Every node is broker and controller.  With three of them any one may be lost: each partition has three replicas, and a
-record counts as written when two have it.  Used by `mini kafka cluster` and `mini up`.
+Every node is broker and controller.  A cluster of three survives the loss of any one: each partition has three
+replicas, and acks=all needs at least two of them.  `mini kafka cluster` and `mini up` use this layout.
 """
 
 from collections.abc import Mapping, Sequence
@@ -15,12 +15,12 @@ PORTS_EACH = 2
 
 
 def port_of(base_port: int, number: int) -> int:
-    """Where clients reach node `number` (from 1)."""
+    """Return the client port of node `number`, counted from 1."""
     return base_port + PORTS_EACH * (number - 1)
 
 
 def properties_of(base_port: int, number: int, nodes: int, directory: Path) -> dict[str, str]:
-    """What sets the node apart, and the replication of a cluster of `nodes`."""
+    """Return the settings of node `number` in a cluster of `nodes`."""
     port = port_of(base_port, number)
     copies = min(nodes, 3)
     voters = [f"{each}@127.0.0.1:{port_of(base_port, each) + 1}" for each in range(1, nodes + 1)]
@@ -39,6 +39,6 @@ def properties_of(base_port: int, number: int, nodes: int, directory: Path) -> d
 
 
 def command_of(properties: Mapping[str, str]) -> list[str]:
-    """`mini kafka start` with these."""
+    """Return the command that runs a node with these properties."""
     words: Sequence[str] = [word for key, value in properties.items() for word in ("--override", f"{key}={value}")]
     return our_program("cli.main", "kafka", "start", *words)

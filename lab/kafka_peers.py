@@ -1,4 +1,4 @@
-"""Apache Kafka itself as child processes: one broker or three, and any tool of its jars.
+"""Apache Kafka itself as child processes: one broker or several, and the tools in its jars.
 
     with kafka_broker("log.segment.bytes=1048576") as kafka:
         tool("org.apache.kafka.tools.TopicCommand", "--bootstrap-server", kafka.bootstrap, "--list")
@@ -6,12 +6,12 @@
     with kafka_cluster(3) as kafka:
         kafka.nodes[0].child.kill()
 
-Every node is broker and controller in one (KRaft's combined mode), on loopback and ports of the kernel's choice, with
-its data, its settings and what it printed in one private folder.  It is ready when its Metadata lists every node as
-alive.  The jars come by `make real-kafka` and lie in `.real-kafka/`, or where the environment's REAL_KAFKA says.
+Every node is both broker and controller (KRaft's combined mode).  It listens on free ports of the loopback, and keeps
+its data, settings and log in a temporary folder.  It is ready when its Metadata lists every node.  `make real-kafka`
+fetches the jars into `.real-kafka/`; the environment variable REAL_KAFKA can name another folder.
 
-Two ways to start the JVM.  RECORDING compiles in a hurry and keeps to one collector thread: a broker answers after some
-2.5 s instead of 3.5 and leaves a core to others.  MEASURING is the JVM as it would run in earnest, with a gigabyte.
+The JVM has two sets of options.  With RECORDING it optimises little and has one collector thread, so it starts sooner
+and leaves a core to others.  With MEASURING it runs as in production, with a heap of one gigabyte.
 """
 
 import os
@@ -45,7 +45,7 @@ SMALL = FEWER | {
     "num.io.threads": "4",
     "num.recovery.threads.per.data.dir": "1",
 }
-"""What a broker that serves a test does not need in full; not used when MEASURING."""
+"""Settings that make a broker small enough for tests.  They are not used with MEASURING."""
 
 
 @dataclass(frozen=True)
@@ -81,7 +81,7 @@ class Kafka:
 
     @property
     def bootstrap(self) -> str:
-        """For `bootstrap.servers`."""
+        """The value for a client's `bootstrap.servers`."""
         return ",".join(f"127.0.0.1:{node.port}" for node in self.nodes)
 
     def node(self, node_id: int) -> KafkaNode:
@@ -89,7 +89,7 @@ class Kafka:
 
 
 def jars() -> Path:
-    """The folder of Kafka's jars.  Raises PeerMissing."""
+    """Return the folder of Kafka's jars.  Raises PeerMissing."""
     folder = Path(os.environ.get("REAL_KAFKA", ROOT / ".real-kafka"))
     if not any(folder.glob("kafka_2.13-*.jar")):
         raise PeerMissing(f"{folder} holds no Apache Kafka; `make real-kafka` fetches it")
@@ -97,14 +97,14 @@ def jars() -> Path:
 
 
 def java() -> str:
-    """The path of the JVM.  Raises PeerMissing."""
+    """Return the path of the JVM.  Raises PeerMissing."""
     if found := shutil.which("java"):
         return found
     raise PeerMissing("java is not here; Apache Kafka needs version 17: apt-get install openjdk-17-jre-headless")
 
 
 def java_command(main: str, *arguments: str, jvm: Sequence[str] = RECORDING, log_level: str = "WARN") -> list[str]:
-    """How to run a class of the jars, or with a path as `main` a single source file of ours beside them."""
+    """Return the command that runs `main` with Kafka's jars.  `main` is a class, or the path of a source file."""
     return [java(), *jvm, LOGGING, f"-Dkafka.log.level={log_level}", "-cp", f"{jars()}/*", main, *arguments]
 
 
@@ -116,10 +116,9 @@ def tool(
     timeout_s: float = 60.0,
     check: bool = True,
 ) -> "subprocess.CompletedProcess[str]":
-    """Run one of Kafka's programs to its end, by class: `org.apache.kafka.tools.TopicCommand`, `kafka.tools.DumpLogSegments`.
+    """Run one of Kafka's programs, such as the class `kafka.tools.DumpLogSegments`, and return its output.
 
-    Its output stands in `.stdout` and `.stderr`.  Raises ChildError for an exit code other than 0 unless `check` is
-    false, subprocess.TimeoutExpired after `timeout_s`.
+    Raises ChildError if `check` is set and the program fails, and subprocess.TimeoutExpired after `timeout_s`.
     """
     command = java_command(main, *arguments, jvm=jvm)
     ended = subprocess.run(command, input=stdin, capture_output=True, text=True, timeout=timeout_s, check=False)
@@ -129,7 +128,7 @@ def tool(
 
 
 def kafka_answers(port: int, host: str = "127.0.0.1", patience_s: float = 2.0) -> bool:
-    """Whether ApiVersions is answered there, without an error."""
+    """Return whether ApiVersions is answered without an error on that port."""
     try:
         with socket.create_connection((host, port), timeout=patience_s) as connection:
             connection.sendall(struct.pack(">ihhih", 10, 18, 0, 7, -1))
@@ -140,7 +139,7 @@ def kafka_answers(port: int, host: str = "127.0.0.1", patience_s: float = 2.0) -
 
 
 def brokers_alive(port: int, host: str = "127.0.0.1", patience_s: float = 2.0) -> int:
-    """How many unfenced brokers Metadata lists there; 0 while nobody answers."""
+    """Return how many unfenced brokers the Metadata on that port lists, or 0 if nothing answers."""
     try:
         with socket.create_connection((host, port), timeout=patience_s) as connection:
             connection.sendall(struct.pack(">ihhihi", 14, 3, 1, 7, -1, 0))
@@ -152,14 +151,14 @@ def brokers_alive(port: int, host: str = "127.0.0.1", patience_s: float = 2.0) -
 
 @contextmanager
 def kafka_broker(*overrides: str, jvm: Sequence[str] = RECORDING) -> Iterator[Kafka]:
-    """A single broker; each override is `key=value` as in server.properties."""
+    """Run a single Apache Kafka broker.  Each override is `key=value`, as in server.properties."""
     with kafka_cluster(1, *overrides, jvm=jvm) as kafka:
         yield kafka
 
 
 @contextmanager
 def kafka_cluster(size: int = 3, *overrides: str, jvm: Sequence[str] = RECORDING) -> Iterator[Kafka]:
-    """Nodes 1 to `size`; stopped, and their folders removed, on leaving.  Raises ChildError, PeerMissing."""
+    """Run nodes 1 to `size` of Apache Kafka for the length of a block.  Raises ChildError, PeerMissing."""
     standing = {} if jvm is MEASURING else SMALL
 
     def command(settings: Path) -> list[str]:
@@ -173,7 +172,7 @@ def kafka_cluster(size: int = 3, *overrides: str, jvm: Sequence[str] = RECORDING
 
 @contextmanager
 def mini_kafka_cluster(size: int = 1, *overrides: str) -> Iterator[Kafka]:
-    """Ours, with the same settings in the same file."""
+    """Run nodes 1 to `size` of minikafka, with the settings file that Apache Kafka would get."""
 
     def command(settings: Path) -> list[str]:
         return our_program("cli.main", "kafka", "start", str(settings))
@@ -208,7 +207,7 @@ def _cluster(
 
 
 def _planned(size: int, overrides: Sequence[str], command: Callable[[Path], list[str]], folder: Path) -> Kafka:
-    """Ports noted and settings written; nothing runs yet."""
+    """Choose ports and write the settings of a cluster, without starting it."""
     ports = {node_id: (free_port(), free_port()) for node_id in range(1, size + 1)}
     voters = ",".join(f"{node_id}@127.0.0.1:{controller}" for node_id, (_, controller) in ports.items())
     nodes = []
@@ -227,7 +226,7 @@ def _planned(size: int, overrides: Sequence[str], command: Callable[[Path], list
 def server_properties(
     node_id: int, port: int, controller_port: int, voters: str, directory: Path, size: int
 ) -> dict[str, str]:
-    """The least that Kafka must be told, and one copy of the internal topics for each of up to three nodes."""
+    """Return the required settings of a node.  Internal topics get a replica on each node, and three at most."""
     copies = str(min(size, 3))
     return {
         "process.roles": "broker,controller",
@@ -244,14 +243,14 @@ def server_properties(
 
 
 def _format(kafka: Kafka) -> None:
-    """Apache Kafka starts only on a folder that was told its cluster."""
+    """Format the data folders, because Apache Kafka starts only on a folder that has a cluster id."""
     for node in kafka.nodes:
         settings = str(node.directory / "server.properties")
         tool("kafka.tools.StorageTool", "format", "--cluster-id", CLUSTER_ID, "--config", settings)
 
 
 def _start(kafka: Kafka) -> None:
-    """Run the nodes, wait until they know each other."""
+    """Start the nodes, and wait until they know each other."""
     for node in kafka.nodes:
         node.child.start()
     for node in kafka.nodes:
@@ -259,7 +258,7 @@ def _start(kafka: Kafka) -> None:
 
 
 def _stop(kafka: Kafka) -> None:
-    """SIGTERM to all at once: the last ones find no quorum to hand their partitions over to, and wait a few seconds."""
+    """Stop all nodes at once.  The last ones wait a few seconds, since no quorum takes over their partitions."""
     for node in kafka.nodes:
         node.child.terminate()
     for node in kafka.nodes:

@@ -1,10 +1,10 @@
-"""The real servers, and everything measured beside ours, as children on private ports and in private folders.
+"""Redis servers as child processes, each on a free port and in a temporary folder.
 
     with redis_server("--appendonly", "yes") as peer:
         redis_benchmark(peer.port)
 
-Debian's redis-tools alone is enough: `redis-check-rdb` is the same binary as `redis-server`, which looks at the name it
-is called by, so a private link gives it back its trade, and no service is installed or started.
+Debian's redis-tools is enough, and it installs no service.  Its `redis-check-rdb` is the same binary as `redis-server`,
+and acts as the server if it is called through a link of that name.
 
     redis_server   the original                       fakeredis_server   fakeredis' TcpFakeServer, a thread per client
     mini_redis     ours, `mini redis start`           floor_server       lab/benchmarks/redis_floor.py
@@ -23,7 +23,7 @@ from pathlib import Path
 
 from lab.child import PORT_TAKEN, Child, ChildError, free_port, our_program
 
-ATTEMPTS = 5  # a port can be lost between our noting it and the child's binding it
+ATTEMPTS = 5  # another program can take a free port before the child binds it
 
 
 class PeerMissing(Exception):
@@ -45,7 +45,7 @@ class Peer:
 
 
 def redis_answers(port: int, host: str = "127.0.0.1", patience_s: float = 0.5) -> bool:
-    """Whether PING is answered there with PONG: -LOADING and silence are no."""
+    """Return whether a Redis on that port is ready for commands.  One that is still loading is not."""
     try:
         with socket.create_connection((host, port), timeout=patience_s) as connection:
             connection.sendall(b"*1\r\n$4\r\nPING\r\n")
@@ -55,7 +55,7 @@ def redis_answers(port: int, host: str = "127.0.0.1", patience_s: float = 0.5) -
 
 
 def redis_server_binary() -> str:
-    """The path of redis-server, or of a private link by that name.  Raises PeerMissing."""
+    """Return the path of redis-server, or of a temporary link of that name.  Raises PeerMissing."""
     if found := shutil.which("redis-server"):
         return found
     if twin := shutil.which("redis-check-rdb"):
@@ -68,14 +68,14 @@ def redis_server_binary() -> str:
 
 
 def tool(name: str) -> str:
-    """The path of redis-cli, redis-benchmark and the like.  Raises PeerMissing."""
+    """Return the path of a program such as redis-cli.  Raises PeerMissing."""
     if found := shutil.which(name):
         return found
     raise PeerMissing(f"{name} is not here; `make peers` installs redis-tools, which brings it")
 
 
 def mini_redis_command(*directives: str) -> list[str]:
-    """How to run our own server as a child."""
+    """Return the command that runs miniredis with these directives."""
     return our_program("cli.main", "redis", "start", *directives)
 
 
@@ -86,7 +86,7 @@ def running(
     answers: Callable[[int], bool] = redis_answers,
     deadline_s: float = 20.0,
 ) -> Iterator[Peer]:
-    """A child of `command(port, directory)` that answers; stopped, and its folder removed, on leaving."""
+    """Run `command(port, directory)` for the length of a block, which begins when the child answers."""
     with tempfile.TemporaryDirectory(prefix=f"mini-{name}-") as folder:
         directory = Path(folder)
         peer = started(name, command, answers, directory, deadline_s)
@@ -103,7 +103,7 @@ def started(
     directory: Path,
     deadline_s: float,
 ) -> Peer:
-    """Bind to 0, note the port, release it, start the child; again when the port was lost meanwhile."""
+    """Start a child on a free port, and wait until it answers.  If the port was taken first, try another."""
     for attempt in range(1, ATTEMPTS + 1):
         port = free_port()
         child = Child(name, command(port, directory), directory / f"{name}.log")
@@ -124,7 +124,7 @@ def started(
 
 @contextmanager
 def redis_server(*directives: str, save: str = "") -> Iterator[Peer]:
-    """Debian's redis-server; saves no RDB by itself unless told to."""
+    """Run Debian's redis-server.  It saves snapshots only if `save` names save points."""
     binary = redis_server_binary()
 
     def command(port: int, directory: Path) -> list[str]:
@@ -136,7 +136,7 @@ def redis_server(*directives: str, save: str = "") -> Iterator[Peer]:
 
 @contextmanager
 def mini_redis(*directives: str, save: str = "") -> Iterator[Peer]:
-    """Ours, with the same arguments."""
+    """Run miniredis.  It saves snapshots only if `save` names save points."""
 
     def command(port: int, directory: Path) -> list[str]:
         return mini_redis_command("--port", str(port), "--dir", str(directory), "--save", save, *directives)
@@ -147,7 +147,7 @@ def mini_redis(*directives: str, save: str = "") -> Iterator[Peer]:
 
 @contextmanager
 def fakeredis_server() -> Iterator[Peer]:
-    """fakeredis behind a real socket."""
+    """Run fakeredis behind a real socket."""
     program = (
         "import sys; from fakeredis import TcpFakeServer; "
         "TcpFakeServer(('127.0.0.1', int(sys.argv[1])), server_type='redis').serve_forever()"
@@ -158,6 +158,6 @@ def fakeredis_server() -> Iterator[Peer]:
 
 @contextmanager
 def floor_server() -> Iterator[Peer]:
-    """The barest correct server."""
+    """Run the floor of the Redis benchmark."""
     with running("floor", lambda port, _: our_program("lab.benchmarks.redis_floor", str(port))) as peer:
         yield peer

@@ -70,7 +70,7 @@ class Rabbit:
         self.epmd.stop()
 
     def ctl(self, *words: str, check: bool = True) -> str:
-        """What rabbitmqctl prints; it takes two seconds.  Raises ChildError when the command fails and `check` is set."""
+        """Return what rabbitmqctl prints, after about two seconds.  Raises ChildError if it fails and `check` is set."""
         ended = subprocess.run(
             [str(SCRIPTS / "rabbitmqctl"), "--quiet", "--node", self.environment["RABBITMQ_NODENAME"], *words],
             env=self.environment,
@@ -84,14 +84,14 @@ class Rabbit:
 
 
 def accepts(port: int) -> bool:
-    """Whether somebody listens on that port of the loopback."""
+    """Return whether something listens on that port of the loopback."""
     with suppress(OSError), socket.create_connection(("127.0.0.1", port), timeout=1.0):
         return True
     return False
 
 
 def rabbit_answers(port: int, host: str = "127.0.0.1", patience_s: float = 2.0) -> bool:
-    """Whether a protocol header is answered there with Connection.Start."""
+    """Return whether the AMQP protocol header is answered with Connection.Start on that port."""
     try:
         with socket.create_connection((host, port), timeout=patience_s) as connection:
             connection.sendall(b"AMQP\0\0\x09\x01")
@@ -101,7 +101,7 @@ def rabbit_answers(port: int, host: str = "127.0.0.1", patience_s: float = 2.0) 
 
 
 def server_script() -> Path:
-    """The path of RabbitMQ's start script.  Raises PeerMissing."""
+    """Return the path of RabbitMQ's start script.  Raises PeerMissing."""
     if (SCRIPTS / "rabbitmq-server").exists() and shutil.which("epmd"):
         return SCRIPTS / "rabbitmq-server"
     raise PeerMissing("RabbitMQ is not here; `make real-rabbit` installs Debian's rabbitmq-server without its service")
@@ -109,7 +109,7 @@ def server_script() -> Path:
 
 @contextmanager
 def rabbitmq_server(*settings: str, management: bool = False) -> Iterator[Rabbit]:
-    """Debian's RabbitMQ; each setting is `key=value` as in rabbitmq.conf.  Raises ChildError, PeerMissing.
+    """Run Debian's RabbitMQ.  Each setting is `key=value`, as in rabbitmq.conf.  Raises ChildError, PeerMissing.
 
     The broker is stopped, and its folder removed, on leaving.
     """
@@ -134,11 +134,12 @@ def rabbitmq_server(*settings: str, management: bool = False) -> Iterator[Rabbit
 
 
 def _planned(settings: tuple[str, ...], management: bool, folder: Path) -> Rabbit:
-    """A broker whose ports are noted and whose files are written; nothing runs yet."""
+    """Choose ports and write the files of a broker, without starting it."""
     folder.mkdir(parents=True)
     ports = [free_port() for _ in range(5)]
     port, distribution_port, epmd_port, management_port, metrics_port = ports
 
+    # Write the settings, the list of plugins and Erlang's cookie.
     lines = {
         "listeners.tcp.1": f"127.0.0.1:{port}",
         "log.console": "true",
@@ -161,6 +162,7 @@ def _planned(settings: tuple[str, ...], management: bool, folder: Path) -> Rabbi
     cookie.write_text(COOKIE)
     cookie.chmod(0o400)
 
+    # Point every path and port into this folder and to the loopback, so that /etc/rabbitmq has no effect.
     environment = {
         "PATH": os.environ.get("PATH", "/usr/bin:/bin"),
         "LANG": "C.UTF-8",
@@ -193,7 +195,7 @@ def _planned(settings: tuple[str, ...], management: bool, folder: Path) -> Rabbi
 
 @contextmanager
 def mini_rabbit(*words: str) -> Iterator[Peer]:
-    """Ours, with the same life: `mini rabbit start` on a free port and in a folder of its own."""
+    """Run minirabbit on a free port and in a temporary folder, for the length of a block."""
 
     def command(port: int, directory: Path) -> list[str]:
         ports = ("--port", str(port), "--management-port", "0")

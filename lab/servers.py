@@ -1,8 +1,8 @@
 """The servers that `mini up` starts, one entry each.
 
-An entry says how the program is called, how to see that it answers, and what a newcomer types to try it; everything
-else (ports, folders, logs, signals, the control socket) is the supervisor's, and the same for all.  A server of several
-processes (`nodes`) is one entry: they start together, since they wait for each other, and each can be killed by itself.
+An entry says how to run the program, how to check that it answers, and what a newcomer can type to try it.  The
+supervisor handles ports, folders, logs and signals.  A cluster is one entry with several `nodes`.  They start together,
+since they wait for each other, and each can be killed alone.
 """
 
 import re
@@ -22,11 +22,11 @@ from lab.rabbit_peers import rabbit_answers
 
 @dataclass(frozen=True)
 class Server:
-    """One row of the lab."""
+    """The description of one server or cluster."""
 
     name: str
     doc: str
-    port: int  # preferred; the next free one is taken when it is not
+    port: int  # if it is taken, the next free one is used
     command: Callable[..., list[str]]  # port, data folder -> program and arguments; with `nodes` also the node's number
     answers: Callable[[int], bool]  # port -> whether it serves; may block for half a second
     connect: str  # what to type, {port} filled in
@@ -39,19 +39,19 @@ class Server:
     beside: tuple[str, ...] = ()  # servers above it in the table; `command` gets the port of each of their processes
 
     def names(self) -> list[str]:
-        """Of its processes, in the lab."""
+        """Return the names of this server's processes."""
         return [self.name] if self.nodes == 1 else [f"{self.name}-{number}" for number in range(1, self.nodes + 1)]
 
     def command_of(
         self, number: int, port: int, folder: Path, beside: Sequence[int] = (), further: Mapping[str, int] | None = None
     ) -> list[str]:
-        """How process `number` (from 1) is run, when `port`, those behind it and the `further` ones are the server's."""
+        """Return the command of process `number`, counted from 1.  `port` and `further` are the first process's ports."""
         which = () if self.nodes == 1 else (number,)
         return self.command(port, folder, *which, *beside, **(further or {}))
 
 
 def redis_command(port: int, directory: Path) -> list[str]:
-    """Unlike `mini redis start` alone, the lab keeps what you write: an AOF, fsynced every second."""
+    """Return the command of miniredis, with an append-only file that is synced every second."""
     durability = ("--appendonly", "yes", "--appendfsync", "everysec")
     return mini_redis_command("--port", str(port), "--dir", str(directory), *durability)
 
@@ -60,18 +60,18 @@ KAFKA_NODES = 3
 
 
 def kafka_command(port: int, directory: Path, number: int) -> list[str]:
-    """Node `number` of three; `port` is the first one's."""
+    """Return the command of one of the three Kafka nodes.  `port` is the first node's."""
     return kafka_nodes.command_of(kafka_nodes.properties_of(port, number, KAFKA_NODES, directory))
 
 
 def rabbit_command(port: int, directory: Path, management: int, prometheus: int) -> list[str]:
-    """A broker with its management site and its metrics."""
+    """Return the command of minirabbit, with its management site and its metrics."""
     ports = ("--port", str(port), "--management-port", str(management), "--prometheus.tcp.port", str(prometheus))
     return our_program("cli.main", "rabbit", "start", "--dir", str(directory), *ports)
 
 
 def ratelimit_command(port: int, directory: Path, redis_port: int) -> list[str]:
-    """Its state is in our Redis.  The rules are the reader's to change: an example is put there once, and then left."""
+    """Return the command of the limiter, which counts in miniredis.  Example rules are written if there are none."""
     rules = directory / "rules.toml"
     if not rules.exists():
         rules.write_text(resources.files("ratelimit").joinpath("example.toml").read_text())
@@ -80,7 +80,7 @@ def ratelimit_command(port: int, directory: Path, redis_port: int) -> list[str]:
 
 
 def ratelimit_answers(port: int, patience_s: float = 0.5) -> bool:
-    """Whether the limiter shows its rules there."""
+    """Return whether a limiter shows its rules on that port."""
     return http_status(port, "/rules", patience_s) == 200
 
 

@@ -1,4 +1,4 @@
-"""`mini up`: every server there is, as a child process, on one screen.
+"""The supervisor behind `mini up`, which runs each server as a child process.
 
     Supervisor ── take the data folder ── start each, wait until it answers ── print where to connect
         │
@@ -6,10 +6,10 @@
         ├── control socket: `mini ps|start|stop|kill|pause|resume NAME` from a second terminal (control.py)
         └── Ctrl-C or SIGTERM: SIGTERM to each child, ten seconds, then SIGKILL; a second Ctrl-C does not wait
 
-Nothing is restarted on its own: here a dead server is the lesson, not the accident.  Production's supervisors (systemd,
-Kubernetes) restart with backoff; that is their whole point and would hide ours.
+A server that dies is not restarted, because its death is what the user wants to watch.  Supervisors for production,
+such as systemd and Kubernetes, restart it with backoff.
 
-Next: servers.py is the table of what is started, child.py how one process is held.
+Next: servers.py is the table of what is started, and child.py holds one process.
 """
 
 import asyncio
@@ -28,22 +28,22 @@ WATCH_S = 0.1
 
 
 class Refused(Exception):
-    """A request from the second terminal that makes no sense now; the text says why."""
+    """A request on the control socket cannot be carried out now.  The text says why."""
 
 
 @dataclass
 class Member:
-    """A process of a server of the table, and the child that runs it now."""
+    """One process of a server in the table."""
 
     name: str
     server: Server
     port: int
     child: Child
     further: Mapping[str, int] = field(default_factory=dict)  # its other ports by name
-    expected: bool = True  # False when we were asked to stop or kill it, so that its end is no news
+    expected: bool = True  # False after `mini stop` or `mini kill`, so that its end is not reported
 
     def row(self) -> dict[str, Any]:
-        """What `mini ps` shows."""
+        """Return what `mini ps` shows of this process."""
         return {
             "name": self.name,
             "state": self.child.state,
@@ -54,7 +54,7 @@ class Member:
 
 
 class Supervisor:
-    """The lab in one data folder.  `ports` overrides the table's; 0 leaves the choice to the kernel."""
+    """The servers in one data folder.  `ports` overrides the ports of the table, and 0 lets the kernel choose."""
 
     def __init__(
         self,
@@ -72,8 +72,8 @@ class Supervisor:
         self._busy = asyncio.Lock()  # one request from the second terminal at a time
 
     async def run(self) -> int:
-        """Start, watch, stop; returns the exit code.  Raises AlreadyRunning."""
-        lock = control.hold(self.data)  # kept open: closing it would give the folder away
+        """Start, watch and stop the servers, and return the exit code.  Raises AlreadyRunning, OSError."""
+        lock = control.hold(self.data)  # kept open, because closing it would release the folder
         assert lock
         self._hear_signals()
         listening = await control.serve(self.data, self.act)
@@ -89,7 +89,7 @@ class Supervisor:
             (self.data / control.SOCKET).unlink(missing_ok=True)
 
     def end(self) -> None:
-        """Ctrl-C: once to stop in order, twice to be quick about it."""
+        """Handle Ctrl-C.  The first call stops the servers in order, and a second one kills them."""
         self._hurried = self._ending.is_set()
         self._ending.set()
 
@@ -124,7 +124,7 @@ class Supervisor:
         return True
 
     async def _start(self, server: Server) -> list[Member]:
-        """Start on the wanted port or the next free one; again when another program was quicker to bind it."""
+        """Start a server on its port or the next free one.  If another program binds that port first, try again."""
         wanted = self._ports.get(server.name, server.port)
         while True:
             port = free_ports(wanted, server.nodes * server.ports_each)
@@ -156,7 +156,7 @@ class Supervisor:
                 wanted = port + 1 if wanted else 0
 
     async def _all_ready(self, members: Sequence[Member]) -> None:
-        """At the same time, as nodes of a cluster wait for each other.  Raises ChildError, the first."""
+        """Wait for all members at once, since the nodes of a cluster wait for each other.  Raises ChildError."""
         waiting = [asyncio.create_task(self._until_ready(member)) for member in members]
         done, pending = await asyncio.wait(waiting, return_when=asyncio.FIRST_EXCEPTION)
         for task in pending:
@@ -165,7 +165,7 @@ class Supervisor:
             task.result()
 
     async def _until_ready(self, member: Member) -> None:
-        """Until it answers; a Ctrl-C meanwhile ends the waiting, and `_stop_all` the child."""
+        """Wait until a member answers, or until Ctrl-C.  Raises ChildError."""
         server, child = member.server, member.child
         ready = asyncio.create_task(child.until_ready(lambda: server.answers(member.port), server.start_deadline_s))
         ending = asyncio.create_task(self._ending.wait())
@@ -177,7 +177,7 @@ class Supervisor:
             ready.cancel()
 
     async def _stop_all(self) -> None:
-        """The last server first, and of a cluster one node after the other, so that each can hand over what it leads."""
+        """Stop all servers.  The nodes of a cluster stop one after the other, so that each can hand over its work."""
         deadlines: dict[str, float] = {}
         loop = asyncio.get_running_loop()
         for member in self.members.values():
@@ -223,7 +223,7 @@ class Supervisor:
     # The second terminal
 
     async def act(self, action: str, name: str) -> control.Answer:
-        """One request from the control socket, and its answer."""
+        """Carry out one request from the control socket, and return the answer."""
         async with self._busy:
             try:
                 text = "" if action == "ps" else await self._act_on(action, self._member(name))
@@ -268,14 +268,14 @@ class Supervisor:
 
 
 def ending(exit_code: int | None) -> str:
-    """How a process ended, for people."""
+    """Return words that say how a process ended."""
     if exit_code is None or exit_code >= 0:
         return f"exit code {exit_code}"
     return f"by {signal.Signals(-exit_code).name}"
 
 
 def table(rows: Sequence[Mapping[str, Any]]) -> list[str]:
-    """Rows of `Member.row` as aligned lines."""
+    """Return results of `Member.row` as aligned lines."""
     head = {"name": "server", "state": "state", "address": "address", "pid": "pid", "connect": "connect with"}
     cells = [[str(row[key] if row[key] is not None else "-") for key in head] for row in (head, *rows)]
     widths = [max(map(len, column)) for column in zip(*cells, strict=True)]

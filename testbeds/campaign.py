@@ -1,14 +1,13 @@
-"""Many seeds, over many evenings: options that every `mini simulate` command has, and a file to go on from.
+"""The options that all `mini simulate` commands share, and the file from which a long run is resumed.
 
     mini simulate raft --seeds 2000 --resume raft.seeds
 
-    raft commit 5317dbb3f0... when it began          the same scenario and commit: seeds with a line are not run again
-    1 ok 9c1f...                                     seed, outcome, hash of its trace
-    2 failed
-                                                     a failed seed is: that is how one sees that it is mended
+    raft commit 5317dbb3f0...      the scenario and the version of the code
+    1 ok 9c1f...                   a seed that passed, with the hash of its trace; it is not run again
+    2 failed                       a seed that failed; it is run again
 
-Another commit is another program, and what the old one passed says nothing of it: then the file is begun anew.  It is
-written line by line, so an interrupted run, or a machine that is taken away, loses nothing.
+Results hold for one version of the code, so the file starts again if the version differs.  It is written line by line,
+so an interrupted run keeps its results.
 """
 
 import logging
@@ -27,22 +26,26 @@ from simulation.world import Scenario
 F = TypeVar("F", bound=Callable[..., Any])
 ROOT = Path(__file__).parent.parent
 
-logging.lastResort = None  # what simulated servers log is not for this terminal; also in workers, which import this
+logging.lastResort = None  # the logs of simulated servers are not printed, in worker processes either
 
 
 def seed_options(default: int) -> Callable[[F], F]:
-    """The options of a command that runs seeds; `default` is how many."""
+    """Return a decorator that adds the options for seeds.  `default` is the number of seeds."""
     options = [
-        click.option("--seeds", default=default, show_default=True, type=click.IntRange(min=1), help="How many."),
-        click.option("--first-seed", default=1, show_default=True, help="The first of them."),
+        click.option(
+            "--seeds", default=default, show_default=True, type=click.IntRange(min=1), help="The number of seeds."
+        ),
+        click.option("--first-seed", default=1, show_default=True, help="The first seed."),
         click.option("--replay", type=int, metavar="SEED", help="Run one seed here, and print its trace."),
-        click.option("--workers", type=click.IntRange(min=1), help="Processes; one for each core when not given."),
+        click.option(
+            "--workers", type=click.IntRange(min=1), help="The number of processes.  [default: one for each core]"
+        ),
         click.option("--twice", is_flag=True, help="Run each seed two times and compare: is it deterministic?"),
         click.option(
             "--resume",
             type=click.Path(dir_okay=False, path_type=Path),
             metavar="FILE",
-            help="Leave out the seeds that passed there at this commit, and add those that run.",
+            help="Record results in FILE, and skip the seeds that have passed at this commit.",
         ),
     ]
 
@@ -87,7 +90,7 @@ def run(
 
 
 def commit() -> str:
-    """The commit that is checked out, "+" behind it when the tree differs from it; "unknown" outside of git."""
+    """Return the checked-out commit, with "+" if files differ from it.  An installed mini returns its version."""
     try:
         head = subprocess.run(["git", "rev-parse", "HEAD"], cwd=ROOT, capture_output=True, text=True, check=True)
         changes = subprocess.run(["git", "status", "--porcelain", "-uno"], cwd=ROOT, capture_output=True, check=True)
@@ -100,7 +103,7 @@ class Campaign:
     """The file that remembers which seeds have passed.
 
     passed   seeds that are not run again
-    started  whether the file was begun anew, as it is of another scenario or commit
+    started  whether the file was started again, because it was missing or belonged to another scenario or commit
     """
 
     def __init__(self, path: Path, name: str, commit: str) -> None:
@@ -119,11 +122,11 @@ class Campaign:
         return f"{self._heading}: {'begun' if self.started else f'{len(self.passed)} seeds have passed'}"
 
     def remaining(self, seeds: Iterable[int]) -> list[int]:
-        """Those that have not passed yet."""
+        """Return the seeds that have not passed yet."""
         return [seed for seed in seeds if seed not in self.passed]
 
     def record(self, result: SeedResult) -> None:
-        """One more has come to its end."""
+        """Append the result of one seed to the file."""
         outcome = "failed" if result.failure is not None else f"ok {result.trace_hash}"
         with self.path.open("a") as file:
             file.write(f"{result.seed} {outcome}\n")

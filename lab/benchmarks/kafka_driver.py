@@ -1,9 +1,4 @@
-"""The load generator, kafka_driver.c: compiled when it is first needed, called, its one line of JSON understood.
-
-The binary lies in ./build, named after its source, so that a changed source is another file and two runs at once do
-not meet half a program.  A broker is asked over one socket per connection and answers are read in full; how the driver
-works, its own file says.
-"""
+"""Runs the load generator kafka_driver.c, and reads the line of JSON that it prints."""
 
 import json
 import os
@@ -30,7 +25,7 @@ class Measured:
     requests: int
     messages: int  # acknowledged, or fetched in whole batches
     bytes: int  # of values produced, of batches fetched
-    stored: int  # by the offsets in the answers: what the partitions grew by while it ran
+    stored: int  # by how many offsets the partitions grew, according to the answers
     seconds: float  # first request to last answer
     latency_us: dict[str, float]  # p50 p90 p99 p999 max; of produce requests only
     driver_cpu_s: float
@@ -43,7 +38,7 @@ class Measured:
 
 
 def binary() -> Path:
-    """The path of the compiled driver.  Raises PeerMissing without a compiler, ChildError when it refuses."""
+    """Return the path of the compiled driver.  Raises PeerMissing, ChildError."""
     name = sha256(SOURCE.read_bytes() + HEADER.read_bytes()).hexdigest()[:16]
     path = ROOT / "build" / f"kafka_driver-{name}"
     if path.exists():
@@ -80,7 +75,7 @@ def drive(what: str, bootstrap: str, topic: str, *arguments: str) -> Measured | 
 
 
 def create(bootstrap: str, topic: str, partitions: int, replicas: int = 1, configs: Sequence[str] = ()) -> None:
-    """Make a topic; returns when every partition has a leader that serves it."""
+    """Create a topic, and wait until every partition has a leader that serves it."""
     settings = [f"--config={config}" for config in configs]
     drive("create", bootstrap, topic, f"--partitions={partitions}", f"--replicas={replicas}", *settings)
 
@@ -90,7 +85,7 @@ def delete(bootstrap: str, topic: str) -> None:
 
 
 def measure(what: str, bootstrap: str, topic: str, *arguments: str) -> Measured:
-    """produce, fetch or crowd."""
+    """Run the load `what`, which is produce, fetch or crowd, and return its figures."""
     measured = drive(what, bootstrap, topic, *arguments)
     assert measured is not None
     return measured
