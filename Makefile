@@ -4,6 +4,7 @@ VENV   := .venv
 BIN    := $(VENV)/bin
 SEEDS  ?= 1000
 REAL_KAFKA := .real-kafka
+CREATE_VENV = [ -x $(BIN)/python -a -x $(BIN)/pip ] || $(PYTHON) -m venv $(VENV)
 ROOT   := $(if $(filter 0,$(shell id -u)),,sudo)
 
 .DEFAULT_GOAL := help
@@ -13,12 +14,19 @@ ROOT   := $(if $(filter 0,$(shell id -u)),,sudo)
 help:           ## list what can be made
 	@grep -hE '^[a-z-]+: .*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 16
 
-$(VENV)/.installed: pyproject.toml
-	[ -x $(BIN)/python -a -x $(BIN)/pip ] || $(PYTHON) -m venv $(VENV)
-	$(BIN)/pip install --quiet --disable-pip-version-check --editable '.[test]'
+$(VENV)/.servers: pyproject.toml
+	@$(CREATE_VENV)
+	@echo "Installing what the servers need into $(VENV) ..."
+	$(BIN)/pip install --quiet --disable-pip-version-check --editable .
 	@touch $@
 
-setup: $(VENV)/.installed  ## create .venv and install mini into it; a second run costs nothing
+$(VENV)/.installed: pyproject.toml
+	@$(CREATE_VENV)
+	@echo "Installing what the tests need into $(VENV); this takes a minute or two ..."
+	$(BIN)/pip install --quiet --disable-pip-version-check --editable '.[test]'
+	@touch $@ $(VENV)/.servers
+
+setup: $(VENV)/.installed  ## create .venv and install mini and the tools of its tests; a second run costs nothing
 
 # What the tests compare with, without any service: redis-tools (redis-check-rdb is redis-server under another name), kcat,
 # amqp-tools, nginx, haproxy, wrk, curl, openssl; and a C compiler, for the load generators of the benchmarks.
@@ -27,7 +35,7 @@ peers:
 	    haproxy wrk curl openssl
 	@[ -e /usr/include/stdio.h ] || lab/install libc6-dev
 
-up: setup       ## start every server there is, and print where to connect; Ctrl-C stops them
+up: $(VENV)/.servers  ## start all servers, and print where to connect; Ctrl-C stops them
 	@$(BIN)/mini up
 
 # Riak's Python client depends on an old fork of protobuf, so it gets a folder of its own.
@@ -89,7 +97,7 @@ bench-kv: setup peers  ## the key-value store beside miniredis and a bare floor;
 bench-lb: setup peers  ## the load balancer beside haproxy, nginx and a bare floor; five minutes
 	$(BIN)/mini bench lb
 
-simulate: setup  ## SEEDS=1000 seeds of crashes and power failures under virtual time; goes on where it ended
+simulate: setup  ## SEEDS=1000 seeds of crashes and power failures under virtual time; resumes an interrupted run
 	$(BIN)/mini simulate redis --seeds $(SEEDS) --resume .redis.seeds
 	$(BIN)/mini simulate raft --seeds $(SEEDS) --resume .raft.seeds
 	$(BIN)/mini simulate kafka --seeds $(SEEDS) --resume .kafka.seeds

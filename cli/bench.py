@@ -7,8 +7,10 @@ from typing import TypeVar
 
 import click
 
+from cli.words import Group
 
-@click.group()
+
+@click.group(cls=Group)
 def bench() -> None:
     """Measure a server beside the real one."""
 
@@ -194,6 +196,16 @@ def kv(rounds: int, seconds: float, keys: int) -> None:
         click.echo("\n".join(benchmark.run(rounds, seconds, keys, note=lambda text: click.echo(text, err=True))))
     except (ChildError, PeerMissing) as error:
         raise click.ClickException(str(error)) from None
+
+
+@bench.command(context_settings={"show_default": True})
+@click.option("--rounds", default=5, type=click.IntRange(min=1), help="How often each start is measured.")
+def start(rounds: int) -> None:
+    """Measure how long our servers, their fixtures and the real servers take to start."""
+    from lab.benchmarks import start as benchmark
+
+    for line in benchmark.run(rounds):
+        click.echo(line)
 
 
 Named = TypeVar("Named")

@@ -10,6 +10,7 @@ from typing import Any
 
 import click
 
+from cli.words import Choice, Group
 from lab import chaos as redis_chaos
 from lab import kafka_chaos, kafka_exactly_once, kv_chaos, lb_chaos, rabbit_chaos
 from lab.child import ChildError
@@ -28,16 +29,19 @@ DRILLS = {name: (lab, drill) for lab in SERVERS for name, drill in lab.DRILLS.it
 EPILOG = """
 \b
 Examples:
-  mini chaos run redis-kill9                      twenty times kill -9 under load
-  mini chaos run kafka-kill-leader                two minutes, three brokers, leaders and controllers killed and frozen
+  mini chaos run redis-kill9  # twenty times kill -9 under load
+  mini chaos run kafka-kill-leader
+      # two minutes, three brokers, leaders and controllers killed and frozen
   mini chaos run kafka-rolling-restart --seconds 30
   mini chaos run rabbit-kill9 --rounds 5
-  mini chaos run kv-kill-two                      two of five nodes of the key-value store at once
-  mini chaos run lb-kill-backend                  kill -9 behind the load balancer, at 500 requests a second
+  mini chaos run kv-kill-two
+      # two of five nodes of the key-value store at once
+  mini chaos run lb-kill-backend
+      # kill -9 behind the load balancer, at 500 requests a second
 """
 
 
-@click.group(epilog=EPILOG)
+@click.group(cls=Group, epilog=EPILOG)
 def chaos() -> None:
     """Break real processes and check what they promised."""
 
@@ -50,7 +54,7 @@ def list_drills() -> None:
 
 
 @chaos.command()
-@click.argument("drill", type=click.Choice(sorted(DRILLS)), metavar="DRILL")
+@click.argument("drill", type=Choice(sorted(DRILLS)), metavar="DRILL")
 @click.option(
     "--rounds",
     type=click.IntRange(min=1),

@@ -13,12 +13,12 @@ from cli.words import Word, Words
 EPILOG = """
 \b
 Try it:
-  mini kafka start                              one broker on port 9092, data in ./data/kafka
-  mini kafka cluster --brokers 3                three of them, on 9092, 9094, 9096
+  mini kafka start  # one broker on port 9092, data in ./data/kafka
+  mini kafka cluster --brokers 3  # three of them, on 9092, 9094, 9096
   mini kafka topics create greetings --partitions 3
   echo 'hello' | mini kafka produce greetings
   mini kafka consume greetings --from-beginning --group readers
-  mini kafka groups describe readers            how far they have got
+  mini kafka groups describe readers  # how far they have got
 """
 
 WORDS = {

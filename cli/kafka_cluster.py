@@ -24,9 +24,10 @@ LOOK_S = 0.2
 EPILOG = """
 \b
 Examples:
-  mini kafka cluster                                    three brokers, on ports 9092, 9094 and 9096
+  mini kafka cluster  # three brokers, on ports 9092, 9094 and 9096
   mini kafka cluster --brokers 1 --base-port 19092
-  mini kafka cluster --override num.partitions=6 --override log.retention.hours=1
+  mini kafka cluster --override num.partitions=6 \\
+      --override log.retention.hours=1
 """
 
 

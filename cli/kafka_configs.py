@@ -9,6 +9,7 @@ from typing import TypeVar
 import click
 
 from cli.kafka_client import bootstrap_option, with_cluster
+from cli.words import Group
 from minikafka.client import admin
 from minikafka.client.cluster import Address, Cluster
 from minikafka.wire.messages.configs import DescribeConfigsResponse
@@ -37,9 +38,12 @@ EPILOG = """
 Examples:
   mini kafka configs describe --topic orders
   mini kafka configs describe --broker 1 --all
-  mini kafka configs alter --topic orders --add-config retention.ms=3600000
-  mini kafka configs alter --topic orders --add-config 'cleanup.policy=[compact,delete]'
-  mini kafka configs alter --broker-defaults --delete-config log.cleaner.threads
+  mini kafka configs alter --topic orders \\
+      --add-config retention.ms=3600000
+  mini kafka configs alter --topic orders \\
+      --add-config 'cleanup.policy=[compact,delete]'
+  mini kafka configs alter --broker-defaults \\
+      --delete-config log.cleaner.threads
 """
 
 
@@ -88,7 +92,7 @@ def entity(
     return said[0]
 
 
-@click.group(epilog=EPILOG)
+@click.group(cls=Group, epilog=EPILOG)
 def configs() -> None:
     """Show and change the settings of topics, brokers and groups."""
 

@@ -24,9 +24,10 @@ POLL_S = 60.0
 EPILOG = """
 \b
 Examples:
-  mini kafka consume greetings                                  what is written from now on
+  mini kafka consume greetings  # what is written from now on
   mini kafka consume greetings --from-beginning --max-messages 10
-  mini kafka consume greetings --partition 0 --offset 42 --print-offset --print-key
+  mini kafka consume greetings --partition 0 --offset 42 --print-offset \\
+      --print-key
   mini kafka consume greetings --group readers --from-beginning
 """
 

@@ -3,12 +3,13 @@
 import click
 
 from cli.kafka_client import bootstrap_option, with_cluster
+from cli.words import Group
 from minikafka.client.cluster import Address, Cluster, raise_for
 from minikafka.controller.features import FEATURES, UPGRADE
 from minikafka.wire.messages.cluster import ApiVersionsRequest, UpdateFeaturesRequest
 
 
-@click.group()
+@click.group(cls=Group)
 def features() -> None:
     """Show the features of a cluster, or finalize them."""
 

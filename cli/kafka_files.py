@@ -12,9 +12,12 @@ from minikafka.wire.types import WireError
 DUMP_EPILOG = """
 \b
 Examples:
-  mini kafka dump-log data/kafka/greetings-0/00000000000000000000.log --print-data-log
-  mini kafka dump-log data/kafka/greetings-0/*.log data/kafka/greetings-0/*index
-  mini kafka dump-log data/kafka/__consumer_offsets-3/*.log --offsets-decoder
+  mini kafka dump-log data/kafka/greetings-0/00000000000000000000.log \\
+      --print-data-log
+  mini kafka dump-log data/kafka/greetings-0/*.log \\
+      data/kafka/greetings-0/*index
+  mini kafka dump-log data/kafka/__consumer_offsets-3/*.log \\
+      --offsets-decoder
 """
 
 

@@ -11,6 +11,7 @@ from datetime import datetime, timedelta, timezone
 import click
 
 from cli.kafka_client import bootstrap_option, text_of, with_cluster
+from cli.words import Group
 from minikafka.client import admin
 from minikafka.client.cluster import Address, Cluster
 from minikafka.client.group_member import decode_share
@@ -24,15 +25,17 @@ Examples:
   mini kafka groups list --state
   mini kafka groups describe readers
   mini kafka groups describe readers --members
-  mini kafka groups reset-offsets readers --topic orders --to-earliest --dry-run
-  mini kafka groups reset-offsets readers --all-topics --shift-by -10 --execute
+  mini kafka groups reset-offsets readers --topic orders --to-earliest \\
+      --dry-run
+  mini kafka groups reset-offsets readers --all-topics --shift-by -10 \\
+      --execute
   mini kafka groups delete readers
 """
 
 INACTIVE = ("Empty", "Dead")
 
 
-@click.group(epilog=EPILOG)
+@click.group(cls=Group, epilog=EPILOG)
 def groups() -> None:
     """Consumer groups: who reads what, and how far they have got."""
 

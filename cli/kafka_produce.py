@@ -9,6 +9,8 @@ import os
 import queue
 import sys
 import threading
+import time
+from collections import Counter
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import suppress
 
@@ -23,12 +25,13 @@ from serving.clock import SystemClock
 
 READ_BYTES = 64 * 1024
 PIECES_AHEAD = 16
+PROGRESS_RECORDS, PROGRESS_S = 1000, 1.0  # progress is shown no more often than both of these
 ACKS = {"all": -1, "-1": -1, "1": 1, "0": 0}
 
 EPILOG = """
 \b
 Examples:
-  mini kafka produce greetings                                  then type; Ctrl-D ends
+  mini kafka produce greetings  # then type; Ctrl-D ends
   mini kafka produce greetings < file
   echo 'alice:hello' | mini kafka produce greetings --key-separator :
   seq 1000000 | mini kafka produce numbers --codec lz4 --acks 1
@@ -121,12 +124,7 @@ def produce(
     encoded = [(name, value.encode()) for name, value in headers]
     separator = key_separator.encode() if key_separator is not None else None
     null = null_marker.encode() if null_marker is not None else None
-    failures: dict[str, int] = {}
-
-    def settled(promise: Promise) -> None:
-        error = promise.exception()
-        if isinstance(error, KafkaError):
-            failures[text_of(error)] = failures.get(text_of(error), 0) + 1
+    tally = Tally()
 
     async def work(cluster: Cluster) -> None:
         # Send each line without waiting for its answer.  Leaving the block waits for all answers.
@@ -136,6 +134,8 @@ def produce(
             async for lines in pieces():
                 for line in lines:
                     number += 1
+                    if not line and separator is not None:
+                        continue  # an empty line has neither key nor value
                     try:
                         key, value = parted(line, separator, number)
                     except click.ClickException:
@@ -148,13 +148,40 @@ def produce(
                         partition=partition,
                         headers=encoded,
                     )
-                    promise.add_done_callback(settled)
+                    promise.add_done_callback(tally.count)
 
-    with_cluster(bootstrap, work, auto_create=True)
-    for text, count in failures.items():
-        click.echo(f"{count} record{'s' * (count > 1)} not written: {text}", err=True)
-    if failures:
+    try:
+        with_cluster(bootstrap, work, auto_create=True)
+    finally:
+        tally.report()
+    if tally.failures:
         sys.exit(1)
+
+
+class Tally:
+    """Counts the outcomes of records, and shows the progress of a long run on stderr."""
+
+    def __init__(self) -> None:
+        self.produced = 0
+        self.failures: Counter[str] = Counter()
+        self._shown_at = time.monotonic()
+
+    def count(self, promise: Promise) -> None:
+        if promise.cancelled():
+            return
+        if error := promise.exception():
+            self.failures[text_of(error) if isinstance(error, KafkaError) else repr(error)] += 1
+            return
+        self.produced += 1
+        if self.produced % PROGRESS_RECORDS == 0 and time.monotonic() - self._shown_at >= PROGRESS_S:
+            self._shown_at = time.monotonic()
+            click.echo(f"{self.produced:,} records so far", err=True)
+
+    def report(self) -> None:
+        if self.produced:
+            click.echo(f"Produced a total of {self.produced:,} record{'s' * (self.produced > 1)}", err=True)
+        for text, count in self.failures.items():
+            click.echo(f"{count} record{'s' * (count > 1)} not written: {text}", err=True)
 
 
 def parted(line: bytes, separator: bytes | None, number: int) -> tuple[bytes | None, bytes]:

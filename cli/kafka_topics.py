@@ -5,6 +5,7 @@ from collections.abc import Sequence
 import click
 
 from cli.kafka_client import bootstrap_option, setting, with_cluster
+from cli.words import Group
 from minikafka.client import admin
 from minikafka.client.cluster import Address, Cluster, Partition, Topic
 from minikafka.wire.errors import ErrorCode, KafkaError
@@ -15,7 +16,8 @@ DEFAULT_CONFIG = 5
 EPILOG = """
 \b
 Examples:
-  mini kafka topics create orders --partitions 6 --replication-factor 3 --config min.insync.replicas=2
+  mini kafka topics create orders --partitions 6 --replication-factor 3 \\
+      --config min.insync.replicas=2
   mini kafka topics describe orders
   mini kafka topics describe --under-replicated-partitions
   mini kafka topics alter orders --partitions 12
@@ -31,7 +33,7 @@ def assignment(text: str) -> list[list[int]]:
         raise click.BadParameter(f"{text!r} is not a list of brokers like 1:2,2:3") from None
 
 
-@click.group(epilog=EPILOG)
+@click.group(cls=Group, epilog=EPILOG)
 def topics() -> None:
     """Topics: the names that records are written to and read from."""
 

@@ -12,10 +12,11 @@ from cli.words import Word, Words
 EPILOG = """
 \b
 Try it:
-  mini kv cluster &                     five nodes: HTTP from port 8098, Redis clients from 7001
+  mini kv cluster &
+      # five nodes: HTTP from port 8098, Redis clients from 7001
   mini kv put carts ann milk
-  mini kv get carts ann                 or: curl localhost:8100/buckets/carts/keys/ann
-  mini kv ring carts ann                who owns the key
+  mini kv get carts ann  # or: curl localhost:8100/buckets/carts/keys/ann
+  mini kv ring carts ann  # who owns the key
   mini kill kv-2 --data data/kv-cluster
   mini kv members
 """

@@ -1,32 +1,27 @@
-"""`mini`: the one command, and what stands behind each word after it.
+"""The command `mini`, and the table of its subcommands.
 
-The words are a table (words.py).  A new command is one row here and one file beside this one.
+A new command is one row in WORDS and one file beside this one.  words.py imports that file when the command is used.
 """
 
-from importlib.metadata import PackageNotFoundError, version
+import os
+from typing import Any
 
 import click
 
-from cli.words import Word, Words
+from cli.words import Choice, Word, Words
 
 EPILOG = """
 \b
 Try it:
-  mini up                       start every server there is, and see where to connect
-  mini redis start              miniredis alone, on port 6379, with redis-server's defaults
-  mini redis start --port 6380 --appendonly yes
-  mini kafka cluster            three Kafka brokers alone, on ports 9092, 9094 and 9096
+  mini up                       start all servers, and see where to connect
+  mini up -d redis kafka        start two of them in the background
+  mini kill redis               kill -9; `mini start redis` brings it back
+  mini down                     stop them all
+  mini redis start --port 6380  run one server, with the real one's options
   mini kafka topics create greetings --partitions 3
-  mini rabbit start             minirabbit alone, on port 5672, as RabbitMQ
-  mini kv cluster               five nodes of the Dynamo-style store, from port 8098
-  mini lb start --listen 8080 --backend 8001 --backend 8002
-  mini ratelimit start rules.toml    a rate limiter that answers 200 and 429; `mini ratelimit example` prints rules
-  mini kill redis               from a second terminal: kill -9, then `mini start redis`
-  mini chaos run redis-kill9    the same twenty times under load, and everything read back
-  mini chaos run kafka-kill-leader    three brokers under fire for two minutes
-  mini simulate redis           crashes and power failures under virtual time, by seed
-  mini learn raft               an election and the repair of a log, played in the terminal
-  mini learn balancing          where each algorithm of the load balancer sends requests
+  mini chaos run redis-kill9    kill it under load, and read everything back
+  mini simulate redis           crashes and power failures in virtual time
+  mini learn raft               watch an election and the repair of a log
 """
 
 
@@ -37,10 +32,14 @@ WORDS = {
     "kv": Word("cli.kv", "kv", "the Dynamo-style store: `mini kv cluster`, `put`, `get`, `ring`"),
     "lb": Word("cli.lb", "lb", "the load balancer: `mini lb start`, `check`, `status`, `drain`"),
     "ratelimit": Word("cli.ratelimit", "ratelimit", "rate limits: `mini ratelimit start`, `check`, `watch`, `plot`"),
-    "up": Word("cli.up", "up", "start every server there is; Ctrl-C stops them"),
-    "ps": Word("cli.up", "ps", "the servers of a running `mini up`"),
+    "up": Word("cli.up", "up", "start all servers, or the named ones"),
+    "wait": Word("cli.up", "wait", "wait until they accept clients"),
+    "logs": Word("cli.logs", "logs", "print or follow their logs"),
+    "down": Word("cli.up", "down", "stop them all"),
+    "ps": Word("cli.up", "ps", "show the servers of a running `mini up`"),
     "start": Word("cli.up", "start", "start a server again"),
     "stop": Word("cli.up", "stop", "stop a server in order (SIGTERM)"),
+    "restart": Word("cli.up", "restart", "stop a server and start it again"),
     "kill": Word("cli.up", "kill", "kill a server (SIGKILL)"),
     "pause": Word("cli.up", "pause", "freeze a server (SIGSTOP)"),
     "resume": Word("cli.up", "resume", "let a frozen server go on (SIGCONT)"),
@@ -48,10 +47,46 @@ WORDS = {
     "simulate": Word("cli.simulate", "simulate", "run a server under virtual time, thousands of seeds"),
     "learn": Word("cli.learn", "learn", "watch an algorithm at work, step by step"),
     "bench": Word("cli.bench", "bench", "measure a server beside the real one"),
+    "completion": Word("cli.main", "completion", "print the script for Tab completion in a shell"),
 }
 
 
+class Mini(Words):
+    """The top group.  For all commands, it honours NO_COLOR and reports a failed file operation in one line."""
+
+    def invoke(self, ctx: click.Context) -> Any:
+        if os.environ.get("NO_COLOR"):
+            ctx.color = False
+        try:
+            return super().invoke(ctx)
+        except BrokenPipeError:
+            raise  # click ends quietly, which is right for `mini logs | head`
+        except OSError as error:
+            if error.errno is None:
+                raise
+            raise click.ClickException(
+                f"{error.filename}: {error.strerror}" if error.filename else str(error)
+            ) from None
+
+
+@click.command()
+@click.argument("shell", type=Choice(["bash", "zsh", "fish"]))
+def completion(shell: str) -> None:
+    """Print the script that completes commands, options and names of servers.
+
+    \b
+    In ~/.bashrc:    eval "$(mini completion bash)"
+    In ~/.zshrc:     eval "$(mini completion zsh)"
+    In config.fish:  mini completion fish | source
+    """
+    from click.shell_completion import shell_complete
+
+    shell_complete(main, {}, "mini", "_MINI_COMPLETE", f"{shell}_source")
+
+
 def installed_version() -> str:
+    from importlib.metadata import PackageNotFoundError, version  # slow to import
+
     try:
         return version("mini-infra")
     except PackageNotFoundError:
@@ -64,7 +99,7 @@ def print_version(ctx: click.Context, _: click.Parameter, wanted: bool) -> None:
         ctx.exit()
 
 
-@click.command(cls=Words, words=WORDS, epilog=EPILOG, context_settings={"help_option_names": ["-h", "--help"]})
+@click.command(cls=Mini, words=WORDS, epilog=EPILOG, context_settings={"help_option_names": ["-h", "--help"]})
 @click.option(
     "--version",
     is_flag=True,

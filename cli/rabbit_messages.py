@@ -158,6 +158,7 @@ def publish(
     lines: bool,
 ) -> None:
     """Publish BODY, or what the input holds, and wait until the broker has confirmed it."""
+    # Check the options, and collect the properties of the messages.
     if lines and body is not None:
         raise click.UsageError("either BODY or --lines")
     if not exchange and not key:
@@ -177,6 +178,7 @@ def publish(
     async def each_line(channel: Channel) -> None:
         from cli.kafka_produce import pieces  # imported late, because it loads the Kafka client
 
+        # Do not wait for each confirm, but let only WINDOW messages be unconfirmed.
         waiting: deque[asyncio.Future[None]] = deque()
         async for some in pieces():
             waiting.extend(send(channel, line) for line in some)

@@ -24,7 +24,7 @@ def watch(url: str, top: int, every: float, once: bool) -> None:
     terminal = sys.stdout.isatty()
     while True:
         lines = picture(asked(url, f"/busiest?top={top}")[1]["busiest"], asked(url, "/rules")[1])
-        click.echo((CLEAR if terminal and not once else "") + "\n".join(lines))
+        click.echo((CLEAR if terminal and not once else "") + "\n".join(lines), color=terminal)
         if once:
             return
         try:

@@ -9,8 +9,10 @@ from importlib import import_module
 
 import click
 
+from cli.words import Group
 
-@click.group()
+
+@click.group(cls=Group)
 def redis() -> None:
     """miniredis, a Redis 7.2 on one node."""
 

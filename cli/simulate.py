@@ -4,6 +4,7 @@ from typing import Any
 
 import click
 
+from cli.words import Group
 from testbeds import simulate_redis
 from testbeds.simulate_idempotency import idempotency
 from testbeds.simulate_kafka import kafka
@@ -15,7 +16,7 @@ from testbeds.simulate_ratelimit import ratelimit
 from testbeds.simulate_redis import redis
 
 
-@click.group(commands=[redis, raft, kafka, rabbit, kv, lb, ratelimit, idempotency])
+@click.group(cls=Group, commands=[redis, raft, kafka, rabbit, kv, lb, ratelimit, idempotency])
 def simulate() -> None:
     """Run a server in the simulator, with virtual time, crashes and power failures."""
 

@@ -1,13 +1,17 @@
-"""Groups of commands as tables: the module behind a word is imported when it is typed.
+"""Groups of commands as tables: the module of a subcommand is imported only when it is used.
 
-So `mini --help` and `mini kafka --help` stay quick however much stands behind the words.
+So `mini --help` and `mini kafka --help` stay quick however many commands there are.
 """
 
 import importlib
+from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
+
+if TYPE_CHECKING:
+    from click.shell_completion import CompletionItem
 
 
 @dataclass(frozen=True)
@@ -19,7 +23,35 @@ class Word:
     doc: str
 
 
-class Words(click.Group):
+def suggestion(typed: str, known: Iterable[str]) -> str:
+    """Return " Did you mean ...?" with the known word that is closest to `typed`, or "" if none is close."""
+    from difflib import get_close_matches
+
+    return "".join(f" Did you mean {word!r}?" for word in get_close_matches(typed.lower(), list(known), n=1))
+
+
+class Group(click.Group):
+    """A group that answers a mistyped subcommand with a suggestion."""
+
+    def resolve_command(
+        self, ctx: click.Context, args: list[str]
+    ) -> tuple[str | None, click.Command | None, list[str]]:
+        known = self.list_commands(ctx)
+        if args[0] not in known and not args[0].startswith("-") and not ctx.resilient_parsing:
+            ctx.fail(f"No such command {args[0]!r}.{suggestion(args[0], known)}")
+        return super().resolve_command(ctx, args)
+
+
+class Choice(click.Choice):  # type: ignore[type-arg]
+    """A choice that answers a mistyped value with a suggestion."""
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
+        if value not in self.choices and (advice := suggestion(value, self.choices)):
+            self.fail(f"{value!r} is unknown.{advice}", param, ctx)
+        return super().convert(value, param, ctx)
+
+
+class Words(Group):
     """A group that knows its words and their help without importing what does the work."""
 
     def __init__(self, *args: Any, words: dict[str, Word], **options: Any) -> None:
@@ -40,3 +72,11 @@ class Words(click.Group):
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         with formatter.section("Commands"):
             formatter.write_dl([(name, word.doc) for name, word in self.words.items()])
+
+    def shell_complete(self, ctx: click.Context, incomplete: str) -> "list[CompletionItem]":
+        from click.shell_completion import CompletionItem
+
+        words = [
+            CompletionItem(name, help=word.doc) for name, word in self.words.items() if name.startswith(incomplete)
+        ]
+        return words + click.Command.shell_complete(self, ctx, incomplete)

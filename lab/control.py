@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any
 
 SOCKET, LOCK = "control.sock", "lab.lock"
-ACTIONS = ("ps", "start", "stop", "kill", "pause", "resume")
+ACTIONS = ("ps", "start", "stop", "kill", "pause", "resume", "restart", "down")
 PATH_BYTES_MAX = 107  # sockaddr_un holds 108, one of them the final zero
 ANSWER_DEADLINE_S = 90.0
 
@@ -46,6 +46,18 @@ def hold(data: Path) -> int:
     os.truncate(lock, 0)
     os.pwrite(lock, f"{os.getpid()}\n".encode(), 0)
     return lock
+
+
+def is_held(data: Path) -> bool:
+    """Return whether a process holds the folder."""
+    try:
+        with (data / LOCK).open("rb") as lock:
+            fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
+    except FileNotFoundError:
+        return False
+    except BlockingIOError:
+        return True
+    return False
 
 
 @contextlib.contextmanager
@@ -78,10 +90,10 @@ async def serve(data: Path, act: Callable[[str, str], Awaitable[Answer]]) -> asy
         return await asyncio.start_unix_server(answer, address)
 
 
-def ask(data: Path, action: str, name: str = "") -> Answer:
+def ask(data: Path, action: str, name: str = "", patience_s: float = ANSWER_DEADLINE_S) -> Answer:
     """Send one request and wait for the answer.  Raises NotRunning."""
     with socket.socket(socket.AF_UNIX) as connection:
-        connection.settimeout(ANSWER_DEADLINE_S)
+        connection.settimeout(patience_s)
         try:
             with socket_address(data) as address:
                 connection.connect(address)

@@ -26,7 +26,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from lab.child import PORT_TAKEN, ROOT, Child, ChildError, free_port, our_program
-from lab.peers import ATTEMPTS, PeerMissing
+from lab.peers import ATTEMPTS, PeerMissing, how_to_get
 
 CLUSTER_ID = "bWluaS1nb2xkZW4tZmlsZQ"  # any 16 bytes in url-safe base64
 RECORDING = ("-Xms128m", "-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xshare:auto")
@@ -92,7 +92,9 @@ def jars() -> Path:
     """Return the folder of Kafka's jars.  Raises PeerMissing."""
     folder = Path(os.environ.get("REAL_KAFKA", ROOT / ".real-kafka"))
     if not any(folder.glob("kafka_2.13-*.jar")):
-        raise PeerMissing(f"{folder} holds no Apache Kafka; `make real-kafka` fetches it")
+        fetch = f"mvn -f {ROOT}/lab/kafka/pom.xml dependency:copy-dependencies -DoutputDirectory=$REAL_KAFKA"
+        advice = how_to_get("real-kafka", f"export REAL_KAFKA=$HOME/.cache/mini/kafka; {fetch}")
+        raise PeerMissing(f"{folder} holds no Apache Kafka; {advice}")
     return folder
 
 

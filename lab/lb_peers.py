@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from lab.child import Child, free_port, our_program
-from lab.peers import PeerMissing
+from lab.peers import PeerMissing, how_to_get
 
 NGINX_CONF = """daemon off; master_process off; pid nginx.pid; error_log stderr;
 events {{ worker_connections 1024; }}
@@ -28,7 +28,7 @@ http {{
 def program(name: str) -> str:
     """Return the path of an installed program.  Raises PeerMissing."""
     if (path := shutil.which(name, path=f"{os.environ.get('PATH', '')}:/usr/sbin")) is None:
-        raise PeerMissing(f"{name} is not installed; `make peers` installs it")
+        raise PeerMissing(f"{name} is not installed; {how_to_get('peers', f'apt-get install {name}')}")
     return path
 
 

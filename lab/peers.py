@@ -21,13 +21,18 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from lab.child import PORT_TAKEN, Child, ChildError, free_port, our_program
+from lab.child import PORT_TAKEN, ROOT, Child, ChildError, free_port, our_program
 
 ATTEMPTS = 5  # another program can take a free port before the child binds it
 
 
 class PeerMissing(Exception):
     """A program that is not installed; the text says how to get it."""
+
+
+def how_to_get(target: str, command: str) -> str:
+    """Return advice for a missing program: a target of make in a checkout, and `command` where mini is installed."""
+    return f"`make {target}` installs it" if (ROOT / "Makefile").exists() else f"get it with: {command}"
 
 
 @dataclass(frozen=True)
@@ -64,14 +69,14 @@ def redis_server_binary() -> str:
         link = folder / "redis-server"
         link.symlink_to(os.path.realpath(twin))
         return str(link)
-    raise PeerMissing("redis-server is not here; `make peers` installs redis-tools, which brings it")
+    raise PeerMissing(f"redis-server is not here; {how_to_get('peers', 'apt-get install redis-tools')}")
 
 
 def tool(name: str) -> str:
     """Return the path of a program such as redis-cli.  Raises PeerMissing."""
     if found := shutil.which(name):
         return found
-    raise PeerMissing(f"{name} is not here; `make peers` installs redis-tools, which brings it")
+    raise PeerMissing(f"{name} is not here; {how_to_get('peers', 'apt-get install redis-tools')}")
 
 
 def mini_redis_command(*directives: str) -> list[str]:

@@ -34,7 +34,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from lab.child import Child, ChildError, free_port, our_program
-from lab.peers import ATTEMPTS, Peer, PeerMissing, running
+from lab.peers import ATTEMPTS, Peer, PeerMissing, how_to_get, running
 
 SCRIPTS = Path("/usr/lib/rabbitmq/bin")
 COOKIE = "minirabbit"
@@ -104,7 +104,7 @@ def server_script() -> Path:
     """Return the path of RabbitMQ's start script.  Raises PeerMissing."""
     if (SCRIPTS / "rabbitmq-server").exists() and shutil.which("epmd"):
         return SCRIPTS / "rabbitmq-server"
-    raise PeerMissing("RabbitMQ is not here; `make real-rabbit` installs Debian's rabbitmq-server without its service")
+    raise PeerMissing(f"RabbitMQ is not here; {how_to_get('real-rabbit', 'apt-get install rabbitmq-server')}")
 
 
 @contextmanager

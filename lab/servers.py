@@ -190,3 +190,9 @@ SERVERS = (
         beside=("demo",),
     ),
 )
+
+
+def with_dependencies(names: Sequence[str]) -> list[Server]:
+    """Return the named servers and those that they need, in the order in which they must start."""
+    needed = {other for server in SERVERS if server.name in names for other in server.beside}
+    return [server for server in SERVERS if server.name in names or server.name in needed]

@@ -3,8 +3,8 @@
     Supervisor ── take the data folder ── start each, wait until it answers ── print where to connect
         │
         ├── watch: a child that ends by itself is reported with the last lines of its log, and left for you to look at
-        ├── control socket: `mini ps|start|stop|kill|pause|resume NAME` from a second terminal (control.py)
-        └── Ctrl-C or SIGTERM: SIGTERM to each child, ten seconds, then SIGKILL; a second Ctrl-C does not wait
+        ├── control socket: `mini ps`, `mini kill NAME` and the others, from a second terminal (control.py)
+        └── Ctrl-C, SIGTERM or `mini down`: SIGTERM to each child, ten seconds, then SIGKILL; a second Ctrl-C does not wait
 
 A server that dies is not restarted, because its death is what the user wants to watch.  Supervisors for production,
 such as systemd and Kubernetes, restart it with backoff.
@@ -13,6 +13,8 @@ Next: servers.py is the table of what is started, and child.py holds one process
 """
 
 import asyncio
+import os
+import shlex
 import signal
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -21,6 +23,8 @@ from typing import Any
 
 from lab import control
 from lab.child import POLL_S, PORT_TAKEN, Child, ChildError, free_ports
+from lab.overview import mini
+from lab.overview import table as table
 from lab.servers import SERVERS, Server
 
 STOP_DEADLINE_S = 10.0
@@ -41,12 +45,16 @@ class Member:
     child: Child
     further: Mapping[str, int] = field(default_factory=dict)  # its other ports by name
     expected: bool = True  # False after `mini stop` or `mini kill`, so that its end is not reported
+    ready: bool = False  # whether it has answered since its last start
 
     def row(self) -> dict[str, Any]:
         """Return what `mini ps` shows of this process."""
         return {
             "name": self.name,
-            "state": self.child.state,
+            "server": self.server.name,
+            "state": "starting" if self.child.state == "running" and not self.ready else self.child.state,
+            "port": self.port,
+            "other_ports": dict(self.further),
             "address": f"127.0.0.1:{self.port}",
             "pid": self.child.pid if self.child.running else None,
             "connect": self.server.connect.format(port=self.port, **self.further),
@@ -68,25 +76,27 @@ class Supervisor:
         self._servers = servers
         self.members: dict[str, Member] = {}
         self._ending = asyncio.Event()
-        self._hurried = False
+        self._hurried = self._started = False
         self._busy = asyncio.Lock()  # one request from the second terminal at a time
 
     async def run(self) -> int:
         """Start, watch and stop the servers, and return the exit code.  Raises AlreadyRunning, OSError."""
-        lock = control.hold(self.data)  # kept open, because closing it would release the folder
-        assert lock
-        self._hear_signals()
-        listening = await control.serve(self.data, self.act)
-        try:
-            healthy = await self._start_all()
-            if healthy and not self._ending.is_set():
-                self.say("\n".join(["", *table([m.row() for m in self.members.values()]), "", self._farewell()]))
-                await self._watch()
-            return 0 if healthy else 1
-        finally:
-            listening.close()
-            await self._stop_all()
-            (self.data / control.SOCKET).unlink(missing_ok=True)
+        with os.fdopen(control.hold(self.data), "rb"):  # closing the lock releases the folder
+            self._hear_signals()
+            listening = await control.serve(self.data, self.act)
+            try:
+                async with self._busy:
+                    healthy = await self._start_all()
+                if healthy and not self._ending.is_set():
+                    self._started = True
+                    self.say("\n".join(["", *table(self._rows()), "", self._farewell()]))
+                    await self._watch()
+                return 0 if healthy else 1
+            finally:
+                self._ending.set()
+                await self._stop_all()
+                listening.close()
+                (self.data / control.SOCKET).unlink(missing_ok=True)
 
     def end(self) -> None:
         """Handle Ctrl-C.  The first call stops the servers in order, and a second one kills them."""
@@ -99,10 +109,11 @@ class Supervisor:
             loop.add_signal_handler(number, self.end)
 
     def _farewell(self) -> str:
-        where = "" if self.data == Path("data") else f", each with --data {self.data}"
+        where = "" if self.data == Path("data") else f" --data {shlex.quote(str(self.data))}"
         return (
             f"Data and logs are kept under {self.data}.  Ctrl-C stops everything.\n"
-            f"From a second terminal: mini ps, and mini stop|start|kill|pause|resume NAME{where}"
+            f"From a second terminal: {mini()} ps{where}\n"
+            "In place of ps: logs, down, or stop|start|restart|kill|pause|resume NAME"
         )
 
     # Starting and stopping
@@ -118,6 +129,8 @@ class Supervisor:
             except ChildError as error:
                 self.say(f"{error}\nThe logs: {self.data / 'logs'}")
                 return False
+            if self._ending.is_set():
+                return True
             seconds = asyncio.get_running_loop().time() - since
             ports = ", ".join(str(member.port) for member in members)
             self.say(f"{server.name}: ready on port{'s' * (len(members) > 1)} {ports} after {seconds:.1f} s")
@@ -161,20 +174,14 @@ class Supervisor:
         done, pending = await asyncio.wait(waiting, return_when=asyncio.FIRST_EXCEPTION)
         for task in pending:
             task.cancel()
-        for task in done:
-            task.result()
+        if errors := [error for task in done if (error := task.exception())]:
+            raise errors[0]
 
     async def _until_ready(self, member: Member) -> None:
         """Wait until a member answers, or until Ctrl-C.  Raises ChildError."""
-        server, child = member.server, member.child
-        ready = asyncio.create_task(child.until_ready(lambda: server.answers(member.port), server.start_deadline_s))
-        ending = asyncio.create_task(self._ending.wait())
-        await asyncio.wait({ready, ending}, return_when=asyncio.FIRST_COMPLETED)
-        ending.cancel()
-        if ready.done():
-            ready.result()
-        else:
-            ready.cancel()
+        server, ending = member.server, self._ending
+        await member.child.until_ready(lambda: ending.is_set() or server.answers(member.port), server.start_deadline_s)
+        member.ready = not ending.is_set()
 
     async def _stop_all(self) -> None:
         """Stop all servers.  The nodes of a cluster stop one after the other, so that each can hand over its work."""
@@ -217,40 +224,72 @@ class Supervisor:
         lines = "\n".join(f"    {line}" for line in member.child.last_lines().splitlines())
         return (
             f"{name}: ended by itself, {ending(member.child.exit_code)}; the end of {self._log(name)}:\n"
-            f"{lines}\n{name}: `mini start {name}` starts it again"
+            f"{lines}\n{name}: `{mini()} start {name}` starts it again"
         )
 
     # The second terminal
 
     async def act(self, action: str, name: str) -> control.Answer:
         """Carry out one request from the control socket, and return the answer."""
-        async with self._busy:
-            try:
-                text = "" if action == "ps" else await self._act_on(action, self._member(name))
-                ok = True
-            except (ChildError, Refused) as error:
-                text, ok = str(error), False
-            return {"ok": ok, "text": text, "servers": [member.row() for member in self.members.values()]}
+        text, ok = "", True
+        if action == "down":
+            self._ending.set()
+        elif action != "ps":
+            async with self._busy:
+                try:
+                    text = await self._act_on_all(action, name)
+                except (ChildError, Refused, OSError) as error:
+                    text, ok = str(error), False
+        return {"ok": ok, "text": text, "servers": self._rows(), "started": self._started, "pid": os.getpid()}
 
-    def _member(self, name: str) -> Member:
-        if name not in self.members:
+    def _rows(self) -> list[dict[str, Any]]:
+        """Return a row for each process, including those that still wait for their start."""
+        waiting: dict[str, Any] = {
+            "state": "starting",
+            "port": None,
+            "other_ports": {},
+            "address": None,
+            "pid": None,
+            "connect": "",
+        }
+        return [
+            self.members[name].row() if name in self.members else {"name": name, "server": server.name, **waiting}
+            for server in self._servers
+            for name in server.names()
+        ]
+
+    async def _act_on_all(self, action: str, name: str) -> str:
+        """Act on one process or on all nodes of a cluster, and return what was done.  Raises Refused, ChildError."""
+        members = [member for member in self.members.values() if name in (member.name, member.server.name)]
+        running = [member for member in members if member.child.running]
+        if not members:
             raise Refused(f"no server is called {name!r}; there is {', '.join(self.members) or 'none yet'}")
-        return self.members[name]
+        if action not in control.ACTIONS:
+            raise Refused(f"cannot {action}; can {', '.join(control.ACTIONS)}")
+        if action == "start" and running == members:
+            raise Refused(f"{name}: runs already")
+        if action not in ("start", "restart") and not running:
+            raise Refused(f"{name}: does not run")
+        lines = [] if action == "start" else [await self._act_on(action, member) for member in running]
+        if action in ("start", "restart"):
+            lines += await self._start_again([member for member in members if not member.child.running])
+        self.say("\n".join(lines))
+        return "\n".join(lines)
+
+    async def _start_again(self, members: Sequence[Member]) -> list[str]:
+        if not self._ending.is_set():
+            for member in members:
+                member.child.start()
+                member.expected, member.ready = True, False
+            await self._all_ready(members)
+        if self._ending.is_set():
+            raise Refused("`mini up` is stopping")
+        return [f"{member.name}: started" for member in members]
 
     async def _act_on(self, action: str, member: Member) -> str:
+        """Pause, resume, kill or stop a running process, and return what was done."""
         name, child = member.name, member.child
-        if action == "start":
-            if child.running:
-                raise Refused(f"{name}: runs already")
-            child.start()
-            member.expected = True
-            await self._until_ready(member)
-            done = "started"
-        elif action not in control.ACTIONS:
-            raise Refused(f"cannot {action}; can {', '.join(control.ACTIONS)}")
-        elif not child.running:
-            raise Refused(f"{name}: does not run")
-        elif action == "pause":
+        if action == "pause":
             child.pause()
             done = "paused; its clients wait"
         elif action == "resume":
@@ -263,7 +302,6 @@ class Supervisor:
             else:
                 await child.stopped(STOP_DEADLINE_S)
             done = f"gone, {ending(child.exit_code)}"
-        self.say(f"{name}: {done}")
         return f"{name}: {done}"
 
 
@@ -272,11 +310,3 @@ def ending(exit_code: int | None) -> str:
     if exit_code is None or exit_code >= 0:
         return f"exit code {exit_code}"
     return f"by {signal.Signals(-exit_code).name}"
-
-
-def table(rows: Sequence[Mapping[str, Any]]) -> list[str]:
-    """Return results of `Member.row` as aligned lines."""
-    head = {"name": "server", "state": "state", "address": "address", "pid": "pid", "connect": "connect with"}
-    cells = [[str(row[key] if row[key] is not None else "-") for key in head] for row in (head, *rows)]
-    widths = [max(map(len, column)) for column in zip(*cells, strict=True)]
-    return ["  ".join(cell.ljust(width) for cell, width in zip(line, widths, strict=True)).rstrip() for line in cells]

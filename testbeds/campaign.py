@@ -14,6 +14,7 @@ import logging
 import subprocess
 import sys
 from collections.abc import Callable, Iterable
+from importlib.metadata import version
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -26,7 +27,7 @@ from simulation.world import Scenario
 F = TypeVar("F", bound=Callable[..., Any])
 ROOT = Path(__file__).parent.parent
 
-logging.lastResort = None  # the logs of simulated servers are not printed, in worker processes either
+logging.lastResort = logging.NullHandler()  # the logs of simulated servers are not printed, in worker processes either
 
 
 def seed_options(default: int) -> Callable[[F], F]:
@@ -91,6 +92,8 @@ def run(
 
 def commit() -> str:
     """Return the checked-out commit, with "+" if files differ from it.  An installed mini returns its version."""
+    if ROOT.parent.name == "mini_infra":  # git would find the repository of the user's project
+        return f"mini-{version('mini-infra')}"
     try:
         head = subprocess.run(["git", "rev-parse", "HEAD"], cwd=ROOT, capture_output=True, text=True, check=True)
         changes = subprocess.run(["git", "status", "--porcelain", "-uno"], cwd=ROOT, capture_output=True, check=True)

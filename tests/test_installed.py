@@ -1,6 +1,8 @@
 """The wheel, installed into the environment of a project that has packages of the same names as ours."""
 
 import os
+import re
+import shutil
 import subprocess
 import sys
 import sysconfig
@@ -11,32 +13,56 @@ import pytest
 
 from lab.child import free_port
 from lab.peers import redis_answers
+from mini_infra.package_page import PackagePage
 from tests.lab.waiting import until
 
 ROOT = Path(__file__).parent.parent
 
 
+def succeed(*command, **options):
+    """Run a command as in a user's terminal, and return what it prints."""
+    ran = subprocess.run(command, **{"env": clean(), **options}, capture_output=True, text=True, check=False)
+    assert ran.returncode == 0, ran.stdout + ran.stderr
+    return ran.stdout
+
+
 @pytest.fixture(scope="module")
-def wheel(tmp_path_factory):
-    """The wheel as `pip install` builds it from the checkout."""
-    folder = tmp_path_factory.mktemp("wheel")
-    subprocess.run([sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", folder], cwd=ROOT, check=True)
-    (built,) = folder.glob("*.whl")
+def source(tmp_path_factory):
+    """The unpacked sdist.  The archive is beside it."""
+    folder = tmp_path_factory.mktemp("dist")
+    succeed(sys.executable, "-m", "hatchling", "build", "-t", "sdist", "-d", folder, cwd=ROOT)
+    (archive,) = folder.glob("*.tar.gz")
+    succeed("tar", "xf", archive, cwd=folder)
+    return folder / archive.name.removesuffix(".tar.gz")
+
+
+@pytest.fixture(scope="module")
+def wheel(source):
+    """The wheel that is built from the sdist."""
+    succeed(sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", source.parent, cwd=source)
+    (built,) = source.parent.glob("*.whl")
     return built
+
+
+def environment_with(folder, *packages):
+    succeed(sys.executable, "-m", "venv", "--without-pip", folder)
+    succeed(sys.executable, "-m", "pip", "--python", folder / "bin/python", "install", *packages, cwd=folder)
+    return folder
 
 
 @pytest.fixture(scope="module")
 def environment(wheel, tmp_path_factory):
-    """A virtual environment with the wheel in it; what mini depends on is looked up in ours."""
-    folder = tmp_path_factory.mktemp("environment")
-    subprocess.run([sys.executable, "-m", "venv", "--without-pip", folder], check=True)
-    python = folder / "bin" / "python"
-    pip = [sys.executable, "-m", "pip", "--python", python, "install", "--quiet", "--no-deps", "--no-index", wheel]
-    subprocess.run(pip, check=True)
-    (packages,) = folder.glob("lib/python*/site-packages")
-    dependencies = {sysconfig.get_path("purelib"), *(path for path in sys.path if path.endswith("site-packages"))}
-    (packages / "dependencies.pth").write_text("\n".join(sorted(dependencies)) + "\n")
-    return folder
+    """A new virtual environment with the wheel, PyPI's `ratelimit`, another Redis plugin, and some clients."""
+    others = ("ratelimit==2.2.1", "pytest-redis", "pytest-xdist", "redis", "pika", "confluent-kafka")
+    return environment_with(tmp_path_factory.mktemp("environment"), wheel, *others)
+
+
+@pytest.fixture(scope="module")
+def from_git(source, tmp_path_factory):
+    """A new virtual environment with nothing but mini, installed from a git repository."""
+    for words in ("init", "add .", "commit -m sources"):
+        succeed("git", "-c", "user.name=test", "-c", "user.email=test@localhost", *words.split(), cwd=source)
+    return environment_with(tmp_path_factory.mktemp("from-git"), f"git+file://{source}")
 
 
 @pytest.fixture
@@ -66,10 +92,8 @@ def test_the_wheel_takes_one_name(wheel):
     assert {top for top in tops if not top.endswith(".dist-info")} == {"mini_infra", "zz_mini_infra.pth"}
 
 
-def test_our_packages_are_importable_where_nobody_else_has_their_names(environment, tmp_path):
-    ran = run(
-        environment, tmp_path, "import miniredis, ratelimit; print(miniredis.__file__, ratelimit.Limiter.__name__)"
-    )
+def test_our_packages_are_importable_where_nobody_else_has_their_names(from_git, tmp_path):
+    ran = run(from_git, tmp_path, "import miniredis, ratelimit; print(miniredis.__file__, ratelimit.Limiter.__name__)")
     assert "mini_infra/parts/miniredis" in ran.stdout and ran.stdout.endswith("Limiter\n"), ran.stderr
 
 
@@ -91,15 +115,15 @@ print(ratelimit.whose, [limiter.hit("somebody").allowed for _ in range(2)])
     assert ran.stdout.endswith("the project [True, False]\n"), ran.stderr
 
 
-def test_mini_up_starts_our_servers_in_a_project_with_packages_of_the_same_names(environment, project):
+def test_mini_up_starts_our_servers_in_a_project_with_packages_of_the_same_names(from_git, project):
     log, port = project / "up.log", free_port()
     ports = [
         word
-        for server in (f"redis={port}", "kafka=0", "kv=0", "ratelimit=0", "demo=0", "lb=0")
+        for server in (f"redis={port}", "kafka=0", "rabbit=0", "kv=0", "ratelimit=0", "demo=0", "lb=0")
         for word in ("--port", server)
     ]
     with log.open("w") as output:
-        lab = subprocess.Popen([environment / "bin" / "mini", "up", *ports], cwd=project, env=clean(), stdout=output)
+        lab = subprocess.Popen([from_git / "bin" / "mini", "up", *ports], cwd=project, env=clean(), stdout=output)
     try:
         until(lambda: "Ctrl-C stops everything" in log.read_text() or lab.poll() is not None, deadline_s=60)
         assert redis_answers(port), log.read_text()
@@ -107,3 +131,52 @@ def test_mini_up_starts_our_servers_in_a_project_with_packages_of_the_same_names
         lab.terminate()
         lab.wait(30)
     assert "of the project" not in log.read_text()
+
+
+def test_every_fixture_works_in_a_project_with_packages_of_the_same_names(environment, project, tmp_path_factory):
+    shutil.rmtree(project / "ratelimit")  # here that name is PyPI's
+    (project / "serving.py").write_text("whose = 'the project'\n")
+    (project / "conftest.py").write_text(
+        """
+import pytest
+
+@pytest.fixture(autouse=True)
+def names_stay_with_their_owners():
+    yield
+    import cli, ratelimit, serving
+    assert (cli.whose, serving.whose, ratelimit.__version__) == ("the project", "the project", "2.2.1")
+"""
+    )
+    shutil.copy(ROOT / "tests/testing/test_fixtures.py", project)
+    temporary = tmp_path_factory.mktemp("temporary")
+    succeed(
+        environment / "bin/python", "-m", "pytest", "-n", "2", cwd=project, env=clean() | {"TMPDIR": str(temporary)}
+    )
+    assert [path.name for path in temporary.iterdir() if not path.name.startswith("pytest-")] == []
+
+
+def test_uvx_runs_mini_without_an_installation(wheel, tmp_path):
+    uvx = Path(sysconfig.get_path("scripts"), "uvx")
+    command = [uvx, "--native-tls", "--python", sys.executable, "--from", wheel, "mini", "kafka", "start", "--version"]
+    assert succeed(*command, cwd=tmp_path).startswith("minikafka")
+
+
+def test_what_would_be_published_passes_the_checks(wheel):
+    succeed(sys.executable, "-m", "twine", "check", "--strict", wheel, *wheel.parent.glob("*.tar.gz"))
+    succeed(sys.executable, "-m", "check_wheel_contents", "--no-config", wheel)
+    assert "mini_infra/py.typed" in zipfile.ZipFile(wheel).namelist()
+
+
+@pytest.mark.parametrize("repository", ["", "https://example.org/mini"])
+def test_the_page_of_the_package_has_no_relative_link(repository):
+    metadata = {}
+    PackagePage(str(ROOT), {"repository": repository}).update(metadata)
+    targets = re.findall(r"\]\(([^)#]+)", metadata["readme"]["text"])
+    assert [target for target in targets if not target.startswith("https://")] == []
+    assert (f"{repository}/blob/main/CHANGELOG.md" in targets) == bool(repository) == bool(metadata["urls"])
+
+
+def test_an_installed_mini_names_its_own_version_and_no_make_target(from_git, tmp_path):
+    program = "from testbeds.campaign import commit; from lab.peers import tool; print(commit()); tool('no-such-tool')"
+    ran = run(from_git, tmp_path, program)
+    assert ran.stdout.startswith("mini-") and ran.stderr.endswith("apt-get install redis-tools\n")

@@ -45,8 +45,8 @@ MAY_IMPORT = {
     "hashring": set(),
     "kvstore": {"durable", "hashring", "serving"},
     "lb": {"hashring", "ratelimit", "serving"},
-    "lab": {"scenarios", "serving"},
-    "mini_infra": {"cli"},
+    "lab": {"mini_infra", "scenarios", "serving"},
+    "mini_infra": {"cli", "durable", "miniredis", "serving"},
     "testbeds": set(PACKAGES) - {"cli", "lab", "mini_infra"},
     "cli": set(PACKAGES),
 }

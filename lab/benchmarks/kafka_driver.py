@@ -1,17 +1,13 @@
 """Runs the load generator kafka_driver.c, and reads the line of JSON that it prints."""
 
 import json
-import os
-import shutil
 import subprocess
-import tempfile
 from collections.abc import Sequence
 from dataclasses import dataclass
-from hashlib import sha256
 from pathlib import Path
 
-from lab.child import ROOT, ChildError
-from lab.peers import PeerMissing
+from lab.child import ChildError
+from lab.compiler import compiled
 
 HERE = Path(__file__).parent
 SOURCE, HEADER = HERE / "kafka_driver.c", HERE / "kafka_wire.h"
@@ -39,23 +35,7 @@ class Measured:
 
 def binary() -> Path:
     """Return the path of the compiled driver.  Raises PeerMissing, ChildError."""
-    name = sha256(SOURCE.read_bytes() + HEADER.read_bytes()).hexdigest()[:16]
-    path = ROOT / "build" / f"kafka_driver-{name}"
-    if path.exists():
-        return path
-    compiler = shutil.which("cc") or shutil.which("gcc")
-    if compiler is None:
-        raise PeerMissing(
-            "no C compiler is here, and the load generator is written in C: apt-get install gcc libc6-dev"
-        )
-    path.parent.mkdir(exist_ok=True)
-    with tempfile.TemporaryDirectory(dir=path.parent) as folder:
-        made = Path(folder) / "kafka_driver"
-        ended = subprocess.run([compiler, "-O2", "-Wall", "-o", made, SOURCE], capture_output=True, text=True)
-        if ended.returncode:
-            raise ChildError(f"{SOURCE.name} does not compile:\n{ended.stderr}")
-        os.replace(made, path)
-    return path
+    return compiled(SOURCE, HEADER)
 
 
 def drive(what: str, bootstrap: str, topic: str, *arguments: str) -> Measured | None:

@@ -1,12 +1,12 @@
 """What the stream rows of `mini bench redis` need beside redis-benchmark: a stream with entries, and consumers for it."""
 
 import subprocess
-import tempfile
 from collections.abc import Iterable
 from pathlib import Path
 
 from lab import peers
 from lab.child import ChildError
+from lab.compiler import compiled
 from scenarios.resp import Command, encode
 
 DEADLINE_S = 300
@@ -36,10 +36,8 @@ def make_pending(port: int, entries: int) -> None:
 
 def consume(port: int, connections: int, entries: int) -> float:
     """Read and acknowledge entries one by one, with redis_consumers.c.  Returns the requests per second."""
-    with tempfile.TemporaryDirectory(prefix="mini-consumers-") as folder:
-        program = f"{folder}/redis_consumers"
-        _output([peers.tool("cc"), "-O2", "-o", program, str(Path(__file__).with_name("redis_consumers.c"))])
-        return float(_output([program, str(port), str(connections), str(entries)]))
+    program = compiled(Path(__file__).with_name("redis_consumers.c"))
+    return float(_output([str(program), str(port), str(connections), str(entries)]))
 
 
 def _output(command: list[str], given: bytes = b"") -> bytes:

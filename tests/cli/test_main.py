@@ -4,6 +4,7 @@ import subprocess
 import sys
 import types
 
+import click
 import pytest
 from click.testing import CliRunner
 
@@ -52,3 +53,45 @@ def test_redis_start_hands_its_words_on_untouched(monkeypatch):
     words = ["redis.conf", "--save", "60 1000", "--save", "", "--port", "0", "--help"]
     assert said("redis", "start", *words).exit_code == 7
     assert seen == [words]
+
+
+def commands(command=main, words=()):
+    yield words, command
+    if isinstance(command, click.Group):
+        for name in command.list_commands(None):
+            yield from commands(command.get_command(None, name), (*words, name))
+
+
+def test_every_help_fits_80_columns():
+    helps = {words: said(*words, "--help") for words, _ in commands()}
+    assert [words for words, result in helps.items() if result.exit_code] == []
+    assert [
+        (words, line) for words, result in helps.items() for line in result.output.splitlines() if len(line) > 80
+    ] == []
+
+
+def test_a_typing_mistake_gets_a_suggestion_at_every_level():
+    for words in [*(words for words, _ in commands() if words), ("up", "redis"), ("chaos", "run", "redis-kill9")]:
+        assert f"Did you mean {words[-1]!r}?" in said(*words[:-1], words[-1] + "x").output
+
+
+@pytest.mark.parametrize(
+    ("typed", "offered"), [("dow", "down"), ("up redis ka", "kafka"), ("kill ka", "kafka kafka-1 kafka-2 kafka-3")]
+)
+def test_tab_completes_commands_and_servers(typed, offered):
+    shell = {"_MINI_COMPLETE": "bash_complete", "COMP_WORDS": f"mini {typed}", "COMP_CWORD": str(len(typed.split()))}
+    assert CliRunner().invoke(main, env=shell, prog_name="mini").output.replace("plain,", "").split() == offered.split()
+    assert "_MINI_COMPLETE=bash_complete" in said("completion", "bash").output
+
+
+@pytest.mark.parametrize("words", ["up --data", "up -d --data", "kv cluster --data", "simulate raft --resume"])
+def test_a_folder_that_cannot_be_written_is_one_line(tmp_path, words):
+    (tmp_path / "file").touch()
+    result = said(*words.split(), str(tmp_path / "file" / "below"))
+    assert (result.exit_code, result.output.count("\n")) == (1, 1) and "Not a directory" in result.output
+
+
+@pytest.mark.parametrize(("no_color", "colored"), [("", True), ("1", False)])
+def test_no_color_is_honoured(no_color, colored):
+    result = CliRunner().invoke(main, ["learn", "raft"], color=True, env={"NO_COLOR": no_color})
+    assert (result.exit_code, "\x1b[" in result.output) == (0, colored)

@@ -135,7 +135,7 @@ async def test_from_a_second_terminal_pause_resume_kill_start_stop(tmp_path):
     [
         ("start", "redis", "redis: runs already"),
         ("kill", "kafka", "no server is called 'kafka'; there is redis"),
-        ("explode", "redis", "cannot explode; can ps, start, stop, kill, pause, resume"),
+        ("explode", "redis", "cannot explode; can ps, start, stop, kill, pause, resume, restart, down"),
     ],
 )
 async def test_a_request_that_makes_no_sense_is_answered_with_the_reason(tmp_path, action, name, answer):
@@ -160,6 +160,16 @@ async def test_a_server_that_does_not_start_ends_the_lab_with_its_own_words(tmp_
     assert code == 1
     assert any("cellar ended with exit code 1\nthe cellar is flooded" in text for text in said)
     assert said[-1] == "all stopped"
+
+
+async def test_servers_are_starting_until_they_answer_and_an_interrupted_start_is_not_ready(tmp_path):
+    said, silent = [], dataclasses.replace(entry(), answers=lambda port: False)
+    supervisor = Supervisor(tmp_path, (silent, entry("second")), say=said.append)
+    running = asyncio.create_task(supervisor.run())
+    await eventually(lambda: supervisor.members)
+    assert [row["state"] for row in (await asked(tmp_path, "down"))["servers"]] == ["starting", "starting"]
+    assert await running == 0
+    assert said == ["redis: starting ...", "redis: stopping ...", "all stopped"]
 
 
 async def test_a_second_lab_in_the_same_folder_is_refused(tmp_path):

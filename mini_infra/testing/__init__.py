@@ -1,0 +1,15 @@
+"""Servers for tests and scripts.
+
+    with Redis() as redis:
+        connect(redis.url)
+        redis.kill()
+        redis.restart()
+
+Importing this package imports none of our other packages, so it works beside a project's own `cli` or `serving`.
+docs/testing.md is the manual.
+"""
+
+from mini_infra.testing.server import Server, ServerError
+from mini_infra.testing.servers import Kafka, KeyValueStore, LoadBalancer, Rabbit, RateLimiter, Redis
+
+__all__ = ["Kafka", "KeyValueStore", "LoadBalancer", "Rabbit", "RateLimiter", "Redis", "Server", "ServerError"]

@@ -1,0 +1,85 @@
+"""`mini up -d` and the commands around it, as a script uses them."""
+
+import json
+import subprocess
+
+import pytest
+from click.testing import CliRunner
+
+from cli.logs import new_lines
+from cli.main import main
+from lab.child import our_program
+from lab.overview import table
+from lab.peers import redis_answers
+from lab.servers import SERVERS
+
+
+@pytest.fixture
+def mini(tmp_path):
+    def run(words):
+        return CliRunner().invoke(main, words.split(), env={"MINI_DATA": str(tmp_path)})
+
+    yield run
+    run("down")
+
+
+def states(result):
+    return {row["name"]: row["state"] for row in json.loads(result.stdout)}
+
+
+def test_servers_run_in_the_background_until_down(mini):
+    started = mini("up -d --json ratelimit --port redis=0 --port ratelimit=0")
+    assert states(started) == {"redis": "running", "ratelimit": "running"}
+    redis = json.loads(started.stdout)[0]
+    assert "runs already" in mini("up -d redis --port redis=0").stderr
+    assert "Did you mean 'redis'?" in mini("kill reids").stderr
+    again = json.loads(mini("restart redis --json").stdout)[0]
+    assert again["pid"] != redis["pid"] and redis_answers(redis["port"], patience_s=30)
+    mini("pause redis")
+    assert mini("wait --timeout 0").stderr == "Error: after 0 s: redis is paused\n"
+    assert mini("wait ratelimit").exit_code == 0
+    assert mini("down").stdout.endswith("all stopped\n")
+    assert not redis_answers(redis["port"])
+    assert mini("logs redis").stdout.count("Ready to accept") == 2
+    assert [line.split()[0] for line in mini("logs -n 1").stdout.splitlines()] == ["ratelimit", "redis", "up"]
+    assert mini("down").exit_code == 0
+
+
+def test_wait_may_begin_before_up_and_a_name_may_mean_a_cluster(mini, tmp_path):
+    up = subprocess.Popen(our_program("cli.main", "up", "demo", "--port=demo=0", f"--data={tmp_path}"))
+    try:
+        everyone = dict.fromkeys(["demo-1", "demo-2", "demo-3"], "running")
+        assert states(mini("wait --json")) == everyone
+        mini("kill demo-2")
+        assert mini("start demo").stdout == "demo-2: started\n"
+        assert states(mini("kill demo --json")) == dict.fromkeys(everyone, "stopped")
+    finally:
+        up.terminate()
+        up.wait(30)
+
+
+def test_a_start_that_fails_in_the_background_is_reported_in_front(mini, monkeypatch):
+    monkeypatch.setenv("MINI_REDIS_MAXMEMORY", "much")
+    result = mini("up -d redis --port redis=0")
+    assert result.exit_code == 1 and "MINI_REDIS_MAXMEMORY" in result.stderr
+
+
+def test_a_followed_log_yields_whole_lines_once_and_may_be_truncated(tmp_path):
+    path, positions, seen = tmp_path / "redis.log", {}, []
+    for content in (b"one\ntw", b"one\ntwo\n", b"\xff\n"):
+        path.write_bytes(content)
+        seen.append(list(new_lines(path, positions)))
+    assert seen == [["one\n"], ["two\n"], ["�\n"]]
+
+
+def test_the_table_fits_80_columns_and_its_commands_can_be_typed(monkeypatch):
+    monkeypatch.setattr("sys.argv", ["venv/bin/mini"])
+    row = {"state": "running", "address": "127.0.0.1:65535", "pid": 4194304}
+    lines = table(
+        [
+            row | {"name": each.name, "connect": each.connect.format(port=65535, **dict(each.further))}
+            for each in SERVERS
+        ]
+    )
+    assert max(map(len, lines)) <= 80
+    assert "  venv/bin/mini kv ring --node 65535" in lines

@@ -1,0 +1,137 @@
+"""Every fixture, as a user's project uses it.  test_installed.py also runs this file against an installed wheel."""
+
+import asyncio
+import json
+import os
+import socket
+from http.client import HTTPConnection
+from urllib.parse import urlsplit
+
+import pika
+import pytest
+import redis
+from confluent_kafka import Producer
+
+from mini_infra.testing import Kafka, KeyValueStore, Rabbit, RateLimiter, Redis
+
+RULES = '[[rules]]\nname = "two"\nwho = "ip"\nlimit = "2 per day"\nalgorithm = "sliding_window_log"\n'
+
+
+def http(url, method, path, body=None, headers=None):
+    connection = HTTPConnection("127.0.0.1", urlsplit(url).port, timeout=30)
+    connection.request(method, path, body, {"Content-Type": "text/plain", **(headers or {})})
+    with connection.getresponse() as answer:
+        return answer.status, answer.read()
+
+
+# Each of these makes one acknowledged change, and returns how many the server holds.
+
+
+def add_to_redis(url):
+    with redis.Redis.from_url(url) as client:
+        return client.incr("count")
+
+
+def add_to_kafka(url):
+    producer, offsets = Producer({"bootstrap.servers": url}), []
+    producer.produce("topic", b"x", on_delivery=lambda error, record: offsets.append(record.offset()))
+    producer.flush(30)
+    return offsets[0] + 1
+
+
+def add_to_rabbit(url):
+    with pika.BlockingConnection(pika.URLParameters(url)) as connection:
+        channel = connection.channel()
+        channel.confirm_delivery()
+        before = channel.queue_declare("queue", durable=True).method.message_count
+        channel.basic_publish("", "queue", b"x", pika.BasicProperties(delivery_mode=2))
+        return before + 1
+
+
+def add_to_kv(url):
+    assert http(url, "POST", "/buckets/b/keys", b"x")[0] == 201
+    return len(json.loads(http(url, "GET", "/buckets/b/keys?keys=true")[1])["keys"])
+
+
+STORES = {
+    "mini_redis": ("redis_url", Redis, add_to_redis),
+    "mini_kafka": ("kafka_bootstrap", Kafka, add_to_kafka),
+    "mini_rabbit": ("rabbit_url", Rabbit, add_to_rabbit),
+    "mini_kv": ("kv_url", KeyValueStore, add_to_kv),
+}
+
+
+@pytest.fixture
+def ratelimit_rules():
+    return RULES
+
+
+@pytest.fixture
+def mini_settings():
+    return {"redis": {"maxmemory": "64mb"}}
+
+
+@pytest.mark.parametrize("name", STORES)
+def test_data_survives_a_kill_and_a_pause(request, name):
+    server, add = request.getfixturevalue(name), STORES[name][2]
+    url = server.url
+    assert add(url) == 1
+    server.kill()
+    with pytest.raises(ConnectionRefusedError):
+        socket.create_connection((server.host, server.port))
+    server.restart()
+    server.pause()
+    server.resume()
+    assert add(url) == 2
+    server.pause()  # the next test must not notice
+
+
+@pytest.mark.parametrize("name", STORES)
+def test_the_next_test_has_an_empty_server(request, name):
+    fixture, _, add = STORES[name]
+    assert add(request.getfixturevalue(fixture)) == 1
+
+
+@pytest.mark.parametrize("attempt", range(2))
+def test_settings_apply_and_changes_to_them_do_not_reach_the_next_test(redis_client, attempt):
+    assert redis_client.info()["maxmemory"] == 64 * 2**20
+    redis_client.config_set("maxmemory", 1, "requirepass", "secret")
+
+
+@pytest.mark.parametrize("attempt", range(2))
+def test_the_limiter_has_the_tests_rules_and_has_counted_nothing(ratelimit_url, attempt):
+    assert [http(ratelimit_url, "GET", "/auth")[0] for _ in range(3)] == [200, 200, 429]
+
+
+def test_the_balancer_avoids_a_dead_backend(mini_lb, mini_kv, mini_ratelimit):
+    url = mini_lb(mini_kv.address, mini_ratelimit.address).url
+    mini_ratelimit.kill()
+    assert [http(url, "GET", "/ping") for _ in range(3)] == [(200, b"OK")] * 3
+
+
+def in_process(server, use):
+    async def run():
+        async with server.in_process() as url:
+            result = await asyncio.to_thread(use, url)
+        assert asyncio.all_tasks() == {asyncio.current_task()}
+        return result
+
+    return asyncio.run(run())
+
+
+@pytest.mark.parametrize("name", STORES)
+def test_a_store_runs_on_one_event_loop_after_another(name):
+    _, kind, add = STORES[name]
+    assert [in_process(kind(), add) for _ in range(2)] == [1, 1]
+
+
+def test_sites_are_served_in_process():
+    rabbit, guest = Rabbit(), {"Authorization": "Basic Z3Vlc3Q6Z3Vlc3Q="}
+    assert in_process(rabbit, lambda _: http(rabbit.management_url, "GET", "/api/queues", None, guest)) == (200, b"[]")
+    assert in_process(RateLimiter(), lambda url: http(url, "GET", "/auth")[0]) == 200
+
+
+def test_a_redis_in_process_leaves_the_current_folder_alone(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    assert in_process(Redis(), lambda url: redis.Redis.from_url(url).save())
+    assert (os.getcwd(), os.listdir()) == (str(tmp_path), [])

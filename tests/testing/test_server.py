@@ -1,0 +1,111 @@
+"""Servers for tests when something goes wrong around them, and the examples of docs/."""
+
+import os
+import re
+import signal
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+
+from lab.child import ROOT, Child, our_program
+from lab.lb_peers import distinct_ports
+from lab.peers import redis_answers
+from mini_infra.testing import Redis, ServerError
+from tests.lab.waiting import until
+from tests.testing.test_fixtures import add_to_kafka, add_to_rabbit, add_to_redis
+
+
+def pytest_in(folder, *words):
+    command = [sys.executable, "-m", "pytest", "-q", "-c", os.devnull, "--rootdir", folder, *words]
+    return subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=120)
+
+
+def test_a_bad_setting_is_reported_in_the_servers_words_and_leaves_nothing():
+    server = Redis({"maxmemory": "much"})
+    with pytest.raises(ServerError, match="maxmemory much"), server:
+        pass
+    assert not server.folder.parent.exists()
+
+
+def test_the_developers_environment_does_not_reach_the_server(monkeypatch):
+    monkeypatch.setenv("MINI_REDIS_REQUIREPASS", "secret")
+    with Redis() as server:
+        assert add_to_redis(server.url) == 1
+
+
+def test_a_server_outlives_the_thread_that_started_it():
+    with ThreadPoolExecutor() as threads:
+        server = threads.submit(Redis().__enter__).result()
+    try:
+        assert redis_answers(server.port, patience_s=30)
+    finally:
+        server.close()
+
+
+def test_a_server_that_has_stopped_says_so(mini_redis):
+    mini_redis.stop()
+    assert mini_redis.pid is None and "Stopped" in mini_redis.log
+    with pytest.raises(ServerError, match="not running"):
+        mini_redis.pause()
+
+
+OWNER = """
+import os, sys
+from mini_infra.testing import Redis
+with Redis() as server:
+    server.pause()
+    if os.fork():  # the fork keeps the launcher's pipe open, as a worker of multiprocessing would
+        print(server.pid, flush=True)
+    sys.stdin.read()
+    os._exit(0)
+"""
+
+
+@pytest.mark.parametrize("kill", [os.kill, os.killpg])
+def test_a_killed_test_run_leaves_neither_process_nor_folder(tmp_path, kill):
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+    environment = os.environ | {"TMPDIR": str(tmp_path)}
+    with subprocess.Popen([sys.executable, "-c", OWNER], env=environment, start_new_session=True, **pipes) as owner:
+        process = Path(f"/proc/{int(owner.stdout.readline())}")
+        assert process.exists() and list(tmp_path.iterdir())
+        kill(owner.pid, signal.SIGKILL)
+        until(lambda: not process.exists() and not list(tmp_path.iterdir()))
+
+
+def test_a_failed_test_shows_the_log_of_its_server(tmp_path):
+    (tmp_path / "test_it.py").write_text("def test_it(redis_url):\n    assert False\n")
+    assert "Ready to accept connections" in pytest_in(tmp_path).stdout.partition("Captured log of miniredis")[2]
+
+
+def test_the_examples_pass(tmp_path):
+    ran = pytest_in(tmp_path, ROOT / "docs/examples")
+    assert ran.returncode == 0 and "7 passed" in ran.stdout, ran.stdout
+
+
+@pytest.mark.parametrize(
+    ("service", "url", "add"),
+    [
+        ("redis", "redis://{}", add_to_redis),
+        ("kafka", "{}", add_to_kafka),
+        ("rabbit", "amqp://mini:mini@{}", add_to_rabbit),
+    ],
+)
+def test_the_commands_of_the_compose_file_serve_clients(tmp_path, monkeypatch, service, url, add):
+    """Each command runs without Docker, on the loopback and on free ports."""
+    monkeypatch.chdir(tmp_path)
+    command = re.search(
+        rf"command: ({service} start.*?)ports:", (ROOT / "docs/examples/compose.yaml").read_text(), re.S
+    )[1]
+    written = re.findall(r"\d{4,5}", command)
+    ports = dict(zip(written, distinct_ports(len(written)), strict=True))
+    command = re.sub(r"\d{4,5}", lambda port: str(ports[port[0]]), command).replace("0.0.0.0", "127.0.0.1")
+    child = Child(service, our_program("cli.main", *command.split()), tmp_path / "log")
+    child.start()
+    try:
+        child.wait_ready(lambda: "Ready to accept" in child.last_lines())
+        assert add(url.format(f"127.0.0.1:{ports[written[0]]}")) == 1
+    finally:
+        child.kill()
