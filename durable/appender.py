@@ -1,19 +1,19 @@
-"""An append-only file: how far it is written, how far it is durable, and what happens when the disk says no.
+"""An append-only file: how far it is written, how far it is durable, and what happens when the disk fails.
 
     0 ............ durable ............ written
-    | on the platter | in the page cache | not here: nothing is buffered in the process
+    | on the disk    | in the page cache | not here: nothing is buffered in the process
 
-`append` has gone through write() when it returns, so a killed process loses nothing of it.  `sync` starts an fsync and
-returns; `on_durable` is called when it ends, once for everyone: whoever waits compares an offset, so a thousand waiting
-requests are a thousand integers and no task.  While an fsync runs, another `sync` is remembered and served by one more
-(group commit).  How often to sync is the caller's policy.
+When `append` returns, the data is written, so it survives the death of the process.  `sync` starts an fsync and
+returns.  `on_durable` is called once when the fsync ends.  Each waiting request only compares an offset, so it needs no
+task of its own.  All calls of `sync` during an fsync are served by one further fsync (group commit).  The caller
+decides how often to sync.
 
 Failures, and why they are treated so differently:
 
-    append   Some bytes may have gone in: they are cut away, so that the file ends with a whole record again.  The
-             disk may have room later, so the next append tries again.
-    fsync    Nobody can tell what is on the platter: the kernel marks the lost pages clean, and the next fsync
-             succeeds over a hole.  The appender is `broken` for good; whoever owns the data writes a new file.
+    append   Some bytes may have been written.  They are truncated, so that the file ends with a whole record again.
+             The disk may have space later, so the next append tries again.
+    fsync    Nobody knows what is on the disk: the kernel marks the lost pages clean, and the next fsync succeeds
+             despite the hole.  The appender stays `broken`, and the owner of the data must write a new file.
 
 Sources: Rebello et al., "Can Applications Recover from fsync Failures?" (ATC 2020); PostgreSQL wiki, "Fsync Errors".
 Next: miniredis/persistence/aof.py decides when to sync.
@@ -42,8 +42,9 @@ class Appender:
         on_durable: Callable[[int], None] = lambda offset: None,
         on_broken: Callable[[OSError], None] = lambda error: None,
     ) -> None:
-        """
-        file        opened for appending; what stands in it already is taken for durable
+        """Start appending at the end of `file`.
+
+        file        opened for appending; its present content is assumed to be durable
         on_durable  called with the new `durable`
         on_broken   called when an fsync failed
         """
@@ -56,10 +57,10 @@ class Appender:
         self._on_durable = on_durable
         self._on_broken = on_broken
         self._wanted = self.durable  # how far somebody asked to sync
-        self._torn = False  # bytes of a failed append stand behind `written`
+        self._torn = False  # the file has bytes of a failed append after `written`
 
     def append(self, data: bytes | bytearray | memoryview) -> int:
-        """Write `data` at the end; returns `written`, the offset behind it.  Raises OSError: nothing of it stands."""
+        """Write `data` at the end, and return the new `written`.  If OSError is raised, none of `data` is kept."""
         if self.broken:
             assert self.error is not None
             raise self.error
@@ -87,7 +88,7 @@ class Appender:
     # -- fsync --------------------------------------------------------------------------------------------------
 
     def sync(self) -> None:
-        """Make all that is written durable, in the background; `on_durable` tells when it is."""
+        """Make all written bytes durable in the background, and then call `on_durable`."""
         self._wanted = self.written
         if not self.syncing and not self.broken and self._wanted > self.durable:
             self._begin()
@@ -114,7 +115,7 @@ class Appender:
                 self._begin()
 
     def sync_now(self) -> None:
-        """The same, blocking.  Raises OSError, and the appender is broken."""
+        """Block until all written bytes are durable.  If OSError is raised, the appender is broken."""
         if self.broken:
             assert self.error is not None
             raise self.error
@@ -140,19 +141,19 @@ class Appender:
         self._on_broken(error)
 
     def close(self) -> None:
-        """Close the file; what is not durable by then may never be."""
+        """Close the file without an fsync."""
         self.file.close()
 
 
 def whole_length(disk: Disk, path: str, scan: Callable[[bytes], int], *, record_max: int, start: int = 0) -> int:
-    """How many bytes of the file at `path` are whole records: what stands behind was torn by a crash.
+    """Return how many bytes of the file at `path` are whole records.  The rest is a torn tail.
 
-    scan        the format's own knowledge: given bytes that begin with a record, how many of them are whole records.
-                It raises for damage, which no torn write explains.
-    record_max  bytes; no record is longer, so no more than about twice that is held
-    cost        linear: of a long record, each scan sees twice as much as the one before
+    scan        is given bytes that begin with a record, and returns how many of them are whole records.
+                It raises an error for damage that no torn write explains.
+    record_max  the size of the longest record in bytes; at most about twice as much is held in memory
     start       where the first record begins
 
+    The cost is linear, because each scan of a long record sees twice as much as the one before.
     Raises OSError, and what `scan` raises.
     """
     file = disk.open(path)
@@ -164,7 +165,7 @@ def whole_length(disk: Disk, path: str, scan: Callable[[bytes], int], *, record_
             whole += known
             held = held[known:]
             if len(held) > record_max:
-                break  # whatever this is, it is no record
+                break  # too long to be a record
         return whole
     finally:
         file.close()

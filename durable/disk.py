@@ -1,14 +1,13 @@
-"""The Disk: every file a server touches, it touches through this.
+"""The Disk: the interface through which a server reaches its files.
 
-Why a seam here: the simulator hands in a disk that keeps *written* and *durable* apart, tears the tail of a file when
-the power fails, fills up, or answers with an I/O error; production hands in `RealDisk`.  A server that keeps its
-promises on the first keeps them on the second.
+Production passes in `RealDisk`.  The simulator passes in a disk that keeps *written* and *durable* apart, tears the
+tail of a file when the power fails, fills up, or returns an I/O error.  A server that keeps its promises on the
+simulated disk keeps them on the real one.
 
-Everything is synchronous but `fsync`: reading and writing end in the page cache, and a thread hop would cost more than
-the call.  Waiting for the platter is what takes milliseconds, so that one is awaited, and its executor is the one place
-in the house with threads.
+Every call is synchronous except `fsync`.  Reads and writes only reach the page cache, and a switch to another thread
+would cost more than the call.  An fsync takes milliseconds, so it runs in a thread and is awaited.
 
-What a power failure keeps, and what it may take:
+What survives a power failure:
 
     append, truncate          durable after fsync of that file; until then any prefix of the appended bytes may survive
     open(create), rename,     durable after fsync_dir of the folder; until then the old name, or none
@@ -20,7 +19,7 @@ from typing import Protocol, runtime_checkable
 
 
 class DiskError(OSError):
-    """A disk that is full, broken or refuses: `errno` and `filename` as the operating system said them."""
+    """The disk is full, broken or refuses access.  `errno` and `filename` are those of the operating system."""
 
 
 @runtime_checkable
@@ -30,22 +29,26 @@ class File(Protocol):
     path: str
 
     def append(self, data: bytes | bytearray | memoryview) -> int:
-        """Write at the end; returns how many bytes went in, fewer than given only when the disk filled up midway.
-        Raises OSError when none did."""
+        """Write at the end, and return how many bytes were written.
+
+        That is less than all of `data` only if the disk filled up midway.  Raises OSError if nothing was written.
+        """
 
     def pread(self, size: int, position: int) -> bytes:
-        """At most `size` bytes from `position`; b"" at the end."""
+        """Return at most `size` bytes from `position`, or b"" at the end of the file."""
 
     def size(self) -> int: ...
 
     def truncate(self, size: int) -> None: ...
 
     def fsync(self) -> Awaitable[None]:
-        """Durable up to what was appended before this call.  Raises OSError; then nothing can be said of what is
-        on the platter (fsyncgate), and a careful server stops."""
+        """Make everything durable that was appended before this call.
+
+        If OSError is raised, nobody knows what is on the disk ("fsyncgate"), and a careful server stops.
+        """
 
     def fsync_now(self) -> None:
-        """The same, blocking: for SAVE and for the last breath of a shutdown."""
+        """Block until everything appended is durable.  SAVE and the end of a shutdown use this."""
 
     def close(self) -> None: ...
 
@@ -55,39 +58,42 @@ class Disk(Protocol):
     """A tree of files.  Paths are strings, "/" between folders."""
 
     def open(self, path: str, mode: str = "r") -> File:
-        """mode "r" an existing file, "a" appending (created when absent), "w" emptied or created, "x" must be new."""
+        """Open a file.  Mode "r" reads it, "a" appends or creates, "w" empties or creates, and "x" only creates."""
 
     def read(self, path: str) -> bytes:
-        """The whole of a small file."""
+        """Return the whole content of a small file."""
 
     def exists(self, path: str) -> bool: ...
 
     def size(self, path: str) -> int: ...
 
     def rename(self, old: str, new: str) -> None:
-        """Atomic, replacing `new`; of a folder too, where `new` must not be there."""
+        """Rename a file atomically, replacing `new`.  A folder can be renamed too, if `new` does not exist."""
 
     def unlink(self, path: str) -> None: ...
 
     def listdir(self, path: str) -> list[str]:
-        """Names in a folder, sorted."""
+        """Return the sorted names in a folder."""
 
     def mkdir(self, path: str, durable: bool = True) -> None:
-        """With parents, and durable at once; no error when it stands.  Raises FileExistsError where a file does.
+        """Create a folder and its parents durably, unless it exists.  Raises FileExistsError if `path` is a file.
 
-        durable  False: it is after fsync_dir of the folder it is in, as where a thousand are made together
+        durable  if False, the folder is durable only after fsync_dir of its parent, so that many can share one fsync
         """
 
     def rmdir(self, path: str) -> None:
-        """Remove an empty folder; durable after fsync_dir of the one it was in."""
+        """Remove an empty folder.  The removal is durable after fsync_dir of its parent."""
 
     def fsync_dir(self, path: str) -> None: ...
 
     def lock(self, path: str) -> "Lock":
-        """Exclusive, held until closed or the process dies.  Raises BlockingIOError when another process has it."""
+        """Take an exclusive lock, which is held until it is closed or the process dies.
+
+        Raises BlockingIOError if another process holds it.
+        """
 
     def view(self, path: str, position: int, length: int) -> memoryview:
-        """A buffer over bytes that no longer change, for a socket: mmap, without a copy.  A copy in simulation."""
+        """Return a buffer over bytes that no longer change, for a socket.  The real disk uses mmap; the simulator copies."""
 
 
 class Lock(Protocol):

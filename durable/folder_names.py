@@ -1,7 +1,7 @@
 """Making the names in a folder durable without holding up everyone else.
 
-`Disk.fsync_dir` blocks for the milliseconds that the platter takes.  A server that creates or removes files while it serves
-clients waits for that in the executor where `RealDisk` runs its other fsyncs; a simulated disk has none and needs none.
+`Disk.fsync_dir` blocks for milliseconds.  A server that creates or removes files while it serves clients therefore
+calls it in the executor where `RealDisk` runs its other fsyncs.  A simulated disk needs no executor.
 
 Next: minirabbit/store/log_end.py prepares the next file of a log this way before it needs it.
 """

@@ -1,7 +1,7 @@
-"""A journal: records of our own, checksummed, in segments, for what has no file format of its own.
+"""A journal: checksummed records in segments, for data that has no file format of its own.
 
-    folder/  00000000000000000000.journal      named by the position of its first byte: one number line through
-             00000000000016777301.journal      all segments, so the place of a record is a single integer
+    folder/  00000000000000000000.journal      named by the position of its first byte.  Positions count through
+             00000000000016777301.journal      all segments, so a single integer locates a record
 
     segment     "mini-journal 1\\n"  record  record  record ...
 
@@ -12,29 +12,29 @@
 
 What may go wrong with a record, and what it means when the journal is opened again:
 
-    torn       The power failed before its fsync: the file ends inside it, or goes on with empty sectors.  Only the last
-               record of the last segment can be; nobody was told that it is durable.  It is cut off.
-    corrupt    Anything else: its bytes are all there and are not what was written.  What was promised is gone, and whoever
-               owns the data must not go on as if it were whole.  `CorruptJournal` says which file and where.
+    torn       The power failed before its fsync, so the file ends inside the record or continues with empty sectors.
+               Only the last record of the last segment can be torn.  It was never reported durable, and is truncated.
+    corrupt    Anything else: the bytes differ from what was written.  Promised data is lost, so the owner must not
+               continue as if nothing had happened.  `CorruptJournal` names the file and the position.
 
-Two rules keep these apart.  A segment is left behind only when all of it is durable, so whatever is wrong in one that is
-not the last is corruption.  And the header has a checksum of its own, so a damaged length is not taken for a long record
-whose end was torn off.
+Two rules tell these cases apart.  A new segment begins only when the old one is completely durable, so any damage
+before the last segment is corruption.  And the header has a checksum of its own, so a damaged length is not mistaken
+for a long record with a torn end.
 
 A failed fsync is the exception: it can leave a hole with whole records behind it, which shows after the next power failure.
 So the journal leaves an empty file, `<position>.fsync-failed`, whose name says how far it was durable.  Nothing from there on
 was promised, and a bad record there counts as torn.  If the disk loses that name too, the hole counts as corruption.
 
-Opening writes the last segment anew, its whole records only, by `replace_file`: what is read from it then *is* on the
-platter.  A process killed before its fsync leaves records in the page cache that no fsync ever covered; and after a failed
-fsync the cache holds pages that the next fsync will not write.  Reading them, and promising them, would be a lie.
+Opening rewrites the whole records of the last segment with `replace_file`, so that everything read from it is durable.
+Otherwise a record might exist only in the page cache: the process may have been killed before its fsync, or an fsync
+may have failed and left pages that no later fsync writes.
 
-Nothing is cut from the back: an owner that changes its mind appends a record which says so (Raft's storage: an entry
-replaces all entries from its index on).  From the front whole segments go, once nobody needs them (`drop_before`); an owner
-with a few old records in a segment appends those again and lets it go.  So many owners can share one journal and one
-fsync: each puts its name into its records.
+Records are never removed from the end.  To revoke a record, an owner appends another one (in Raft's storage, an entry
+replaces all entries from its index on).  Whole segments are removed from the front when nobody needs them
+(`drop_before`).  If an owner still needs a few records of an old segment, it appends them again.  Many owners can
+therefore share one journal and one fsync, if each puts its name into its records.
 
-Sources: the write-ahead log of etcd (wal/decoder.go: torn is what ends in an empty sector); Alagappan et al.,
+Sources: the write-ahead log of etcd (wal/decoder.go: a record that ends in an empty sector is torn); Alagappan et al.,
 "Protocol-Aware Recovery for Consensus-Based Storage" (FAST 2018), why a torn and a corrupt record must not be confused;
 Rebello et al., "Can Applications Recover from fsync Failures?" (ATC 2020).  Next: raft/storage.py.
 """
@@ -59,14 +59,14 @@ FAILED_SUFFIX = ".fsync-failed"
 HEADER = Struct("<III")
 FIELDS = Struct("<II")  # the header without its own checksum
 SEGMENT_BYTES = 16 * 1024 * 1024
-SECTOR = 512  # bytes a disk writes as one
+SECTOR = 512  # the bytes that a disk writes atomically
 
 
 class CorruptJournal(Exception):
     """Bytes that were promised to be durable are not what was written.
 
     path      the damaged segment
-    position  in that file, of the record that is damaged
+    position  where the damaged record begins in that file
     """
 
     def __init__(self, path: str, position: int, what: str) -> None:
@@ -75,21 +75,21 @@ class CorruptJournal(Exception):
 
 
 def encode_record(data: bytes) -> bytes:
-    """The bytes of one record."""
+    """Return `data` with the header of a record in front."""
     fields = FIELDS.pack(len(data), crc32c(data))
     return fields + crc32c(fields).to_bytes(4, "little") + data
 
 
 class Segment:
-    """One file of the journal; `base` is the position of its first byte, `end` the one behind its last."""
+    """One file of the journal.  `base` is the position of its first byte, and `end` the position after its last."""
 
     def __init__(self, path: str, base: int, end: int) -> None:
         self.path, self.base, self.end = path, base, end
-        self.file: File | None = None  # open for reading, once somebody did
+        self.file: File | None = None  # opened by the first read
 
 
 class Journal:
-    """Appends records and says how far they are durable.  A position is a place on one line through all segments."""
+    """Appends records and reports how far they are durable.  Positions count bytes through all segments."""
 
     def __init__(
         self,
@@ -101,18 +101,18 @@ class Journal:
         on_broken: Callable[[OSError], None] = lambda error: None,
         segment_bytes: int = SEGMENT_BYTES,
     ) -> None:
-        """Open the journal in `folder`, made when it is not there; the caller sees to it that it is the only one.
+        """Open or create the journal in `folder`.  The caller must make sure that nobody else has it open.
 
-        replay         called with each record found, in order: its position, its data
-        on_durable     called with the new `durable`, once for all who wait
+        replay         called with the position and the data of each record, in order
+        on_durable     called with the new `durable`, once for all waiting requests
         on_broken      called when an fsync failed; nothing can be appended from then on
-        segment_bytes  where a new segment is begun.  At least: a segment is left only when all of it is durable
+        segment_bytes  a new segment begins when the old one has at least this size and is completely durable
 
         Raises CorruptJournal, OSError.
         """
         self._disk, self._folder, self._segment_bytes = disk, folder, segment_bytes
         self._on_durable, self._on_broken = on_durable, on_broken
-        self.syncs_before = 0  # fsyncs of the segments that were left
+        self.syncs_before = 0  # fsyncs of the earlier segments
         disk.mkdir(folder)
         self.segments = self._found()
         failures = [name for name in disk.listdir(folder) if name.endswith(FAILED_SUFFIX)]
@@ -129,16 +129,16 @@ class Journal:
     # -- opening ------------------------------------------------------------------------------------------------
 
     def _found(self) -> list[Segment]:
-        """The segments in the folder, each beginning where the one before it ends."""
+        """Return the segments in the folder.  Raises CorruptJournal unless each begins where the previous one ends."""
         segments: list[Segment] = []
         for name in self._disk.listdir(self._folder):
             path = join(self._folder, name)
             if name.endswith(SUFFIX + ".new"):
-                self._disk.unlink(path)  # of a replacement that a crash cut short
+                self._disk.unlink(path)  # left by a crash during `replace_file`
             elif name.endswith(SUFFIX):
                 base = int(name.removesuffix(SUFFIX))
                 if segments and segments[-1].end != base:
-                    missing = f"{base - segments[-1].end} bytes are missing behind it"
+                    missing = f"{base - segments[-1].end} bytes are missing after it"
                     raise CorruptJournal(segments[-1].path, segments[-1].end - segments[-1].base, missing)
                 segments.append(Segment(path, base, base + self._disk.size(path)))
         return segments
@@ -147,7 +147,7 @@ class Journal:
         content = self._disk.read(segment.path)
         if not content.startswith(MAGIC):
             if not (last and MAGIC.startswith(content)):
-                raise CorruptJournal(segment.path, 0, "this is no segment of a journal")
+                raise CorruptJournal(segment.path, 0, "this is not a segment of a journal")
             content = b""
         whole = len(MAGIC)
         try:
@@ -177,7 +177,7 @@ class Journal:
 
     def _fsync_failed(self, error: OSError) -> None:
         """Note in the folder how far the journal is durable, if the disk still allows that, and tell the owner."""
-        if self.broken:  # otherwise it was a late fsync of a segment that was left, and all of that is durable
+        if self.broken:  # otherwise it was a late fsync of an earlier segment, which is durable already
             with suppress(OSError):
                 self._disk.open(join(self._folder, f"{self.durable:020}{FAILED_SUFFIX}"), "a").close()
                 self._disk.fsync_dir(self._folder)
@@ -192,7 +192,7 @@ class Journal:
 
     @property
     def written(self) -> int:
-        """The position behind the last record."""
+        """The position after the last record."""
         return self.segments[-1].end
 
     @property
@@ -202,18 +202,18 @@ class Journal:
 
     @property
     def broken(self) -> bool:
-        """An fsync failed: nobody knows what is on the platter, and nothing is taken any more."""
+        """Whether an fsync has failed.  Then nobody knows what is on the disk, and appends are refused."""
         return self._appender.broken
 
     @property
     def syncs(self) -> int:
-        """fsyncs begun, since it was opened."""
+        """The number of fsyncs begun since the journal was opened."""
         return self.syncs_before + self._appender.syncs
 
     def append(self, records: Iterable[bytes]) -> int:
-        """Append them with one write; none of them stands when OSError is raised.
+        """Append `records` with one write, and return the position of the first.  If OSError is raised, none is kept.
 
-        Returns the position of the first; each next one lies behind the `HEADER.size + length` bytes of that before it.
+        Each record takes `HEADER.size + length` bytes, and the next one follows directly.
         All of them are durable once `durable` has reached what `written` is now.
         """
         data = b"".join(map(encode_record, records))
@@ -223,7 +223,7 @@ class Journal:
         return self.written - len(data)
 
     def _roll_if_full(self) -> None:
-        """Begin a new segment, at the first moment when the old one is durable; a very full one is made so."""
+        """Begin a new segment if the old one is full and durable.  At twice the full size, force an fsync first."""
         size = self._appender.written
         if size < self._segment_bytes or self.broken:
             return
@@ -238,17 +238,17 @@ class Journal:
         left.close()
 
     def sync(self) -> None:
-        """Make all that is written durable, in the background; `on_durable` tells when it is."""
+        """Make all written records durable in the background, and then call `on_durable`."""
         self._appender.sync()
 
     def sync_now(self) -> None:
-        """The same, blocking.  Raises OSError, and the journal is broken."""
+        """Block until all written records are durable.  If OSError is raised, the journal is broken."""
         self._appender.sync_now()
 
     # -- reading, forgetting, closing ---------------------------------------------------------------------------
 
     def read(self, position: int) -> bytes:
-        """The record at `position`, as `append` or `replay` told it.
+        """Return the record at `position`, which must come from `append` or `replay`.
 
         Raises CorruptJournal, and LookupError when it was dropped or is not written yet.
         """
@@ -266,13 +266,14 @@ class Journal:
         while len(self.segments) > 1 and self.segments[0].end <= position:
             gone = self.segments[0]
             self._disk.unlink(gone.path)
-            self._disk.fsync_dir(self._folder)  # one by one: a power failure must not keep an older and lose a newer
+            # Sync after each removal, or a power failure could leave a gap between segments.
+            self._disk.fsync_dir(self._folder)
             del self.segments[0]
             if gone.file is not None:
                 gone.file.close()
 
     def close(self) -> None:
-        """Close the files; what is not durable by then may never be."""
+        """Close the files without an fsync."""
         self._appender.close()
         for segment in self.segments:
             if segment.file is not None:
@@ -287,10 +288,10 @@ def _header_is_whole(header: bytes) -> bool:
 def whole_records(
     path: str, content: bytes, *, may_be_torn: bool = False, base: int | None = None
 ) -> Iterator[tuple[int, bytes]]:
-    """(position, data) of the records in a segment's bytes.  Raises CorruptJournal.
+    """Yield (position, data) for each record in a segment's bytes.  Raises CorruptJournal.
 
     may_be_torn  the last record may be incomplete, and is then left out
-    base         the bytes are no whole segment but begin with a record, at this place in the file
+    base         if given, `content` is a part of the file that begins with the record at this position
     """
     place, size = len(MAGIC) if base is None else 0, len(content)
     while place < size:
@@ -315,7 +316,7 @@ def whole_records(
 
 
 def ends_in_empty_sectors(content: bytes, start: int, size: int) -> bool:
-    """Whether the file ends in zeros that begin at `start`, or with a sector inside the `size` bytes from there.
+    """Return whether the file ends in zeros that begin at `start`, or at a sector boundary in the next `size` bytes.
 
     A file grows before its data arrives; the sectors in between read as zeros, up to the end of the file.
     """

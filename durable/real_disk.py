@@ -1,14 +1,14 @@
 """The Disk of production: the operating system's files, and one small pool of threads for fsync.
 
-Reading and writing are plain system calls.  `fsync` runs in an executor, and callers share: whoever asks while one is
-running waits for the *next* one, which begins when that ends and covers all who asked in between.  A hundred clients
-cost two fsyncs, not a hundred; this is what databases call group commit.
+Reading and writing are plain system calls.  `fsync` runs in an executor, and callers share it.  A caller that asks
+during an fsync waits for the *next* one, which covers everybody who has asked by then.  So a hundred clients cost two
+fsyncs, not a hundred.  This is group commit.
 
     fsync 1  |---------------|
     asked    A    B    C     |
     fsync 2                  |---------------|      covers B and C
 
-fdatasync is used where there is one: it leaves out the times of the inode and nothing that reading needs.
+fdatasync is used if the system has it.  It skips the timestamps of the inode, which reading does not need.
 
 Source: POSIX fsync and fdatasync; Linux `man 2 open`, `man 2 flock`, `man 2 fcntl`.  Next: appender.py.
 """
@@ -30,8 +30,8 @@ MODES = {
     "w": os.O_RDWR | os.O_APPEND | os.O_CREAT | os.O_TRUNC,
     "x": os.O_RDWR | os.O_APPEND | os.O_CREAT | os.O_EXCL,
 }
-WRITE_MAX = 1 << 30  # bytes a call; Linux takes no more than 2 GiB at once
-FSYNC_THREADS = 4  # files that may be on their way to the platter at the same time
+WRITE_MAX = 1 << 30  # bytes per call; Linux takes no more than 2 GiB at once
+FSYNC_THREADS = 4  # how many files can be synced at the same time
 
 force_out = getattr(os, "fdatasync", os.fsync)
 
@@ -45,7 +45,7 @@ class RealFile:
         self._fd = fd
         self._closed = False
         self._running = False  # an fsync is in the executor
-        self._waiting: list[asyncio.Future[None]] = []  # for the fsync after it
+        self._waiting: list[asyncio.Future[None]] = []  # the callers that wait for the next fsync
 
     def append(self, data: bytes | bytearray | memoryview) -> int:
         written, size = 0, len(data)
@@ -73,7 +73,7 @@ class RealFile:
             raise self._named(error) from None
 
     def fsync(self) -> Awaitable[None]:
-        """The next fsync to begin; shared with everyone who asks before it does."""
+        """Return a future for the next fsync that begins.  All callers until then share that fsync."""
         done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         if self._closed:
             done.set_exception(OSError(errno.EBADF, os.strerror(errno.EBADF), self.path))
@@ -113,7 +113,7 @@ class RealFile:
             raise self._named(error) from None
 
     def close(self) -> None:
-        """Close; an fsync under way is let finish first, as its descriptor may not become another file's."""
+        """Close the file.  A running fsync finishes first, or its descriptor could be reused for another file."""
         if self._closed:
             return
         self._closed = True
@@ -144,7 +144,7 @@ class RealLock:
         try:
             fcntl.lockf(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except (BlockingIOError, PermissionError):
-            # NFS makes one lock of the two kinds, so the first would refuse the second: the second is enough there.
+            # On NFS both kinds are the same lock, so our flock blocks our POSIX lock.  The POSIX lock is enough there.
             fcntl.flock(fd, fcntl.LOCK_UN)
             fcntl.lockf(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
         self._fd: int | None = fd
@@ -159,7 +159,7 @@ class RealLock:
 
 
 def identity(status: os.stat_result) -> tuple[int, int]:
-    """What tells a file from all others on this machine, whatever its name."""
+    """Return the device and the inode, which identify a file whatever its name is."""
     return status.st_dev, status.st_ino
 
 
@@ -170,13 +170,13 @@ class RealDisk:
         self._executor: ThreadPoolExecutor | None = None
 
     def executor(self) -> ThreadPoolExecutor:
-        """Where fsync blocks; made when first needed, so that a server which never asks stays single-threaded."""
+        """Return the threads for fsync.  They are created on first use, so a server that never syncs has one thread."""
         if self._executor is None:
             self._executor = ThreadPoolExecutor(FSYNC_THREADS, thread_name_prefix="fsync")
         return self._executor
 
     def close(self) -> None:
-        """Wait for what is under way and end the threads."""
+        """Wait for running fsyncs, and end the threads."""
         if self._executor is not None:
             self._executor.shutdown()
             self._executor = None
@@ -206,7 +206,7 @@ class RealDisk:
         return sorted(os.listdir(path))
 
     def mkdir(self, path: str, durable: bool = True) -> None:
-        """Durable at once, with its parents: they are few, and what is fsynced in a folder that is not is lost with it."""
+        """Create a folder and its parents, durably by default.  If a folder is lost, even its synced files are lost."""
         parent = os.path.dirname(os.path.abspath(path))
         if not os.path.isdir(parent):
             self.mkdir(parent)
@@ -240,7 +240,7 @@ class RealDisk:
             raise type(error)(error.errno, error.strerror, path) from None
 
     def view(self, path: str, position: int, length: int) -> memoryview:
-        """`length` bytes from `position`, fewer where the file ends; the mapping lives as long as the view."""
+        """Map `length` bytes from `position`, or fewer if the file ends.  The mapping lives as long as the view."""
         fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
         try:
             end = min(position + length, os.fstat(fd).st_size)

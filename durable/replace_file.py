@@ -5,7 +5,7 @@
     3  rename it over the old one        atomic to everyone who looks
     4  fsync the folder                  now a power failure cannot bring the old name back
 
-Each step guards the next; leaving one out works until the power fails.
+If a step is left out, the bug shows only when the power fails.
 
 Source: Pillai et al., "All File Systems Are Not Created Equal" (OSDI 2014); POSIX rename.
 """
@@ -19,9 +19,11 @@ from durable.disk import Disk, DiskError, File
 
 
 def replace_file(disk: Disk, path: str, content: bytes, *, temporary: str | None = None) -> None:
-    """Put `content` at `path`, durably.  Raises OSError, and then `path` is as it was.
+    """Put `content` at `path`, durably.
 
-    temporary  the name beside it that is used meanwhile; one left behind by a crash is overwritten
+    Raises OSError.  Then `path` is unchanged, unless only the fsync of the folder failed.
+
+    temporary  the temporary name, in the same folder; a file that a crash has left there is overwritten
     """
     aside = _aside(path, temporary)
     try:
@@ -40,8 +42,10 @@ def replace_file(disk: Disk, path: str, content: bytes, *, temporary: str | None
 async def replace_file_soon(
     disk: Disk, path: str, content: bytes, *, temporary: str | None = None, wanted: Callable[[], bool] = lambda: True
 ) -> None:
-    """The same, without holding up everyone else during the fsync; nobody may replace the same path meanwhile, unless
-    `wanted()` then says that this content is not the newest any more, and is dropped."""
+    """Put `content` at `path` as `replace_file` does, but let other tasks run during the fsync of the file.
+
+    If another task replaces `path` in that time, `wanted()` must return False.  Then `content` is dropped.
+    """
     aside = _aside(path, temporary)
     try:
         file = _written(disk, aside, content)

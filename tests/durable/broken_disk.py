@@ -1,4 +1,4 @@
-"""A file that fails when told to: what no healthy machine shows."""
+"""A file that fails when a test asks for it."""
 
 import asyncio
 import errno
@@ -7,7 +7,7 @@ from durable.disk import DiskError
 
 
 class BrokenFile:
-    """Keeps its bytes; `room` bounds them, `fsync_fails` and `truncate_fails` say what they say.
+    """A file in memory of at most `room` bytes.  `fsync_fails` and `truncate_fails` make those calls fail.
 
     Each fsync ends when `release` is called, so a test decides what happens in between.
     """

@@ -66,7 +66,7 @@ async def test_durable_is_a_position_and_is_told_once_for_all(tmp_path):
 
 @pytest.mark.parametrize("seed", range(40))
 def test_after_a_power_failure_stands_a_prefix_that_holds_all_that_was_synced(seed):
-    """Over several lives, in segments so small that they roll all the time."""
+    """The power fails several times, and the segments are so small that new ones begin all the time."""
     random = Random(seed)
     disk = SimulatedDisk(random, DiskOptions())
     promised, appended = [], []
@@ -87,7 +87,7 @@ def test_after_a_power_failure_stands_a_prefix_that_holds_all_that_was_synced(se
 
 @pytest.mark.parametrize("seed", range(40))
 def test_what_was_once_replayed_stays(seed):
-    """A process that is killed leaves records in the page cache: who reads them may tell others, so they must be durable."""
+    """A killed process leaves records in the page cache.  The next one may pass them on, so they must become durable."""
     disk = SimulatedDisk(Random(seed))
     journal, _ = opened(disk)
     journal.append([b"a" * 700, b"b" * 700])
@@ -99,7 +99,7 @@ def test_what_was_once_replayed_stays(seed):
 
 @pytest.mark.parametrize("seed", range(20))
 def test_what_a_failed_fsync_lost_is_never_promised_later(seed):
-    """The page cache shows it, the next fsync succeeds, and it is not on the platter (fsyncgate)."""
+    """The data is in the page cache and the next fsync succeeds, but the data is not on the disk (fsyncgate)."""
     disk = SimulatedDisk(Random(seed))
     journal, _ = opened(disk)
     journal.append([b"a" * 700])
@@ -185,7 +185,7 @@ def test_a_tail_of_sectors_that_were_never_written_is_torn(disk, sectors):
 
 @pytest.mark.parametrize("place", range(len(MAGIC), len(CONTENT), 7))
 def test_a_flipped_bit_is_an_error_that_says_where(disk, place):
-    """In the first record or in the last: their bytes are all there."""
+    """Even in the last record this is not a torn tail, because all of its bytes are there."""
     damaged = bytearray(CONTENT)
     damaged[place] ^= 4
     opened(disk)

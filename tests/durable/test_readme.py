@@ -1,4 +1,4 @@
-"""The tour cannot rot: its links resolve, its example prints what it says."""
+"""The links of the README resolve, and its example prints what it says."""
 
 import re
 from pathlib import Path

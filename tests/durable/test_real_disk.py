@@ -1,4 +1,4 @@
-"""The operating system's own ways of saying no, and fsyncs that are shared."""
+"""Errors of the operating system, locks, and shared fsyncs."""
 
 import asyncio
 import errno
