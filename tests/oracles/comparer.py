@@ -1,15 +1,15 @@
-"""The comparer: the same random commands to redis-server 7.0.15 and to ours, reply by reply, byte by byte.
+"""The comparer sends the same random commands to redis-server 7.0.15 and to our server, and compares the replies.
 
-A generator (`generators/<chapter>.py`) makes requests over few keys, so that they meet; the seed makes them again.  Two
-things only may differ: the order in replies that have none (the generator's UNORDERED), and what stands, with its
-reason, as a line in `redis70_differences.tsv`.  What a request does beside its reply (events, the log, the counters of
-INFO) is compared too: witnesses.py.
+Each module in `generators/` (called a *chapter* in the code) creates requests from a seed.  It uses few keys, so that
+the requests affect each other.  Only two things may differ: the order within unordered replies (the generator's
+UNORDERED), and what `redis70_differences.tsv` lists with a reason.  witnesses.py compares the other effects of a
+request: events, the log, and the counters of INFO.
 
     python -m tests.oracles.comparer strings --seed 1 --count 20000      shows the first difference and what led to it
 
-Streams, functions, ACL and tracking have changed too much since 7.0 for such a list.  Their generators say NEEDS_7_2, and
-want a redis-server 7.2.4 first on the PATH.  `make test` replays its recorded answers instead: recordings.py.  A
-generator's `masked` takes out of a reply what depends on the clock or on the process.
+Streams, functions, ACL and tracking have changed too much since 7.0 for such a list.  Their generators set NEEDS_7_2,
+and need a redis-server 7.2.4 first on the PATH.  `make test` replays its recorded answers instead: recordings.py.  A
+generator's `masked` removes the parts of a reply that depend on the clock or on the process.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ from tests.oracles.witnesses import OPTIONS as WITNESSED
 from tests.oracles.witnesses import Witnesses
 
 SHOWN = 1000
-"""Characters of a long reply that are printed, around the place where the two part ways."""
+"""How many characters of a long reply are printed, around the first difference."""
 
 DIFFERENCES = Path(__file__).with_name("redis70_differences.tsv")
 
@@ -43,8 +43,8 @@ DIFFERENCES = Path(__file__).with_name("redis70_differences.tsv")
 class Difference:
     """One line of the table: requests that match `request` may be answered `real` there and `ours` here.
 
-    All three are regular expressions, on the words joined by spaces and on the raw reply; `ours` may refer to groups
-    of nothing else.  `why` cites the change in Redis.
+    All three are independent regular expressions.  `request` matches the words joined by spaces, and the others match
+    the raw reply.  `why` cites the change in Redis.
     """
 
     request: re.Pattern[bytes]
@@ -77,7 +77,7 @@ class Ours:
 
     def call(self, *words: bytes) -> bytes:
         reply = self.redis(*words)
-        if not reply:  # it waits for a key, which nobody is there to make: let its time run out
+        if not reply:  # it waits for a key that no client will create, so let it time out
             self.redis.advance(1000)
             reply = self.redis.said(self.redis.client)
         if self.pushes:
@@ -88,7 +88,7 @@ class Ours:
 
 @dataclass
 class Disagreement(Exception):
-    """Where the two part ways."""
+    """The two servers behaved differently."""
 
     seed: int
     number: int
@@ -117,7 +117,7 @@ def spelled(words: Sequence[bytes]) -> str:
 
 @contextmanager
 def judge(chapter: ModuleType) -> Iterator[RawClient]:
-    """The real server, with the options that `chapter` and the witnesses want.
+    """Start the real server with the options that `chapter` and the witnesses need.
 
     It does not search for expired keys, because ours does not either: a key that has expired is removed by the request
     that meets it.
@@ -186,7 +186,7 @@ def compare(
 
 
 def let_milliseconds_pass() -> None:
-    """Wait until keys with two milliseconds to live have died on either server: they share this machine's clock."""
+    """Wait until keys with two milliseconds to live have expired on both servers, which share this machine's clock."""
     clock = SystemClock()
     over_ms = clock.now_ms() + 4
     while clock.now_ms() < over_ms:
@@ -194,7 +194,7 @@ def let_milliseconds_pass() -> None:
 
 
 def ordered(reply: bytes) -> list[bytes]:
-    """The lines of a reply, sorted: equal for replies that hold the same in another order."""
+    """Return the sorted lines of a reply, so that replies can be compared without their order."""
     return sorted(reply.split(b"\r\n"))
 
 

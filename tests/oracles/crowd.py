@@ -1,8 +1,7 @@
 """The crowd: several clients at once, against redis-server 7.0.15 and against ours, step by step.
 
-What the comparer cannot see with one client, this does: who is woken, who is pushed a message, whose transaction breaks,
-who is held by CLIENT PAUSE.  After each request, everything that every client was sent is compared, and what CLIENT LIST
-says about each.
+This sees what the comparer's single client cannot: which client is woken, gets a message, has its transaction aborted,
+or is held by CLIENT PAUSE.  After each request, the output of every client and its line in CLIENT LIST are compared.
 
     python -m tests.oracles.crowd --seed 1 --seeds 20 --count 200      shows the first difference and what led to it
 """
@@ -38,11 +37,11 @@ LISTED = ("name", "flags", "db", "sub", "psub", "ssub", "multi", "cmd", "resp")
 
 
 class Disagreement(Exception):
-    """Where the two part ways, with the steps before."""
+    """The two servers behaved differently.  The message has the steps that led there."""
 
 
 def compare(seed: int, steps: int, control: RawClient) -> None:
-    """Let four clients say `steps` random things to both servers.  Raises Disagreement."""
+    """Let four clients send `steps` random requests to both servers.  Raises Disagreement."""
     random = Random(seed)
     ours = Redis(enable_debug_command="yes")
     control.call(b"CLIENT", b"UNPAUSE")
@@ -102,14 +101,15 @@ def compare(seed: int, steps: int, control: RawClient) -> None:
 
 
 def _fields(line: str) -> dict[str, str]:
-    """What both servers must say in a line of CLIENT LIST."""
+    """Return the fields of a line of CLIENT LIST that must be equal on both servers."""
     found = dict(field.partition("=")[::2] for field in line.split(" "))
     return {name: found.get(name, "") for name in LISTED}
 
 
 def _connect(port: int) -> RawClient:
     client = RawClient(port)
-    client.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # what has no reply must not wait for one
+    # do not delay the request after one that has no reply
+    client.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     return client
 
 
@@ -127,7 +127,7 @@ def _arrived(client: RawClient) -> bytes:
 
 
 def _plain(data: bytes) -> bytes:
-    """Without what must differ: time and address in what MONITOR shows, and the pings of the control client."""
+    """Remove what must differ: the time and address in MONITOR's lines, and the pings of the control client."""
     data = re.sub(rb"\+[0-9.]+ \[(\d+) [^\]]*\]", rb"+[\1]", data)
     return data.replace(b'+[0] "PING"\r\n', b"")
 

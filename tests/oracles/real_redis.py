@@ -1,7 +1,7 @@
-"""Debian's redis-server as a child, and a client that shows raw replies: the judge of every doubt.
+"""Debian's redis-server as a child process, and a client that returns raw replies.
 
-`redis-tools` alone is enough: its redis-check-rdb is the server under another name, and serves when called by the
-server's.
+The package `redis-tools` is enough.  Its redis-check-rdb is the same program, and acts as the server when it is called
+by the name redis-server.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ class NoRealRedis(RuntimeError):
 
 
 def binary(folder: Path) -> Path:
-    """A path that, executed, is redis-server; a link is made in `folder` where only redis-tools is there."""
+    """Return the path of redis-server.  If only redis-tools is installed, create a link of that name in `folder`."""
     if found := shutil.which("redis-server"):
         return Path(found)
     if found := shutil.which("redis-check-rdb"):
@@ -41,9 +41,9 @@ def free_port() -> int:
 
 @contextmanager
 def real_redis(*options: str, folder: Path | None = None) -> Iterator[RawClient]:
-    """A running redis-server in `folder` (default: a temporary one), as a connected client; it is ended by its pid.
+    """Run redis-server in `folder` (default: a temporary one), and yield a connected client.
 
-    `client.port` and `client.process` are there for whoever wants another connection or a signal.
+    `client.port` and `client.process` allow another connection or a signal.  The server is ended by its pid.
     """
     with tempfile.TemporaryDirectory() as own:
         home = folder or Path(own)
@@ -76,7 +76,7 @@ def _end(process: subprocess.Popen[str]) -> None:
 
 
 def _connected(process: subprocess.Popen[str], port: int) -> RawClient | None:
-    """A client as soon as PING is answered; None when the process ended first (a taken port)."""
+    """Return a client as soon as PING is answered, or None if the process ends first because its port is taken."""
     deadline = time.monotonic() + 20
     while process.poll() is None and time.monotonic() < deadline:
         client = None

@@ -1,6 +1,6 @@
 """Our tables against the real server's: every row of COMMAND INFO, every directive of CONFIG, every field of INFO.
 
-Where 7.2 differs from the 7.0.15 at hand, the difference stands here with its reason.
+Each difference between 7.2 and the installed 7.0.15 is listed here with its reason.
 """
 
 import re
@@ -40,7 +40,7 @@ ELSEWHERE = {"bind", "dir", "port", "save"}  # the test's own server is told the
 DANGEROUS = ELSEWHERE | {"appendonly", "logfile", "loglevel", "maxclients", "oom-score-adj", "oom-score-adj-values",
                          "requirepass", "tls-port"}  # fmt: skip
 CLAMPED = {"repl-backlog-size", "tls-cluster", "tls-replication"}
-"""What has no effect here is not refused, or not cut to size, for reasons that only an effect would give."""
+"""Options whose values Redis refuses or clamps because of their effect.  Here they have none, so we do neither."""
 
 VALUES = ("foo", "", "-1", "0", "1", "99999999999999999999", "YES", "100mb", "1 2", "a/b", "50%", "1.5", "101")
 
@@ -58,7 +58,7 @@ def parsed(reply):
 
 
 def by_name(rows):
-    """Rows and those of their subcommands; remarks on keys, which are prose, as whether there is one."""
+    """Return commands and subcommands by name.  A remark on a key is prose, so only its presence is kept."""
     found = {}
     for row in rows:
         specs = [dict(zip(spec[::2], spec[1::2], strict=True)) for spec in row[8]]

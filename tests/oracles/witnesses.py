@@ -1,8 +1,7 @@
-"""What a request does beside its reply, at both servers: the events it publishes, what it writes into the log, and what
-it adds to the counters of INFO.
+"""The side effects of a request on both servers: events, entries in the log, and the counters of INFO.
 
-A reply can be right and all of this wrong: a key that is overwritten after its time has come answers OK either way.
-`Witnesses.look` compares it after each request.
+They can be wrong although the reply is right.  For example, a SET of an expired key answers OK whether or not the
+expiry is published.  `Witnesses.look` compares them after each request.
 """
 
 from __future__ import annotations
@@ -53,7 +52,7 @@ class Witnesses:
         (path,) = Path(folder.decode()).glob("appendonlydir/*.incr.aof")
         self.log = path.open("rb")
         self.log.seek(0, 2)
-        self.database = 0  # in which the real log goes on; the caller's FLUSHALL has just written there
+        self.database = 0  # the database that the real log has selected, by the caller's FLUSHALL
 
         self.our_control, self.our_listener = ours.connect(), ours.connect()
         ours("CONFIG", "SET", "notify-keyspace-events", "EAmn", client=self.our_control)
@@ -64,8 +63,9 @@ class Witnesses:
         self.before = [self._figures(text) for text in self._both(b"INFO", b"persistence")]
 
     def look(self, name: bytes, *, unordered: bool, counters: bool) -> tuple[object, object] | None:
-        """What the command called `name` has done at the real server and at ours, if the two differ: the events it
-        published, what it wrote into the log, and, with `counters`, the figures of INFO.
+        """Return the effects of the command `name` on the real server and on ours, or None if they are equal.
+
+        The effects are its events, its entries in the log, and, with `counters`, the figures of INFO.
 
         `unordered` says that the command meets keys in the order of a hash table.  Then the order does not count; nor does
         MULTI, which Redis leaves out of the log if such a command finds several expired keys.
@@ -152,7 +152,7 @@ def entry(database: int, words: Sequence[bytes]) -> bytes:
 
 
 def unwrapped(entries: Iterable[bytes]) -> list[bytes]:
-    """`entries` in an order of their own, without the marks of a transaction."""
+    """Return `entries` sorted, without MULTI and EXEC."""
     return sorted(one for one in entries if one not in (b"MULTI", b"EXEC"))
 
 

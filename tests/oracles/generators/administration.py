@@ -1,6 +1,7 @@
 """Requests for the commands that do not work on data, made from their usage lines and spoiled as in usage.py.
 
-What ends a connection or a server, waits, or tells what two servers cannot have in common is left out.
+Commands are left out if they end a connection or the server, wait, or report something that differs between any two
+servers.
 """
 
 from random import Random
@@ -40,7 +41,7 @@ ROWS = _rows()
 
 
 def generate(random: Random) -> list[bytes]:
-    """One request."""
+    """Return one random request."""
     if random.random() < 0.1:
         return random.choice(usage.FILL)
     return usage.spoiled(random, *random.choice(ROWS))

@@ -14,7 +14,7 @@ INTEGERS = [b"0", b"1", b"-1", b"127", b"128", b"-128", b"-129", b"255", b"256",
 
 
 def generate(random: Random) -> list[bytes]:
-    """One request."""
+    """Return one random request."""
     return random.choice(COMMANDS)(random, random.choice)
 
 

@@ -1,7 +1,7 @@
 """Keys that have expired and are not removed yet: every command that reads, overwrites, moves or deletes meets them.
 
-After a request that gives a key two milliseconds to live the comparer lets some pass, so that both servers agree on who is
-dead.  Times at the ends of 64 bits are here too.
+After a request that gives a key two milliseconds to live, the comparer waits, so that the key has expired on both
+servers.  Times at the limits of 64 bits are tested too.
 """
 
 from random import Random
@@ -16,12 +16,12 @@ UNORDERED = {b"KEYS", b"SMEMBERS", b"SUNION", b"SSCAN", b"SCAN", b"EXEC"}
 
 
 def takes_time(request: list[bytes]) -> bool:
-    """Whether a key may have but milliseconds to live after `request`."""
+    """Return whether a key may have only milliseconds to live after `request`."""
     return request[0] == b"EXEC" or (SOON in request[2:4] and request[0] in (b"PEXPIRE", b"PSETEX", b"GETEX"))
 
 
 def generate(random: Random) -> list[bytes]:
-    """One request."""
+    """Return one random request."""
     pick = random.choice
     dice = random.random()
     if dice < 0.12:

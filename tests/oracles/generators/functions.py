@@ -53,7 +53,7 @@ def _library(random: Random) -> bytes:
 
 
 def generate(random: Random) -> list[bytes]:
-    """One request."""
+    """Return one random request."""
     pick = random.choice
     call = [
         pick([b"FCALL", b"FCALL", b"FCALL_RO"]),

@@ -15,7 +15,7 @@ WRONG_UNITS = [b"cm", b""]
 
 
 def generate(random: Random) -> list[bytes]:
-    """One request."""
+    """Return one random request."""
     return random.choice(COMMANDS)(random, random.choice)
 
 
@@ -41,7 +41,7 @@ def _geoadd(random, pick):  # type: ignore[no-untyped-def]
     options = random.sample([b"NX", b"XX", b"CH"], pick([0, 0, 0, 1, 2]))
     triples = []
     for _ in range(pick([1, 2, 3, 5])):
-        number = random.randrange(40)  # no two at one place: which of them comes first is nowhere said
+        number = random.randrange(40)  # no two members share a place, because their order would be undefined
         member = MEMBERS[number] if number < len(MEMBERS) else b"m%d" % number
         place = PLACES[number] if number < len(PLACES) and random.random() < 0.5 else _somewhere(random)
         triples += [*_rarely(random, [place], WRONG_PLACES), member]

@@ -21,7 +21,7 @@ UNORDERED = {b"HKEYS", b"HVALS", b"HGETALL", b"HSCAN", b"HRANDFIELD"}
 
 
 def generate(random: Random) -> list[bytes]:
-    """One request."""
+    """Return one random request."""
     pick = random.choice
     key, field, value = pick(KEYS), pick(FIELDS[:6]), pick(VALUES[:12])
     if random.random() < 0.03:

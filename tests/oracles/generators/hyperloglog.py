@@ -9,7 +9,7 @@ STRINGS = [b"", b"x", b"HYLL", HEAD, HEAD + b"\x7f\xff", HEAD + b"\x40\x00\x80\x
 
 
 def generate(random: Random) -> list[bytes]:
-    """One request."""
+    """Return one random request."""
     return random.choice(COMMANDS)(random, random.choice)
 
 

@@ -9,7 +9,7 @@ UNORDERED = {b"KEYS", b"RANDOMKEY"}
 
 
 def generate(random: Random) -> list[bytes]:
-    """One request."""
+    """Return one random request."""
     pick = random.choice
     key, other = pick(KEYS), pick(KEYS)
     return pick(

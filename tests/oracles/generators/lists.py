@@ -10,7 +10,7 @@ COUNTS = [b"0", b"1", b"2", b"-1", b"x", b"100"]
 
 
 def generate(random: Random) -> list[bytes]:
-    """One request."""
+    """Return one random request."""
     pick = random.choice
     key, other, element = pick(KEYS), pick(KEYS), pick(ELEMENTS)
     return pick(

@@ -1,8 +1,8 @@
 """Random scripts: commands, caught and uncaught errors, nested tables, and the libraries on good and bad input.
 
-A script is a few statements that fill the table `v`, and returns it or something else.  Its commands are those of other
-generators, some of their numbers written as Lua's.  Left out is what has no one answer (addresses, sets, time) and what
-7.0 prints otherwise than 7.2: decimals whose shortest text is not the one of 17 digits.
+A script has a few statements that fill the table `v`, and returns that table or something else.  Its commands come from
+other generators, with some numbers written as Lua numbers.  Results that vary (addresses, sets, time) are left out.  So
+are decimals that 7.0 prints with more digits than 7.2.
 """
 
 from random import Random
@@ -60,7 +60,7 @@ def values(random: Random, depth: int, *counts: int) -> str:
 
 
 def library(random: Random, depth: int = 0) -> str:
-    """A call of one of the libraries, mostly with arguments that it wants."""
+    """Return a call of one of the libraries, mostly with valid arguments."""
     pick = random.choice
     json = quoted(b"".join(pick(JSON) for _ in range(pick([1, 2, 3, 5, 8]))))
     packed = quoted(
@@ -109,7 +109,7 @@ def command(random: Random) -> str:
 
 
 def statement(random: Random) -> str:
-    """One thing done, its result kept in `v`."""
+    """Return a statement that keeps its result in `v`."""
     call, kind = command(random), random.random()
     if kind < 0.35:
         return f"v[#v+1]=redis.pcall({call})"
@@ -127,7 +127,7 @@ def statement(random: Random) -> str:
 
 
 def generate(random: Random) -> list[bytes]:
-    """One request."""
+    """Return one random request."""
     program = ["local v={}", *(statement(random) for _ in range(random.choice([1, 2, 3, 4])))]
     program.append(
         random.choice(["return v", "return v", "return v", f"return {value(random)}", f"return {library(random)}"])

@@ -18,7 +18,7 @@ UNORDERED = {b"SMEMBERS", b"SUNION", b"SINTER", b"SDIFF", b"SSCAN", b"SPOP", b"S
 
 
 def generate(random: Random) -> list[bytes]:
-    """One request."""
+    """Return one random request."""
     pick = random.choice
     key, other = pick(KEYS), pick(KEYS)
     pool = pick([INTEGERS, INTEGERS, WORDS, INTEGERS + WORDS])

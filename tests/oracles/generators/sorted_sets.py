@@ -3,7 +3,7 @@
 from random import Random
 
 KEYS = [b"k0", b"k1", b"k2", b"k3"]
-LARGE = [b"k2", b"k3"]  # may become skip lists: what BYLEX then answers, where scores differ, is left to chance
+LARGE = [b"k2", b"k3"]  # may become skip lists, where BYLEX with unequal scores gives random results
 SMALL = [b"k0", b"k1"]
 EQUAL = b"l0"  # all scores alike, of any size
 PLAIN = b"s0"  # a set
@@ -39,7 +39,7 @@ UNORDERED = {b"ZRANDMEMBER", b"ZSCAN"}
 
 
 def generate(random: Random) -> list[bytes]:
-    """One request."""
+    """Return one random request."""
     pick = random.choice
     chance = random.random()
     if chance < 0.01:

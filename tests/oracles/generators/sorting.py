@@ -1,7 +1,7 @@
 """SORT with every option, of lists, sets and sorted sets, by strings and by fields of hashes.
 
-Sets keep to integers, few enough for an intset, as nothing else has an order that two servers agree on.  And
-no ALPHA BY where equal texts would come in the order of a hash table, or of a quicksort cut short by LIMIT.
+All sets are intsets, because only those have the same order on both servers.  ALPHA BY is left out where equal texts
+would come in the order of a hash table, or of a quicksort that LIMIT cuts short.
 """
 
 from random import Random
@@ -39,7 +39,7 @@ def _sort(random: Random, source: bytes) -> list[bytes]:
 
 
 def generate(random: Random) -> list[bytes]:
-    """One request."""
+    """Return one random request."""
     pick = random.choice
     element = pick(ELEMENTS) if random.random() < 0.9 else pick(ODD)
     if random.random() < 0.5:

@@ -12,7 +12,7 @@ EXPIRIES = [[b"EX", b"100"], [b"PX", b"100000"], [b"EX", b"0"], [b"EX", b"x"], [
 
 
 def generate(random: Random) -> list[bytes]:
-    """One request."""
+    """Return one random request."""
     key, value, pick = random.choice(KEYS), random.choice(VALUES), random.choice
     return pick(COMMANDS)(key, value, pick, random)
 

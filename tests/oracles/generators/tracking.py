@@ -21,7 +21,7 @@ ACCESSES = (
 
 
 def generate(random: Random) -> list[bytes]:
-    """One request."""
+    """Return one random request."""
     pick = random.choice
     access = [pick(usage.KEYS) if word == b"k" else word for word in pick(ACCESSES).split()]
     return pick(

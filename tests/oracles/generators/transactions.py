@@ -73,7 +73,7 @@ UNORDERED = {b"PUBSUB"}
 
 
 def generate(random: Random) -> list[bytes]:
-    """One request."""
+    """Return one random request."""
     dice = random.random()
     if dice < 0.35:
         return random.choice(DATA)

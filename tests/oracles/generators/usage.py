@@ -1,8 +1,8 @@
 """Requests for every command that works on data, made from its usage line and then spoiled a little.
 
-The other chapters know their commands; this one knows none.  It follows the tree that `usage.py` makes of the line (a key
-where a key is asked for, one of the choices, some of the options) and leaves out, repeats or replaces a word now and then.
-So the errors are compared, and the order in which Redis finds them.
+This generator knows no command.  It follows the tree that `miniredis/usage.py` builds from the line, and fills in keys,
+choices and options.  Sometimes it *spoils* the request: it leaves out, repeats or replaces a word.  So the errors are
+compared too, and the order in which Redis finds them.
 """
 
 from random import Random
@@ -23,22 +23,22 @@ SCORES = [b"0", b"1", b"2.5", b"-1", b"3", b"inf", b"x", b"", b"+1", b" 1", b"1e
 """Short ones, as 7.0 prints 17 digits of a double where 7.2 prints no more than it needs."""
 WORDS = [b"a", b"f", b"1", b"text", b"", b"*", b"[a", b"(b", b"-", b"+", b"u8", b"i64", b"#1", b"0", b"inf", b"nan"]
 DURATIONS = [b"10000000", b"20000000", b"0", b"-1", b"x", b"9223372036854775807"]
-"""None that ends while the test runs."""
+"""Durations that do not end while the test runs."""
 GIVING_TIME = {"expire", "pexpire", "setex", "psetex", "getex", "set"}
 HARMLESS = [b"", b"x", b"*", b"inf", b"-"]
 MOMENTS = [b"1", b"99999999999", b"9999999999999", b"x", b"-1"]
 
 BY_CHANCE = {"randomkey", "spop", "srandmember", "hrandfield", "zrandmember", "scan", "sscan", "hscan", "zscan", "keys"}
-"""Commands whose answer depends on chance or on a hash table's order; their own chapters compare them."""
+"""Commands whose answer depends on chance or on a hash table's order; their own generators compare them."""
 OF_TIME = {"ttl", "pttl", "expiretime", "pexpiretime", "object|idletime", "restore", "dump"}
 OF_ORDER = {"sort", "sort_ro", "object|encoding", "memory|usage", "object|refcount", "object|freq"}
-"""Commands that show how a value is kept: 7.0 keeps some otherwise."""
+"""Commands that show how a value is encoded, which differs in 7.0."""
 WAITING = {"blpop", "brpop", "blmove", "brpoplpush", "blmpop", "bzpopmin", "bzpopmax", "bzmpop"}
 BESIDE = {"eval_ro", "evalsha_ro", "lolwut", "flushall", "flushdb", "swapdb", "copy", "move"}
 OF_7_2 = {"zrank", "zrevrank", "lpos"}
 """Commands that take or refuse other arguments in 7.2."""
 COMPARED_WITH_7_2 = ("x", "function", "fcall", "acl", "client|tracking", "client|caching")
-"""Commands that begin like this are spoiled by their own chapters."""
+"""Commands that begin like this are spoiled by their own generators."""
 
 UNORDERED = {b"SMEMBERS", b"SUNION", b"SINTER", b"SDIFF", b"HKEYS", b"HVALS", b"HGETALL"}
 
@@ -55,7 +55,7 @@ ROWS = [(row, arguments_of(row.usage, 1 + row.name.count("|"))) for row in _rows
 
 
 def generate(random: Random) -> list[bytes]:
-    """One request."""
+    """Return one random request."""
     if random.random() < 0.3:
         return random.choice(FILL)
     return spoiled(random, *random.choice(ROWS))
