@@ -1,15 +1,15 @@
-"""Who waits for which key, until when: BLPOP and its family, XREAD and XREADGROUP.
+"""Clients that wait for keys: BLPOP and its family, XREAD and XREADGROUP.
 
-A command that finds nothing returns a `Wait` instead of a reply.  The session then stops reading (a client has one
-request under way at a time), and stands in line at each of its keys.  When one of them appears, the command is simply
-run again, in order of arrival: the first in line takes what there is, the next finds less, and who finds nothing goes
-on waiting in the place it had.  So fairness needs no code of its own, and a command is written once.
+A command that finds nothing returns a `Wait` instead of a reply.  The session then runs no further request, and waits
+in line at each of its keys.  When a key appears, the waiting commands are simply run again in order of arrival.  A
+command that still finds nothing keeps its place in line.  So fairness needs no code of its own, and neither does the
+second try.
 
 A command that is run again is also checked again: it is refused if its user has lost the permission or memory is full by
 now, and CLIENT PAUSE holds it back.  The time is read again, too, because the key may have expired while the command that
 made it was running.
 
-Inside MULTI or a script nobody can wait: there a `Wait` is answered at once as if its time had run out.
+Inside MULTI or a script no command can wait.  There a `Wait` is answered at once, as if it had timed out.
 
 Source: Redis 7.2 `blocked.c`, which re-executes the command likewise (7.0 served the pop itself).
 """
@@ -39,11 +39,11 @@ UNSET: Any = object()
 class Wait:
     """Returned by a handler that has nothing yet.
 
-    keys           whose appearance is worth another try; none when something else ends the waiting (WAITAOF)
+    keys           the command is run again when one of them appears; empty if something else ends the wait (WAITAOF)
     kind           the class of value that is waited for: a key of another type wakes nobody
-    timeout_ms     0 for ever
-    timeout_reply  what is answered when the time has run out, or a function that knows it then
-    refused_reply  what is answered where nobody may wait (EXEC, scripts), if that is something else
+    timeout_ms     0 means no timeout
+    timeout_reply  the reply after the timeout, or a function that returns it
+    refused_reply  the reply inside EXEC and scripts, if it differs from `timeout_reply`
     arguments      the arguments with which the command is run again, if they are not those of the request
     needs_keys     the command is also run again if a key is removed or changes its type, so that it can answer with an error
     """
@@ -57,7 +57,7 @@ class Wait:
     needs_keys: bool = False
 
     def reply_in_vain(self) -> Any:
-        """The answer of a command that did not get what it waited for."""
+        """Return the answer of a command that did not get what it waited for."""
         return self.timeout_reply() if callable(self.timeout_reply) else self.timeout_reply
 
     def reply_at_once(self) -> Any:
@@ -78,9 +78,9 @@ class Blocked:
 
 
 def timeout_ms(text: bytes, now_ms: int = 0) -> int:
-    """Return a timeout argument, which is in seconds with a fraction, in milliseconds.
+    """Convert a timeout argument from seconds, which may have a fraction, to milliseconds.
 
-    Raises the errors that BLPOP answers; one of them if the moment, counted from `now_ms`, does not fit into 64 bits.
+    Raises RedisError if it is not a number, is negative, or does not fit into 64 bits when added to `now_ms`.
     """
     seconds = parse_float(text)
     if seconds is None:
@@ -94,7 +94,7 @@ def timeout_ms(text: bytes, now_ms: int = 0) -> int:
 
 
 class Waiting:
-    """The lines at all keys of all databases; the line itself stands in `Database.blocked`."""
+    """The blocked sessions of all databases.  The line at each key is in `Database.blocked`."""
 
     def __init__(self, engine: Engine) -> None:
         self.engine = engine
@@ -103,7 +103,7 @@ class Waiting:
         self.serving = False
 
     def block(self, session: Session, command: Command, request: Request, wait: Wait) -> None:
-        """Let `session` wait; it reads no further request until it is served, has timed out or is unblocked."""
+        """Let `session` wait; it runs no further request until it is served, has timed out or is unblocked."""
         timer = None
         if wait.timeout_ms:
             timer = self.engine.call_later(wait.timeout_ms / 1000, lambda: self.time_out(session))
@@ -118,7 +118,7 @@ class Waiting:
         session.block()
 
     def leave(self, session: Session) -> Blocked | None:
-        """Take `session` out of every line; returns what it waited for, None when it did not."""
+        """Take `session` out of every line.  Return what it waited for, or None if it was not waiting."""
         blocked = self.sessions.pop(session, None)
         if blocked is None:
             return None
@@ -137,12 +137,12 @@ class Waiting:
         return blocked
 
     def time_out(self, session: Session) -> None:
-        """The waiting was in vain."""
+        """End the wait of `session` with its timeout reply."""
         if (blocked := self.leave(session)) is not None:
             self._end(session, blocked, blocked.wait.reply_in_vain())
 
     def interrupt(self, session: Session, reply: Any) -> bool:
-        """CLIENT UNBLOCK: end the waiting with `reply`; False when there was none."""
+        """End the wait of `session` with `reply`, for CLIENT UNBLOCK.  Return False if it was not waiting."""
         if (blocked := self.leave(session)) is None:
             return False
         self._end(session, blocked, reply)
@@ -153,14 +153,14 @@ class Waiting:
         session.unblock(reply)
 
     def fulfil(self, session: Session, wait: Wait) -> None:
-        """What `wait` waits for, something other than a key, has come; if it is still under way."""
+        """Answer `session` if it is still in `wait`.  This ends a wait for something other than a key."""
         blocked = self.sessions.get(session)
         if blocked is not None and blocked.wait is wait:
             self.leave(session)
             self._end(session, blocked, wait.reply_in_vain())
 
     def serve_ready(self) -> None:
-        """Run the commands of those who wait for the keys that have appeared, until no further key appears."""
+        """Run the blocked commands whose keys have appeared, until no further key appears."""
         engine = self.engine
         if self.serving:
             return  # the loop below serves these keys as well

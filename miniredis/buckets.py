@@ -1,19 +1,18 @@
 """Buckets: the two things a Python dict cannot do, a cursor that survives changes and a random pick.
 
-A dict keeps its entries in order of insertion and shows no position to stop at and come back to.  So beside the dict
-that answers look-ups stands this index of its keys: lists of about a dozen, filled by hash.  A pick takes a random
-bucket, a scan returns bucket by bucket.
+A dict has no position at which an iteration could stop and later continue.  So the dict answers look-ups, and this
+index holds its keys a second time, hashed into lists of about a dozen.  A pick takes a random bucket, and a scan
+returns one bucket after another.
 
-It grows by *linear hashing* (Litwin 1980): instead of doubling all at once, each few insertions split one bucket, the
-next in turn, so no single SET pays for a million.
+The index grows by *linear hashing* (Litwin 1980).  It does not double all at once, but splits one bucket every few
+insertions.  So no single SET has to move a million keys.
 
     level 2, next to split 1:      buckets  0   1   2   3 | 4          4 came out of 0
                                    by       h%8 h%4 h%4 h%4 h%8
 
-The scan's guarantee, Redis's own: a key that is there from the first call to the last is returned at least once, however
-the table grows or shrinks meanwhile.  It holds because the cursor counts with its bits reversed (Pieter Noordhuis'
-algorithm, `dict.c` dictScan): the buckets that a bucket splits into are exactly those the reversed count visits next to
-each other.
+A scan gives Redis's guarantee: a key that exists from the first call to the last is returned at least once, however the
+table grows or shrinks.  The reason is that the cursor counts with its bits reversed (Pieter Noordhuis' algorithm,
+`dict.c` dictScan).  In that order, the two halves of a split bucket come directly after each other.
 """
 
 from random import Random
@@ -32,9 +31,9 @@ class Buckets:
     def __init__(self, seed: int = 0) -> None:
         self._seed = seed  # unknown to clients, so that they cannot choose keys that share a bucket
         self._buckets: list[list[bytes]] = [[]]
-        self._mask = 0  # of the hash: addresses the buckets that stand unsplit
+        self._mask = 0  # the bits of the hash that address a bucket that is not split yet
         self._wide_mask = 1  # one bit more: addresses those that are split
-        self._split = 0  # the next to be split; those before it are
+        self._split = 0  # the next bucket to split; all before it are split
         self._count = 0
         self._full = LOAD  # keys at which the next bucket is split
 
@@ -83,7 +82,7 @@ class Buckets:
         self._buckets[self._split].extend(self._buckets.pop())
 
     def scan(self, cursor: int) -> tuple[int, list[bytes]]:
-        """The keys under `cursor`, and the cursor to go on with; 0 begins, 0 returned is the end."""
+        """Return the next cursor and the keys at `cursor`.  A scan begins with 0, and ends when 0 is returned."""
         mask = self._mask
         index = cursor & mask
         keys = list(self._buckets[index])
@@ -93,7 +92,7 @@ class Buckets:
         return _reversed_bits(_reversed_bits(cursor) + 1), keys
 
     def pick(self, random: Random) -> bytes:
-        """A random key.  As in Redis not quite uniform: keys in fuller buckets come a little less often."""
+        """Return a random key.  As in Redis, keys in fuller buckets are picked a little less often."""
         while not (bucket := self._buckets[random.randrange(len(self._buckets))]):
             pass
         return bucket[random.randrange(len(bucket))]
@@ -103,6 +102,6 @@ _REVERSED_BYTES = [int(f"{byte:08b}"[::-1], 2) for byte in range(256)]
 
 
 def _reversed_bits(number: int) -> int:
-    """The 64 bits of `number` from last to first; what overflows beyond them is dropped."""
+    """Return the lowest 64 bits of `number` in reverse order."""
     data = (number & ((1 << CURSOR_BITS) - 1)).to_bytes(8, "little")
     return int.from_bytes(bytes(_REVERSED_BYTES[byte] for byte in data), "big")

@@ -3,13 +3,12 @@
     @command("SADD key member [member ...]", WRITE | DENYOOM | FAST, since="1.0.0")
     def sadd(db: Database, key: bytes, *members: bytes) -> int: ...
 
-The arity is read off the usage line, and so is where the keys stand: the arguments called `key`, `source`,
-`destination`, `newkey`.  A command that finds its keys by a count or a keyword says `keys=` with a function.  The first
-parameter's name says what the handler is given: `db`, the client's database, for whatever works on data; `session`,
-the client itself, for the rest.
+The usage line gives the arity and the positions of the keys, which are the arguments called `key`, `source`,
+`destination` and so on.  A command that finds its keys by a count or a keyword passes a function as `keys=`.  The name
+of the first parameter decides what the handler gets: `db` is the client's database, and `session` is the client itself.
 
-A command of two words (`CONFIG GET`) is a subcommand of its container.  A module of commands is a chapter; the modules
-are listed in `commands/__init__.py`.
+A command of two words (`CONFIG GET`) is a subcommand of its container (`CONFIG`).  The modules of commands are listed
+in `commands/__init__.py`.
 """
 
 import enum
@@ -33,7 +32,7 @@ class Flag(enum.IntFlag):
     PUBSUB = enum.auto()
     NOSCRIPT = enum.auto()
     BLOCKING = enum.auto()
-    LOADING = enum.auto()  # allowed while the data is read in
+    LOADING = enum.auto()  # allowed while the data is being loaded
     STALE = enum.auto()
     SKIP_MONITOR = enum.auto()
     SKIP_SLOWLOG = enum.auto()
@@ -67,7 +66,7 @@ Declared = TypeVar("Declared", bound=Handler)
 
 
 class Command:
-    """One row of the table, the same for every server in the process; what a server counts stands in `stats.py`."""
+    """One row of the table.  All servers in a process share it, so their counters are in `stats.py`."""
 
     __slots__ = (
         "arity",
@@ -103,7 +102,7 @@ class Command:
         self.runs_program = name.startswith(("eval", "fcall"))
         self.since = "1.0.0"
         self.arity = -2  # n exactly, -n at least, the name included
-        self.fewest, self.most = 1, 0  # the same for the hot path; nothing is between them for a container
+        self.fewest, self.most = 1, 0  # the arity as a range, for the hot path; empty for a container
         self.first_key = self.last_key = self.key_step = 0
         self.find_keys: KeyFinder | None = None
         self.handler: Handler | None = None
@@ -114,15 +113,15 @@ class Command:
         self.redact: Callable[[Request], Request] | None = None
 
     def shown(self, request: Request) -> Request:
-        """`request` as MONITOR and the slow log may show it: without passwords."""
+        """Return `request` without passwords, for MONITOR and the slow log."""
         return request if self.redact is None else self.redact(request)
 
     def accepts(self, count: int) -> bool:
-        """Whether a request of `count` words, the name included, has the right number."""
+        """Return whether a request of `count` words, the name included, has the right number."""
         return count == self.arity or count >= -self.arity > 0
 
     def keys(self, request: Request) -> Sequence[bytes]:
-        """The keys that `request` names, in order."""
+        """Return the keys that `request` names, in order."""
         if self.find_keys is not None:
             return self.find_keys(request)
         if not self.first_key:
@@ -132,7 +131,7 @@ class Command:
 
 
 CommandTable = dict[bytes, Command]
-"""By upper- and by lower-case name, for one dict look-up; other spellings go through `find`."""
+"""Commands by upper-case and by lower-case name, so that one look-up finds them.  `find` handles other spellings."""
 
 COMMANDS: CommandTable = {}
 """Every command by its own name.  `commands_of` makes the table of a server that renames some of them."""
@@ -152,39 +151,42 @@ def command(
 
     usage  as the Redis documentation writes it: UPPER words are literal, lower ones arguments, [] optional,
            ... repeated, | a choice
-    flags  what it does; see Flag
-    since  the Redis version that brought it
+    flags  what the command does; see Flag
+    since  the Redis version that introduced it
     keys   for commands whose keys are not at fixed places: request -> keys
-    group  the chapter, when it is not the module's name
-    arity  where it is not what the usage line says
+    group  the group of commands, if it is not the module's name
+    arity  the arity, if it differs from the usage line
     redact for commands that carry a password: request -> what logs may show of it
     """
 
     def enter(handler: Declared) -> Declared:
         words = usage.split()
-        chapter = group or handler.__module__.rpartition(".")[2]
-        row = Command(words[0].lower(), chapter)
+        group_name = group or handler.__module__.rpartition(".")[2]
+        row = Command(words[0].lower(), group_name)
         if len(words) > 1 and re.fullmatch(r"[A-Z][A-Z-]+", words[1]):
+            # Register a subcommand, and create its container if necessary.
             parent = COMMANDS.get(words[0].encode())
             if parent is None:
-                parent = Command(words[0].lower(), chapter)
+                parent = Command(words[0].lower(), group_name)
                 _register(COMMANDS, parent, words[0].encode())
             row.name = f"{words[0]}|{words[1]}".lower()
             row.parent = parent
             parent.fewest, parent.most = 1, 0
             _register(parent.subcommands, row, words[1].encode())
         else:
-            if (standing := COMMANDS.get(words[0].encode())) is not None:
-                row.subcommands = standing.subcommands
+            # Register a command.  If it is a container too, it keeps the subcommands that were declared before it.
+            if (existing := COMMANDS.get(words[0].encode())) is not None:
+                row.subcommands = existing.subcommands
                 for child in row.subcommands.values():
                     child.parent = row
             _register(COMMANDS, row, words[0].encode())
+        # Fill in the row from the declaration and the handler.
         row.usage, row.flags, row.since = usage, flags, since
         row.writes, row.reads = bool(flags & Flag.WRITE), bool(flags & Flag.READONLY)
         row.arity = arity_of(usage) if arity is None else arity
         if not row.subcommands:
             row.fewest, row.most = abs(row.arity), row.arity if row.arity > 0 else 2**31
-        counted = usage.find(" numkeys ")  # the keys behind it stand at no fixed place
+        counted = usage.find(" numkeys ")  # the keys after `numkeys` have no fixed positions
         row.first_key, row.last_key, row.key_step = key_range_of(usage if counted < 0 else usage[:counted])
         row.find_keys = keys
         if keys is not None:
@@ -203,14 +205,14 @@ def _register(table: CommandTable, row: Command, name: bytes) -> None:
 
 
 def _spelled(name: str) -> bytes:
-    """`name`, from a settings file, as a client sends it."""
+    """Encode a `name` from a settings file as a client would send it."""
     return name.encode("utf-8", "surrogateescape")
 
 
 def find(request: Request, commands: CommandTable = COMMANDS) -> Command | None:
-    """The row for `request` in `commands`: a subcommand where the container has one; None when the name is unknown.
+    """Return the command or subcommand for `request`, or None if its name is unknown.
 
-    A container without such a subcommand is returned itself, with no handler: the caller complains.
+    If only the subcommand is unknown, the container is returned, and the caller reports the error.
     """
     row = commands.get(request[0]) or commands.get(request[0].upper())
     if row is not None and row.subcommands and len(request) > 1:
@@ -252,7 +254,7 @@ def commands_of(renames: Iterable[tuple[str, str]]) -> CommandTable:
 
 
 def arity_of(usage: str) -> int:
-    """The number of words a usage line asks for, negative where more may come.
+    """Return the number of words that a usage line requires, negated if more may follow.
 
     >>> arity_of("GET key"), arity_of("SADD key member [member ...]"), arity_of("SET key value [NX | XX] [GET]")
     (2, -3, -3)
@@ -260,7 +262,7 @@ def arity_of(usage: str) -> int:
     words = iter(re.findall(r"\[|\]|<|>|\||\.\.\.|[^\s\[\]<>|]+", usage))
 
     def required(end: str) -> int:
-        """Of the words up to `end`, how many there must be; of alternatives the shortest counts."""
+        """Return how many of the words up to `end` are required.  Among alternatives, the shortest counts."""
         shortest, count = None, 0
         for word in words:
             if word == end:
@@ -279,12 +281,12 @@ def arity_of(usage: str) -> int:
 
 
 def key_range_of(usage: str) -> tuple[int, int, int]:
-    """(first key, last key, step) as COMMAND INFO gives them; a last of -1 is the end, (0, 0, 0) means no keys.
+    """Return (first key, last key, step) for COMMAND INFO.  -1 means the last word, and (0, 0, 0) means no keys.
 
     >>> key_range_of("MSET key value [key value ...]"), key_range_of("BLPOP key [key ...] timeout")
     ((1, -1, 2), (1, -2, 1))
     """
-    plain = re.sub(r"\[[^\[\]]*\.\.\.\s*\]", " ... ", usage)  # [key value ...] repeats what stands before it
+    plain = re.sub(r"\[[^\[\]]*\.\.\.\s*\]", " ... ", usage)  # [key value ...] repeats the words before it
     plain = re.sub(r"\[[^\[\]]*\]", " ", plain)
     while "[" in plain:
         plain = re.sub(r"\[[^\[\]]*\]", " ", plain)

@@ -1,8 +1,8 @@
-"""What COMMAND INFO tells of a command beyond its declaration: categories, tips, and what it does to which keys.
+"""What COMMAND INFO reports beyond a command's declaration: categories, tips, and what it does to which keys.
 
-Clients and proxies read this: a cluster client finds the keys by it, a connection pool sends reads to replicas by it.
-Most follows from the declaration (a WRITE command of the chapter on lists is in @write and @list); what does not stands
-in the tables here, grouped by what it says, since forty commands say the same.
+Clients and proxies read these facts, for example to find the keys of a request or to send reads to replicas.  Most
+facts follow from the declaration: a WRITE command in lists.py is in @write and @list.  The others are in the tables
+here.  The tables map each fact to its commands, because up to forty commands share a fact.
 
 Source: Redis 7.2, `src/commands/*.json`; documentation, "Key specifications", "Command tips".
 """
@@ -23,7 +23,7 @@ GROUPS = {"keys": "generic", "strings": "string", "lists": "list", "sets": "set"
           "sorted_sets": "sorted-set", "bitmaps": "bitmap", "dump": "generic", "sorting": "generic",
           "streams": "stream", "stream_groups": "stream", "stream_reading": "stream", "stream_pending": "stream",
           "stream_info": "stream", "functions": "scripting", "acl": "server"}  # fmt: skip
-"""Our chapter -> the group of the documentation, where the two differ."""
+"""Our module -> the group in Redis's documentation, where the two differ."""
 
 GROUP_CATEGORIES = {"generic": "keyspace", "string": "string", "list": "list", "set": "set", "hash": "hash",
                     "sorted-set": "sortedset", "bitmap": "bitmap", "hyperloglog": "hyperloglog", "geo": "geo",
@@ -34,7 +34,7 @@ CATEGORIES = (
     "keyspace", "read", "write", "set", "sortedset", "list", "hash", "string", "bitmap", "hyperloglog", "geo",
     "stream", "pubsub", "admin", "fast", "slow", "blocking", "dangerous", "connection", "transaction", "scripting",
 )  # fmt: skip
-"""In the order COMMAND INFO lists them."""
+"""All categories, in the order in which COMMAND INFO lists them."""
 
 OWN_CATEGORIES = {
     "keyspace dangerous": "flushall flushdb keys migrate restore swapdb",
@@ -51,7 +51,7 @@ OWN_CATEGORIES = {
 
 @cache
 def categories(row: Command) -> list[str]:
-    """The access control categories of a command, with their @."""
+    """Return the access control categories of a command, with their @."""
     own = _by_name(OWN_CATEGORIES).get(row.name)
     if own is None:
         own = GROUP_CATEGORIES.get(group(row), "") if row.handler is not None else ""
@@ -68,7 +68,7 @@ def categories(row: Command) -> list[str]:
 
 
 def group(row: Command) -> str:
-    """The documentation's group."""
+    """Return the group of a command in Redis's documentation."""
     return GROUPS.get(row.group, row.group)
 
 
@@ -81,7 +81,7 @@ FLAG_ORDER = ("write", "readonly", "denyoom", "module", "admin", "pubsub", "nosc
 
 @cache
 def flag_names(row: Command) -> list[str]:
-    """The flags, as COMMAND INFO spells and orders them."""
+    """Return the flags, as COMMAND INFO spells and orders them."""
     names = {flag.name.lower() for flag in Flag if flag.name and row.flags & flag & ~HIDDEN_FLAGS}
     return [name for name in FLAG_ORDER if name in names]
 
@@ -119,7 +119,7 @@ TIPS = {
 
 
 def tips(row: Command) -> list[str]:
-    """Advice to clients and proxies: how to spread a request over a cluster, whether two replies can be compared."""
+    """Return advice for clients and proxies: how to route a request in a cluster, and whether its reply is deterministic."""
     return _by_name(TIPS).get(row.name, "").split()
 
 
@@ -181,23 +181,23 @@ KEY_SPECS = {
     "STREAMS>1/2 RO access": "xread",
     "STREAMS>4/2 RO access": "xreadgroup",
     "1 RW update; 2..-1 RO access": "sinterstore",
-    "1 RO access; ? RO access !of BY and GET: names made of elements; ? OW update !of STORE: anywhere": "sort",
-    "1 RO access; ? RO access !of BY and GET: names made of elements": "sort_ro",
+    "1 RO access; ? RO access !BY and GET build key names from elements; ? OW update !STORE may be anywhere": "sort",
+    "1 RO access; ? RO access !BY and GET build key names from elements": "sort_ro",
 }  # fmt: skip
-"""What is done to keys that stand where -> the commands that do.
+"""Where the keys are and what is done to them -> the commands that do so.
 
     1            the word at position 1        1..-1    from there to the last     1..-1/2   every second of them
-    2#           a count at 2, the keys behind STORE>6  behind the word STORE, looked for from position 6
-    STREAMS>1/2  the first half of the words behind STREAMS
-    ?            not to be told from the words alone
-    RO RW OW RM  reads, reads and writes, overwrites, removes; access update insert delete: what of the value
+    2#           a count at 2, then the keys   STORE>6  after the word STORE, looked for from position 6
+    STREAMS>1/2  the first half of the words after STREAMS
+    ?            the position cannot be described in this way
+    RO RW OW RM  reads, reads and writes, overwrites, removes; access update insert delete: what happens to the value
     !            a remark
 """
 
 
 @dataclass(frozen=True)
 class KeySpec:
-    """Where keys stand in a request, and what is done to them."""
+    """Where keys are in a request, and what is done to them."""
 
     flags: tuple[str, ...]
     note: str = ""
@@ -206,11 +206,11 @@ class KeySpec:
     start_from: int = 0
     last: int = 0  # relative to the first, or negative: from the end
     step: int = 1
-    counted: bool = False  # a count stands at the beginning
+    counted: bool = False  # the number of keys comes first
     limit: int = 0  # 2: only the first half of the words up to `last` are keys
 
     def description(self) -> dict[str, Any]:
-        """As COMMAND INFO shows it."""
+        """Return this specification as COMMAND INFO shows it."""
         shown: dict[str, Any] = {"notes": self.note} if self.note else {}
         shown["flags"] = self.flags
         if self.keyword:
@@ -229,8 +229,7 @@ class KeySpec:
         return {**shown, "begin_search": begin, "find_keys": find}
 
     def positions(self, request: Request) -> Sequence[int]:
-        """Where the keys of `request` stand; none where that cannot be told.  Raises ValueError when a count of keys
-        is not one."""
+        """Return the positions of the keys in `request`, or none if unknown.  Raises ValueError for a bad key count."""
         if self.keyword:  # every occurrence counts, or a second STORE could name a key that access control does not see
             word = self.keyword.encode()
             return [at + 1 for at in range(self.start_from, len(request) - 1) if request[at].upper() == word]
@@ -248,7 +247,7 @@ class KeySpec:
 
 @cache
 def key_specs(row: Command) -> tuple[KeySpec, ...]:
-    """The specifications of a command's keys, parsed from the table."""
+    """Return the specifications of a command's keys, parsed from the table."""
     text = _by_name(KEY_SPECS).get(row.name, "")
     return tuple(_parse(part.strip()) for part in text.split(";") if part)
 
@@ -273,18 +272,18 @@ def _parse(text: str) -> KeySpec:
 
 @cache
 def names_keys(row: Command) -> bool:
-    """Whether requests of `row` can name keys at all; channels are not."""
+    """Return whether requests of `row` can name keys.  Channels do not count as keys."""
     return any("not_key" not in spec.flags for spec in key_specs(row))
 
 
 def keys_and_flags(row: Command, request: Request) -> list[tuple[bytes, tuple[str, ...]]]:
-    """The keys of `request` in order, each with what is done to it; none when they cannot be told."""
+    """Return the keys of `request` in order, each with its flags.  Return none if they cannot be determined."""
     if not row.accepts(len(request)):
         return []
     specs = key_specs(row)
     if row.first_key == row.last_key == len(specs) == 1 and row.name not in VARIABLE:  # most commands
         return [(request[1], specs[0].flags)]
-    if specs and specs[0].limit:  # the keyword may also occur as a name, which only the command itself can tell
+    if specs and specs[0].limit:  # the keyword may also occur as a name, so the command must find the keys
         return [(key, specs[0].flags) for key in row.keys(request)]
     try:
         found = {place: spec.flags for spec in specs for place in spec.positions(request)}
@@ -295,7 +294,7 @@ def keys_and_flags(row: Command, request: Request) -> list[tuple[bytes, tuple[st
     named = [(request[place], found[place]) for place in sorted(found)]
     if row.find_keys is None or all(spec.index is not None or spec.keyword for spec in specs):
         return named
-    # Some keys only the command itself can find: those are what the last specification says.
+    # Only the command itself can find the remaining keys.  They get the flags of the last specification.
     rest = list(row.keys(request))
     for key, _ in named:
         rest.remove(key)
@@ -316,7 +315,7 @@ def _bitfield_flags(request: Request) -> tuple[str, ...]:
 
 
 VARIABLE: dict[str, Callable[[Request], tuple[str, ...]]] = {"set": _set_flags, "bitfield": _bitfield_flags}
-"""Where the options decide what is done to the key."""
+"""The commands whose options decide what is done to the key."""
 
 
 # -- deprecated, internal -------------------------------------------------------------------------------------------
@@ -341,13 +340,13 @@ DEPRECATED = {
     "zrevrangebylex": ("6.2.0", "ZRANGE with REV and BYLEX"),
     "zrevrangebyscore": ("6.2.0", "ZRANGE with REV and BYSCORE"),
 }
-"""Command -> since when, and what to say instead."""
+"""Command -> the version that deprecated it, and what to use instead."""
 
 INTERNAL = {"debug", "pfdebug", "pfselftest"}
 
 
 def _by_name(table: dict[str, str]) -> dict[str, str]:
-    """A table turned over: command -> what is said of it."""
+    """Return `table` inverted, so that it maps each command to its fact."""
     turned = _TURNED.get(id(table))
     if turned is None:
         turned = _TURNED[id(table)] = {name: said for said, names in table.items() for name in names.split()}

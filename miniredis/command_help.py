@@ -1,4 +1,4 @@
-"""HELP of a command that has subcommands, made from what they say of themselves.
+"""The HELP of a command that has subcommands, built from their usage lines and docstrings.
 
     CLIENT <subcommand> [<arg> [value] [opt] ...]. Subcommands are:
     ID
@@ -6,7 +6,7 @@
     HELP
         Print this help.
 
-The lines are simple strings, one per element, as every Redis container answers.
+As in Redis, the reply is an array with one simple string for each line.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from miniredis.wire.replies import Status
 
 
 def add_help(container: str, since: str) -> None:
-    """Give `container` its HELP; call at the end of the chapter that declares its subcommands."""
+    """Give `container` its HELP.  Call this at the end of the module that declares its subcommands."""
 
     def show_help(session: Any) -> list[Status]:
         """Print this help.  O(1)."""
@@ -30,7 +30,7 @@ def add_help(container: str, since: str) -> None:
 
 
 def help_lines(container: Command, name: bytes) -> list[Status]:
-    """Heading, then usage and summary of each subcommand, HELP last.  `name`: as the client calls the container."""
+    """Return a heading, then the usage and summary of each subcommand, HELP last.  `name` is what the client sent."""
     rows = list(dict.fromkeys(container.subcommands.values()))
     rows.sort(key=lambda row: row.name.endswith("|help"))
     lines = [f"{name.decode('latin-1').upper()} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"]
@@ -40,12 +40,12 @@ def help_lines(container: Command, name: bytes) -> list[Status]:
 
 
 def summary(row: Command) -> str:
-    """What a command's docstring says before it speaks of cost."""
+    """Return the part of a command's docstring before its complexity."""
     return split_docstring(row)[0]
 
 
 def split_docstring(row: Command) -> tuple[str, str]:
-    """(summary, complexity): the docstring up to the sentence that begins with O(, and from there."""
+    """Split a command's docstring into (summary, complexity).  The complexity begins at `O(`."""
     text = re.sub(r"\s+", " ", row.docstring).strip()
     before, cost, after = text.partition(" O(")
     return before.strip(), (cost + after).strip()

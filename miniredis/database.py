@@ -1,13 +1,13 @@
-"""One numbered database: keys, their values, when they expire, and who is to be told when they change.
+"""One numbered database: keys, their values, when they expire, and which clients must learn of a change.
 
 Every command reaches its data through here, so four duties are met in one place:
 
-    expiry      a key whose time has come is gone for whoever looks, whether or not it was removed yet
+    expiry      no command sees an expired key, even if it has not been removed yet
     recency     each look-up stamps the key, for OBJECT IDLETIME and for eviction
     watching    a change marks the transactions that WATCH the key, and reaches the clients that have cached it
-    telling     a change counts as dirty, goes to keyspace subscribers and wakes who waits for the key
+    notifying   a change counts as dirty, goes to keyspace subscribers, and wakes the clients that wait for the key
 
-Reading and writing look-ups differ in what they count: only reading makes hits and misses.
+Only look-ups for reading count as hits and misses.
 """
 
 from __future__ import annotations
@@ -52,11 +52,11 @@ class Database:
         self.expires: dict[bytes, int] = {}  # ms since 1970, for keys that have a time to live
         self.touched: dict[bytes, int] = {}  # LRU: seconds of last use; LFU: see eviction.py
         self.weights: dict[bytes, int] = {}  # bytes of each key, while `maxmemory` is set
-        self.keys = Buckets(engine.bucket_seed)  # of `values`
-        self.expiring = Buckets(engine.bucket_seed)  # of `expires`
+        self.keys = Buckets(engine.bucket_seed)  # the keys of `values`, for scans and random picks
+        self.expiring = Buckets(engine.bucket_seed)  # the keys of `expires`
         self.expiry_cursor = 0  # where the active cycle goes on
-        self.watchers: dict[bytes, dict[Session, bool]] = {}  # who watches; True: it had expired already then
-        self.blocked: dict[bytes, dict[Session, None]] = {}  # who waits, in order of arrival; see blocking.py
+        self.watchers: dict[bytes, dict[Session, bool]] = {}  # True if the key had already expired at WATCH
+        self.blocked: dict[bytes, dict[Session, None]] = {}  # waiting clients in order of arrival; see blocking.py
 
     def __len__(self) -> int:
         return len(self.values)
@@ -65,18 +65,18 @@ class Database:
 
     @property
     def now_ms(self) -> int:
-        """The wall clock, standing still while a command runs."""
+        """The wall clock, which does not advance while a command runs."""
         return self.engine.now_ms
 
     def peek(self, key: bytes) -> Value | None:
-        """The value at `key`, without counting or stamping: for EXISTS-like questions about the key itself."""
+        """Return the value at `key`, without counting a hit or a miss and without stamping the key."""
         value = self.values.get(key)
         if value is not None and key in self.expires and self._has_expired(key):
             return None
         return value
 
     def inspect(self, key: bytes) -> Value | None:
-        """The value at `key`, for OBJECT: it is counted as a hit or a miss, but not as a use, and publishes nothing."""
+        """Return the value at `key`, for OBJECT.  This counts as a hit or a miss but not as a use, and sends no `keymiss`."""
         value = self.peek(key)
         if value is None:
             self.engine.keyspace_misses += 1
@@ -85,7 +85,7 @@ class Database:
         return value
 
     def exists(self, key: bytes) -> bool:
-        """Whether there is a value at `key`: counted as hit or miss, but not as a use."""
+        """Return whether `key` exists.  This counts as a hit or a miss, but not as a use."""
         engine = self.engine
         if self.peek(key) is not None:
             engine.keyspace_hits += 1
@@ -96,7 +96,7 @@ class Database:
         return False
 
     def find(self, key: bytes) -> Value | None:
-        """The value at `key` for reading, of any type: counted as hit or miss."""
+        """Return the value of any type at `key`, for reading.  This counts as a hit or a miss."""
         engine = self.engine
         value = self.values.get(key)
         if value is not None and not (key in self.expires and self._has_expired(key)):
@@ -112,7 +112,7 @@ class Database:
         return None
 
     def find_to_write(self, key: bytes) -> Value | None:
-        """The value at `key` for changing, of any type."""
+        """Return the value of any type at `key`, for changing."""
         value = self.values.get(key)
         if value is None or (key in self.expires and self._has_expired(key)):
             return None
@@ -122,7 +122,7 @@ class Database:
         return value
 
     def string(self, key: bytes) -> bytes | bytearray | None:
-        """The string at `key`, for reading.  Raises WrongType."""
+        """Return the string at `key`, for reading.  Raises WrongType."""
         value = self.find(key)
         if value is None or isinstance(value, STRING):
             return value
@@ -135,22 +135,24 @@ class Database:
         raise WrongType
 
     def read(self, key: bytes, kind: type[Kind]) -> Kind | None:
-        """The `kind` (List, Set, Hash, SortedSet, Stream) at `key`, for reading.  Raises WrongType."""
+        """Return the `kind` (List, Set, Hash, SortedSet, Stream) at `key`, for reading.  Raises WrongType."""
         value = self.find(key)
         if value is None or type(value) is kind:
             return value
         raise WrongType
 
     def write(self, key: bytes, kind: type[Kind]) -> Kind | None:
-        """The same, for changing."""
+        """Return the `kind` at `key`, for changing.  Raises WrongType."""
         value = self.find_to_write(key)
         if value is None or type(value) is kind:
             return value
         raise WrongType
 
     def get_or_create(self, key: bytes, kind: type[Kind]) -> Kind:
-        """The `kind` at `key`, an empty one stored first when there is none.  The caller fills it at once: an empty
-        collection is never left behind.  Raises WrongType."""
+        """Return the `kind` at `key`, and create an empty one if there is none.  Raises WrongType.
+
+        The caller must fill it at once, because no empty collection may remain.
+        """
         value = self.find_to_write(key)
         if value is None:
             value = kind()
@@ -161,19 +163,19 @@ class Database:
         raise WrongType
 
     def expires_at(self, key: bytes) -> int | None:
-        """When `key` expires, ms since 1970; None when never."""
+        """Return when `key` expires, in ms since 1970, or None if it never does."""
         return self.expires.get(key)
 
     def scan(self, cursor: int) -> tuple[int, list[bytes]]:
-        """Some keys, expired ones among them, and the cursor to go on with.  See Buckets."""
+        """Return the next cursor and some keys, which may include expired ones.  See Buckets."""
         return self.keys.scan(cursor)
 
     def random_key(self) -> bytes:
-        """Some key; the database must not be empty."""
+        """Return a random key.  The database must not be empty."""
         return self.keys.pick(self.engine.random)
 
     def items(self) -> Iterator[tuple[bytes, Value, int | None]]:
-        """(key, value, expires_at_ms or None) of every key, in order of insertion: for snapshots."""
+        """Yield (key, value, expires_at_ms or None) for every key in order of insertion, for snapshots."""
         expires = self.expires
         for key, value in self.values.items():
             yield key, value, expires.get(key)
@@ -192,8 +194,8 @@ class Database:
     def store(self, key: bytes, value: Value, *, keep_ttl: bool = False) -> None:
         """Put `value` at `key`, whatever was there before; the time to live of `key` ends unless `keep_ttl`.
 
-        If the time of `key` has come, the key expires first: subscribers and the log are told so.  Nobody is told of
-        the new value: the command does that by `changed`, with the name of its event.
+        If `key` has expired, it is removed first, and subscribers and the log are told so.  Nobody is told of the new
+        value: the command does that by calling `changed` with the name of its event.
         """
         if key in self.expires and (self._has_expired(key) or not keep_ttl):
             self.persist(key)
@@ -210,7 +212,7 @@ class Database:
             self._add(key, value)
 
     def store_strings(self, pairs: Sequence[bytes]) -> None:
-        """MSET: keys and values in turn.  As `store` and `changed` for each, without asking for each who cares."""
+        """Store alternating keys and values, for MSET.  This equals `store` and `changed` for each, but is faster."""
         engine = self.engine
         values, touched, stamp = self.values, self.touched, engine.first_stamp
         keys = pairs[::2]
@@ -228,7 +230,7 @@ class Database:
         engine.dirty += len(keys)
 
     def delete(self, key: bytes) -> bool:
-        """Remove `key`; False when there was none.  Does not tell anyone."""
+        """Remove `key`, and return whether it existed.  The caller reports the change."""
         value = self.values.pop(key, None)
         if value is None:
             return False
@@ -265,14 +267,14 @@ class Database:
         engine.propagate_instead(self.index, (b"PEXPIREAT", key, b"%d" % at_ms, *conditions))
 
     def persist(self, key: bytes) -> bool:
-        """Take the time to live away; False when there was none."""
+        """Remove the time to live of `key`, and return whether it had one."""
         if self.expires.pop(key, None) is None:
             return False
         self.expiring.discard(key)
         return True
 
     def changed(self, key: bytes, event: str, count: int = 1) -> None:
-        """Tell that `key` was changed: `event` as keyspace notifications call it, `count` for the save points."""
+        """Report a change of `key`.  `event` is its name in keyspace notifications; `count` adds to the unsaved changes."""
         engine = self.engine
         engine.dirty += count
         if self.watchers or engine.tracked:
@@ -295,7 +297,7 @@ class Database:
             engine.notify(event, key, self.index)
 
     def invalidate(self, key: bytes, *, expired: bool = False) -> None:
-        """Tell the clients that rely on what they have read of `key` that it is out of date.
+        """Report a change of `key` to the clients that watch it or have cached it.
 
         If the key has `expired`, the change does not count as the work of the client whose command is running.
         """
@@ -310,7 +312,7 @@ class Database:
             self.engine.ready.append((self, key))
 
     def removed_if_empty(self, key: bytes, value: Any) -> bool:
-        """Delete `key` when the collection at it has become empty, and tell so; call after `changed`."""
+        """Delete `key` and publish `del` if its collection is empty.  Return whether it was.  Call this after `changed`."""
         if value:
             return False
         self.delete(key)
@@ -319,7 +321,7 @@ class Database:
         return True
 
     def touch_watchers(self, key: bytes) -> None:
-        """Every transaction that watches `key` will abort."""
+        """Abort every transaction that watches `key`, unless the key had expired at WATCH and is now gone."""
         for session, expired_then in self.watchers.get(key, {}).items():
             if not (expired_then and key not in self.values):
                 session.transaction_broken = True
@@ -342,7 +344,7 @@ class Database:
         self.expiry_cursor = 0
 
     def swap_data(self, other: Database) -> None:
-        """SWAPDB: exchange all data, while clients, watches and waiters stay with their numbers."""
+        """Exchange all data with `other`, for SWAPDB.  Clients, watches and waiters keep their database numbers."""
         self._touch_swapped(other)
         other._touch_swapped(self)
         self._wake_for_present_keys()  # a stream that goes away concerns the consumers that wait for it
@@ -356,8 +358,11 @@ class Database:
         other._wake_for_present_keys()
 
     def _touch_swapped(self, replacement: Database) -> None:
-        """Every transaction aborts that watches a key here which is there in `replacement` or was here: unless all
-        that is exchanged is a key whose time had come against one like it, or against none."""
+        """Abort every transaction that watches a key present in either database.
+
+        The exception is a key that was expired or missing at WATCH, and is swapped for an expired or missing one.  The
+        client could not have seen a difference.
+        """
         for key, watching in self.watchers.items():
             there = key in replacement.values
             if not there and key not in self.values:
@@ -377,12 +382,12 @@ class Database:
     # -- expiry -------------------------------------------------------------------------------------------------
 
     def peek_expired(self, key: bytes) -> bool:
-        """Whether the time of `key` has come, without acting on it."""
+        """Return whether `key` has expired, without removing it."""
         at_ms = self.expires.get(key)
         return at_ms is not None and at_ms < self.engine.now_ms
 
     def _has_expired(self, key: bytes) -> bool:
-        """Whether the time of `key`, which has one, has come; if so it is removed on the spot."""
+        """Return whether `key`, which has a time to live, has expired.  If so, remove it, except during CLIENT PAUSE."""
         engine = self.engine
         if self.expires[key] >= engine.now_ms or engine.loading:
             return False
@@ -392,7 +397,7 @@ class Database:
         return True
 
     def expire(self, key: bytes) -> None:
-        """Remove `key` because its time has come, and write that down: who replays the log has another clock."""
+        """Remove the expired `key`.  The removal is logged, because a replay of the log happens at another time."""
         engine = self.engine
         self.delete(key)
         engine.expired_keys += 1
@@ -402,5 +407,5 @@ class Database:
         engine.propagate(self.index, (self._name_of_expiry(), key))
 
     def _name_of_expiry(self) -> bytes:
-        """The command that tells the log of a key that has expired."""
+        """Return the command that is logged for an expired key."""
         return b"UNLINK" if self.engine.settings.lazyfree_lazy_expire else b"DEL"

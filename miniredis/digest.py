@@ -1,7 +1,7 @@
-"""The digest of a data set: one number that two servers share exactly when they hold the same.
+"""The digest of a data set: one number that is equal on two servers if they hold the same data.
 
-Where order means something (the elements of a list, a field and its value) hashes are chained; where it means nothing
-(the members of a set, the keys of a database) they are combined by XOR, so that no order can show:
+Where order matters (the elements of a list, a field and its value), hashes are chained.  Where it does not matter (the
+members of a set, the keys of a database), they are combined by XOR:
 
     database  = chain(index) xor, for each key, SHA-1 of the key's digest
     key       = chain(name, type), then the value, then xor SHA-1("!!expire!!") when it has a time to live
@@ -32,18 +32,18 @@ TYPE_NUMBERS: dict[type, int] = {bytes: 0, bytearray: 0, List: 1, Set: 2, Sorted
 
 
 def xor(digest: bytes, data: bytes | bytearray) -> bytes:
-    """Combine without order."""
+    """Mix `data` into `digest`, so that the order of the calls does not matter."""
     both = int.from_bytes(digest, "big") ^ int.from_bytes(sha1(data).digest(), "big")
     return both.to_bytes(20, "big")
 
 
 def chain(digest: bytes, data: bytes | bytearray) -> bytes:
-    """Combine in order."""
+    """Mix `data` into `digest`, so that the order of the calls matters."""
     return sha1(xor(digest, data)).digest()
 
 
 def of_value(digest: bytes, value: Any, expires: bool) -> bytes:
-    """`digest` with a value mixed in, and whether it has a time to live."""
+    """Mix a value, and whether it has a time to live, into `digest`."""
     digest = chain(digest, TYPE_NUMBERS[type(value)].to_bytes(4, "big"))
     if isinstance(value, STRING):
         digest = chain(digest, value)
@@ -67,7 +67,7 @@ def of_value(digest: bytes, value: Any, expires: bool) -> bytes:
 
 
 def of_databases(databases: Iterable[Database]) -> bytes:
-    """The digest of everything that a server holds."""
+    """Return the digest of everything that a server holds."""
     digest = NOTHING
     for database in databases:
         if database.values:

@@ -1,15 +1,13 @@
-"""The engine: what all clients of one server share, and the road that every command takes.
+"""The engine: what all clients of one server share, and how a command is run.
 
-No socket, file, thread or clock is opened here.  Whatever is needed of them is handed in: settings, a `Clock`, a
-`Random`, a way to set a timer; whatever must happen outside is left in a place where the shell (`server.py`) looks
-after each turn:
+The engine opens no socket, file, thread or clock.  It is given settings, a `Clock`, a `Random` and a way to set a
+timer.  It leaves its output in two lists for the shell (`server.py`):
 
-    pending     commands to be written to the append-only file, and later to replicas      → taken by `propagate_to`
-    to_flush    sessions that have something to say though they were not asked (pub/sub, a served BLPOP)
+    pending     commands for the append-only file; `propagate_to` takes them
+    to_flush    sessions whose output another client or a timer has caused (pub/sub, a served BLPOP)
 
-The road of a command, `call`, is the same for a client, EXEC, a script, and the loading of an append-only file: run the
-handler, see whether it changed anything, note what has to be written down.  What surrounds it (may this client do that
-now?) belongs to the session.
+`call` runs a command on a session's general path, in EXEC and in scripts.  It runs the handler, sees whether anything
+has changed, and notes what must be logged.  The session checks first whether the client may run the command.
 """
 
 from __future__ import annotations
@@ -48,7 +46,7 @@ if TYPE_CHECKING:
 logger = logging.getLogger("miniredis")
 
 Unit = list[tuple[int, Request]]
-"""Commands that take effect together, each with its database: they are written down between MULTI and EXEC."""
+"""Commands that take effect together, each with its database.  Several are logged between MULTI and EXEC."""
 
 
 class Timer(Protocol):
@@ -65,6 +63,7 @@ class Engine:
         random: Random,
         call_later: Callable[[float, Callable[[], None]], Timer],
     ) -> None:
+        # What the shell passes in, and the identity of this run.
         self.settings = settings
         self.clock = clock
         self.random = random
@@ -75,10 +74,11 @@ class Engine:
         self.replication_id = f"{random.getrandbits(160):040x}"
         self.replication_offset = 0
 
-        self.now_ms = clock.now_ms()  # stands still while a command runs
+        self.now_ms = clock.now_ms()  # does not advance while a command runs
         self.refresh_at_us = 0  # when `now_ms` is a millisecond old
         self.started_ms = self.now_ms
 
+        # Data, clients and statistics.
         self.commands = commands_of(settings.rename_command)  # by the names that clients and scripts may use
         self.databases = [Database(self, index) for index in range(settings.databases)]
         self.functions = Functions(self)
@@ -88,19 +88,22 @@ class Engine:
         self.stats = Stats()
         self.rates = Rates()
         self.keyspace_hits = self.keyspace_misses = self.expired_keys = 0
-        self.packed_threshold = 1 << 30  # bytes: a larger element stands in a list block of its own
-        self.peak_memory = 0  # the most bytes of data that anyone who asked has seen
+        self.packed_threshold = 1 << 30  # bytes: a larger element gets a list block of its own
+        self.peak_memory = 0  # the highest memory use that was measured, in bytes
 
+        # The running command, and what it logs.
         self.dirty = 0  # changes since the last snapshot
         self.pending: Unit = []
-        self.request: Request = ()  # what the client said, while a command runs on the careful road
-        self.session: Session | None = None  # whose command is running, on the careful road
-        self.replaced = False  # the running command said itself what is to be written down
+        self.request: Request = ()  # the running request, on the general path
+        self.session: Session | None = None  # whose command is running, on the general path
+        self.replaced = False  # the running command has called `propagate_instead`
         self.propagate_to: Callable[[Unit], None] | None = None  # the append-only file, once it is open
 
+        # A real server replaces these two.
         self.persistence: Persistence = NoPersistence(self.now_ms)
         self.host: Host = NoHost()
 
+        # The parts that react to commands.
         self.ready: list[tuple[Database, bytes]] = []  # keys that appeared while somebody waits for them
         self.waiting = Waiting(self)
         self.to_flush: list[Session] = []
@@ -110,15 +113,16 @@ class Engine:
         self.notifications = Notifications(self)
         self.slowlog = Slowlog(self)
         self.latency = LatencyMonitor(self)
-        self.ordinary_us = EXACT_US  # a call that takes less is counted, and that is all
+        self.ordinary_us = EXACT_US  # a faster call is only counted, and reaches no log
         self.pause = Pause(self)
-        self.monitors: dict[Session, None] = {}  # while there are any, "monitor" stands in guards
+        self.monitors: dict[Session, None] = {}  # while there are any, "monitor" is in `guards`
 
+        # The modes of the server, and the settings that control them.
         self.loading = False
         self.cron_paused = False  # DEBUG PAUSE-CRON
         self.interrupted = False  # a script takes too long and lets other clients in, in the middle of its unit
-        self.expiring_paused = False  # DEBUG SET-DISABLE-DENY, CLIENT PAUSE: an expired key is unseen, not removed
-        self.guards: set[str] = set()  # why every command has to go the careful way
+        self.expiring_paused = False  # during CLIENT PAUSE an expired key is hidden, but not removed
+        self.guards: set[str] = set()  # the reasons why every command must take the general path
         self.write_error: str | None = None  # why writes are refused: the text of the MISCONF error
         self.touching = True
         self.counting_uses = False  # an LFU policy: stamps are made by `stamp`; else each is `first_stamp`
@@ -127,7 +131,7 @@ class Engine:
         self.eviction = Eviction(self)
         self.expiry = ExpiryCycle(self)
         self.first_stamp = self.eviction.first_stamp()
-        self.script_instructions_max = 0  # in simulation, where computing takes no time, what ends a script
+        self.script_instructions_max = 0  # limits a script in simulation, where computing takes no time
         self.serve_while_busy: Callable[[], None] = lambda: None  # the shell: answer others while a script runs
         self.take_settings(settings)
         settings.on_change(self.take_settings)
@@ -142,14 +146,14 @@ class Engine:
         return Scripts(self)
 
     def stop_scripts(self) -> None:
-        """SHUTDOWN NOSAVE, while a script runs: it ends now, whatever it has written."""
+        """End the running script even if it has written, for SHUTDOWN NOSAVE."""
         if self.scripts.running is not None:
             self.scripts.kill_asked = True
 
     # -- time ---------------------------------------------------------------------------------------------------
 
     def refresh_time(self) -> None:
-        """Let the time stand where it is now; called before commands, at most a millisecond apart.
+        """Read the clock into `now_ms`.  Called before a command if `now_ms` is more than a millisecond old.
 
         The time does not move within a command, not even while a script lets other clients in.  So a key that the script has
         found does not expire before the script ends.
@@ -161,15 +165,15 @@ class Engine:
         self.first_stamp = self.eviction.first_stamp()
 
     def stamp(self, old: int) -> int:
-        """What `Database.touched` keeps of a key used now, whose last stamp was `old`, while uses are counted."""
+        """Return the new LFU stamp for a key that is used now and had the stamp `old`."""
         return self.eviction.stamp(old)
 
-    # -- the road of a command ------------------------------------------------------------------------------------
+    # -- running a command ----------------------------------------------------------------------------------------
 
     def call(self, session: Session, command: Command, request: Request) -> Any:
-        """Run one command and note what it changed; returns the reply's value, an error as a RedisError value.
+        """Run one command, note what it changed, and return its reply.  A RedisError is returned, not raised.
 
-        `session` may do this: that was asked before.  The caller ends the unit with `end_unit`.
+        The caller has checked that `session` may run the command, and ends the unit with `end_unit`.
         """
         self.request = request
         dirty = self.dirty
@@ -195,26 +199,28 @@ class Engine:
         return reply
 
     def fault(self, command: Command, error: Exception) -> RedisError:
-        """A bug of ours in `command`: the log gets the whole of it, the client an error, and the server lives on."""
+        """Log a bug in `command` with its traceback, and return an error for the client.  The server continues."""
         logger.error("%s failed", command.name.upper(), exc_info=error)
         self.stats.unexpected_errors += 1
         self.replaced = False
         return RedisError(f"ERR internal error in '{command.name}' command")
 
     def propagate(self, database: int, request: Request) -> None:
-        """Write `request` down as an effect of what is running, beside or before the command itself."""
+        """Queue `request` for the log, as an effect of the running command."""
         if self.propagate_to is not None and not self.loading:
             self.pending.append((database, request))
 
     def propagate_instead(self, database: int, *requests: Request) -> None:
-        """Write `requests` down in place of the running command: what it did, with time and chance taken out.
-        None at all means that nothing is to be written."""
+        """Queue `requests` for the log in place of the running command.  Without any, the command is not logged.
+
+        The requests say what the command did, and depend on neither time nor chance.
+        """
         self.replaced = True
         for request in requests:
             self.propagate(database, request)
 
     def end_unit(self) -> None:
-        """A client's command, with all it led to, is over: hand on what was noted, serve who waited for it.
+        """End a client's command: pass its changes to the log, and serve the blocked clients whose keys are ready.
 
         It does nothing while a script lets other clients in: their commands must not end the script's unit.  Otherwise a
         crash could leave half of the script in the log, and BLPOP could take an element that the script pops itself.
@@ -227,7 +233,7 @@ class Engine:
             self.waiting.serve_ready()
 
     def hand_on(self) -> None:
-        """Write down what was noted, as one unit."""
+        """Pass the pending changes to the log, as one unit."""
         unit, self.pending = self.pending, []
         if self.propagate_to is not None:
             self.propagate_to(unit)
@@ -240,7 +246,7 @@ class Engine:
         return sessions
 
     def abandon_unit(self) -> None:
-        """Forget what the running script has written, and write nothing down from now on: the server ends."""
+        """Drop the running script's pending changes and log nothing more, because the server is stopping."""
         self.pending = []
         self.propagate_to = None
         for session in list(self.waiting.sessions):  # or they would be handed what the script has written
@@ -248,14 +254,14 @@ class Engine:
         self.stop_scripts()
 
     def check_memory_and_disk(self, session: Session, command: Command) -> None:
-        """Whether there is room, and a disk that takes what is written.  Raises what Redis answers if not."""
+        """Evict keys if necessary.  Raises OOM or MISCONF if full memory or a failed disk forbids `command`."""
         if "maxmemory" in self.guards:
             self.eviction.make_room(session, command)
         if self.write_error is not None and (session.flags_of(command) & Flag.WRITE or command.name == "ping"):
             raise RedisError(self.write_error)
 
     def start_monitor(self, session: Session) -> None:
-        """Show `session` every command from now on, which costs every client the fast road."""
+        """Show `session` every command from now on.  While there is a monitor, no client takes the fast path."""
         self.monitors[session] = None
         self.guards.add("monitor")
 
@@ -271,12 +277,12 @@ class Engine:
             monitor.show(Status(line), its_own=monitor is session)
 
     def reset_statistics(self) -> None:
-        """CONFIG RESETSTAT."""
+        """Reset the counters, for CONFIG RESETSTAT."""
         self.stats.reset()
         self.keyspace_hits = self.keyspace_misses = self.expired_keys = 0
 
     def take_settings(self, settings: Any) -> None:
-        """Hand on the settings that parts keep in a form of their own; called at the start and after CONFIG SET."""
+        """Pass the settings to the parts that cache them.  Called at the start and after CONFIG SET."""
         self.slowlog.threshold_us = settings.slowlog_log_slower_than
         self.slowlog.trim()
         limits = [EXACT_US]
@@ -292,23 +298,23 @@ class Engine:
     # -- keyspace ---------------------------------------------------------------------------------------------------
 
     def notify(self, event: str, key: bytes, database: int) -> None:
-        """A keyspace notification, to those who subscribed, if its class is switched on."""
+        """Publish a keyspace notification, if its class is enabled."""
         self.notifications.publish(EVENT_CLASSES.get(event, "g"), event, key, database)
 
     def weigh(self, database: Database, key: bytes) -> None:
-        """`key` was changed: take its new size into the account that `maxmemory` bounds."""
+        """Count the new size of a changed `key` towards `maxmemory`."""
         self.eviction.weigh(database, key)
 
 
 def monitor_line(now_us: int, session: Session, request: Request) -> str:
-    """`1339518083.107412 [0 127.0.0.1:60866] "keys" "*"`"""
+    """Return a line for MONITOR, such as `1339518083.107412 [0 127.0.0.1:60866] "keys" "*"`."""
     words = " ".join(quoted(word) for word in request)
     source = "lua" if session.in_script else session.address
     return f"{now_us // 1_000_000}.{now_us % 1_000_000:06d} [{session.database.index} {source}] {words}"
 
 
 def quoted(word: bytes) -> str:
-    """`word` in double quotes, what does not print as an escape.  Source: `sds.c`, sdscatrepr."""
+    """Return `word` in double quotes, with unprintable bytes escaped.  Source: `sds.c`, sdscatrepr."""
     return '"' + "".join(ESCAPED[byte] for byte in word) + '"'
 
 

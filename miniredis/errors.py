@@ -1,7 +1,7 @@
 """The errors a client can see: one class per answer that is given from more than one place.
 
-An error reply is a line whose first word is its code: clients switch on `WRONGTYPE`, people read the rest.  A text
-that a single command gives stands in that command.  Bugs of ours are assertions, never replies.
+An error reply is a line whose first word is its code.  Clients check the code, such as `WRONGTYPE`, and people read the
+rest.  A text that only one command uses is in that command.  `Engine.fault` handles any other exception as a bug.
 """
 
 from __future__ import annotations
@@ -68,7 +68,7 @@ class StringTooLong(RedisError):
 
 
 def wrong_subcommand(name: bytes, container: str) -> RedisError:
-    """A container's own complaint; `name` as the client spelled it."""
+    """Return the error for an unknown or malformed subcommand.  `name` is spelled as the client sent it."""
     shown = name[:128].decode("latin-1")
     return RedisError(f"ERR unknown subcommand or wrong number of arguments for '{shown}'. Try {container} HELP.")
 
@@ -81,16 +81,16 @@ class ProtocolError(Exception):
 
 
 class TooMuchForAStranger(ProtocolError):
-    """More than a client may send before its password; a request in front of it may still be AUTH."""
+    """A request is too large for an unauthenticated client.  It is read again if an earlier request was a valid AUTH."""
 
 
 def wrong_arity(name: str) -> RedisError:
-    """`name` as in the table: lower case, subcommands as `config|get`."""
+    """Return the error for a wrong number of arguments.  `name` is in lower case, such as `get` or `config|get`."""
     return RedisError(f"ERR wrong number of arguments for '{name}' command")
 
 
 def unknown_command(request: Request) -> RedisError:
-    """Redis's complaint, with the beginning of the arguments, 128 bytes of them at most."""
+    """Return the error for an unknown command.  It shows at most 128 bytes of the arguments."""
     shown = ""
     for argument in request[1:]:
         if len(shown) >= SHOWN_MAX:
@@ -100,7 +100,7 @@ def unknown_command(request: Request) -> RedisError:
 
 
 def unknown_subcommand(request: Request) -> RedisError:
-    """The answer to a container whose subcommand nobody knows."""
+    """Return the error for an unknown subcommand."""
     return RedisError(f"ERR unknown subcommand '{printed(request[1])}'. Try {printed(request[0]).upper()} HELP.")
 
 
@@ -113,5 +113,5 @@ def printed_whole(word: bytes) -> str:
 
 
 def printed(word: bytes, limit: int = SHOWN_MAX) -> str:
-    """`word` as C prints it in an error: up to `limit` bytes, or to the first zero byte."""
+    """Return `word` as C prints it in an error: up to `limit` bytes, or to the first zero byte."""
     return word[:limit].partition(b"\0")[0].decode("latin-1")

@@ -1,23 +1,23 @@
-"""Eviction: which key goes when memory is full, and how full it is.
+"""Eviction: how much memory the data uses, and which key is removed when memory is full.
 
-**Recency.**  Exact LRU would need a list through all keys, moved at every access.  Redis keeps one number per key
-instead, samples a few keys when it must free something, and takes the one idle longest: with five samples and a pool of
-the best candidates so far it is nearly as good as the real order (antirez, "Random notes on improving the Redis LRU
-algorithm").  The number, in `Database.touched`:
+**Recency.**  Exact LRU would need a list of all keys that is reordered at every access.  Redis keeps one number per key
+instead.  To free memory, it samples a few keys and removes the one that has been idle longest.  With five samples and a
+pool of the best candidates so far, this is nearly as good as exact LRU (antirez, "Random notes on improving the Redis
+LRU algorithm").  The number is the key's *stamp* in `Database.touched`:
 
     LRU policies    seconds of the last use, wrapping at 24 bits
     LFU policies    minutes of the last decay (16 bits) | uses on a logarithmic scale (8 bits)
 
-**Fullness.**  C asks its allocator what it handed out.  Python's allocator does not say, and the size of the process
-does not shrink when a key goes, so evicting by it would never stop.  So we keep an account of our own, while
-`maxmemory` is set: after each change the value at the key is weighed (its bytes and Python's overhead; of a collection
-the container exactly and the elements by a sample, as MEMORY USAGE does) and the difference is booked.  The interpreter
-itself, some 30 MB, is not counted: `maxmemory` bounds the data.
+**Memory use.**  Redis asks its allocator, but Python's allocator reports no such figure.  The size of the process does
+not help either: it does not shrink when a key is removed, so eviction would never stop.  We therefore keep our own
+total while `maxmemory` is set.  After each change, the key's *weight* is computed again from its bytes and Python's
+overhead.  For a collection, the container is measured and the elements are sampled, as in MEMORY USAGE.  The
+interpreter itself, some 30 MB, is not counted.
 
-**When.**  Keys are evicted before a command of a client, never within it: a transaction or a script finds what it has
-written itself, and it is one unit in the log.  Nothing is evicted while the data is read in, because the log goes on with
-the values that were there.  Nothing is evicted while CLIENT PAUSE holds writes back, either.  If one command does not free
-enough, a timer goes on.
+**When.**  Keys are evicted before a client's command, never within it.  So a transaction or a script finds what it has
+written itself, and stays one unit in the log.  Nothing is evicted during loading, because later commands in the log
+need the earlier values.  Nothing is evicted during CLIENT PAUSE either.  If one command does not free enough, a timer
+continues the work.
 
 Source: Redis 7.2 `evict.c`.
 """
@@ -44,24 +44,24 @@ if TYPE_CHECKING:
     from miniredis.session import Session
 
 LRU_BITS = 24
-LFU_INITIAL = 5  # a new key is not the first to go
+LFU_INITIAL = 5  # above 0, so that a new key is not the first to be evicted
 LFU_MAX = 255
 POOL_SIZE = 16
 EVICTIONS_MAX = 2_000  # per command: a server that has much to free stays responsive, as in Redis
 
 KEY_OVERHEAD = 150  # bytes: entries in the dicts of values, stamps and weights, and a place in a bucket
 EXPIRY_OVERHEAD = 90
-ELEMENT_OVERHEAD = 8  # a pointer in a deque; what a dict takes, its getsizeof tells
+ELEMENT_OVERHEAD = 8  # a pointer in a deque; a dict's overhead is part of its getsizeof
 SCORED_OVERHEAD = 8 + 56 + 24  # of a sorted set: a place in the list, the pair, the score
 SAMPLES = 5
 EMPTY_BYTES = 16  # the least that a server uses: `maxmemory 1` is the usual way to make an empty Redis refuse writes
 
-# A dict that maps a million keys to a million distinct ints holds 28 MB of ints; weights in steps of 16 are shared.
+# A million distinct ints would take 28 MB.  So weights are rounded to steps of 16, and keys share these int objects.
 STEPS = [step * 16 for step in range(4096)]
 
 
 def weight_of(key: bytes, value: Any, samples: int = SAMPLES) -> int:
-    """Bytes that `key` with `value` takes, in steps of 16; elements of a collection by `samples`, 0 for all."""
+    """Return the bytes of `key` and `value`, rounded up to 16.  `samples` elements are measured; 0 means all."""
     size = getsizeof(key) + KEY_OVERHEAD
     if isinstance(value, STRING):
         size += getsizeof(value)
@@ -74,7 +74,7 @@ def weight_of(key: bytes, value: Any, samples: int = SAMPLES) -> int:
 
 
 def elements_weight(value: Any, samples: int) -> int:
-    """Bytes of a collection: the container, and its elements by the mean of the first `samples`."""
+    """Estimate the bytes of a collection from its container and its first `samples` elements."""
     scored = type(value) is SortedSet
     container = value.scores if scored else value
     count = len(container)
@@ -87,11 +87,11 @@ def elements_weight(value: Any, samples: int) -> int:
 
 
 class Eviction:
-    """Keeps the stamps' clock and the account of memory, and frees some when `maxmemory` is passed."""
+    """Computes stamps, counts the memory in use, and evicts keys when `maxmemory` is exceeded."""
 
     def __init__(self, engine: Engine) -> None:
         self.engine = engine
-        self.booked = 0  # bytes, while engine.weighing
+        self.booked = 0  # the sum of all weights in bytes, while engine.weighing
         self.pool: list[tuple[int, int, bytes]] = []  # (badness, database, key), the worst last
         self.next_database = 0
         self.full = False  # the last command began with too much data, and no key could be evicted
@@ -99,7 +99,7 @@ class Eviction:
         self.configure()
 
     def configure(self) -> None:
-        """Take over `maxmemory` and its policy, at the start and after CONFIG SET."""
+        """Apply `maxmemory` and its policy, at the start and after CONFIG SET."""
         settings = self.engine.settings
         self.policy: str = settings.maxmemory_policy
         self.frequency = self.engine.counting_uses = "lfu" in self.policy
@@ -119,7 +119,7 @@ class Eviction:
         if weighing and self.used() > self.limit:
             self._evict_soon()
 
-    # -- the account ----------------------------------------------------------------------------------------------
+    # -- memory use -----------------------------------------------------------------------------------------------
 
     def _weigh_everything(self) -> None:
         self.booked = 0
@@ -128,7 +128,7 @@ class Eviction:
             self.booked += sum(database.weights.values())
 
     def weigh(self, database: Database, key: bytes) -> None:
-        """`key` was stored or changed: book the difference.  A key that is gone was taken off by `delete`."""
+        """Update the weight of a new or changed `key`.  `Database.delete` subtracts the weight of a removed key."""
         value = database.values.get(key)
         if value is not None:
             weight = weight_of(key, value)
@@ -136,7 +136,7 @@ class Eviction:
             database.weights[key] = weight
 
     def used(self) -> int:
-        """Bytes of data: as booked while `maxmemory` is set, else by a sample of keys from each database."""
+        """Return the bytes of data.  Without `maxmemory`, they are estimated from a sample of each database."""
         databases = self.engine.databases
         others = sum(len(database.expires) for database in databases) * EXPIRY_OVERHEAD + self.engine.functions.weight
         if self.engine.weighing:
@@ -154,11 +154,11 @@ class Eviction:
     # -- stamps ---------------------------------------------------------------------------------------------------
 
     def first_stamp(self) -> int:
-        """The stamp of a key made now."""
+        """Return the stamp of a key that is created now."""
         return self.stamp_of_frequency(LFU_INITIAL) if self.frequency else self._seconds()
 
     def stamp(self, old: int) -> int:
-        """The stamp of a key used now, whose last was `old`, under an LFU policy."""
+        """Return the new LFU stamp for a key that is used now and had the stamp `old`."""
         counter = self._decayed(old)
         if counter < LFU_MAX:
             above = max(counter - LFU_INITIAL, 0)
@@ -167,7 +167,7 @@ class Eviction:
         return self.stamp_of_frequency(counter)
 
     def stamp_of_idle(self, seconds: int) -> int:
-        """The stamp of a key last used so many seconds ago: RESTORE, RDB files."""
+        """Return the stamp of a key that was last used `seconds` ago, for RESTORE and RDB files."""
         return (self._seconds() - seconds) & ((1 << LRU_BITS) - 1)
 
     def stamp_of_frequency(self, counter: int) -> int:
@@ -177,15 +177,15 @@ class Eviction:
         return self.engine.now_ms // 1000 & ((1 << LRU_BITS) - 1)
 
     def idle_seconds(self, database: Database, key: bytes) -> int:
-        """Seconds since `key` was last used."""
+        """Return the seconds since `key` was last used."""
         return (self._seconds() - database.touched.get(key, 0)) & ((1 << LRU_BITS) - 1)
 
     def counter(self, database: Database, key: bytes) -> int:
-        """The logarithmic counter of `key`, with what time has taken off it."""
+        """Return the logarithmic use counter of `key`, after decay."""
         return self._decayed(database.touched.get(key, 0))
 
     def _decayed(self, stamp: int) -> int:
-        """One off for each `lfu-decay-time` minutes since the stamp was made."""
+        """Return the counter of `stamp`, less one for every `lfu-decay-time` minutes that have passed."""
         minutes = self.engine.settings.lfu_decay_time
         elapsed = (self.engine.now_ms // 60_000 - (stamp >> 8)) & 0xFFFF
         return max((stamp & LFU_MAX) - (elapsed // minutes if minutes else 0), 0)
@@ -256,7 +256,7 @@ class Eviction:
         return database.keys if self.policy.startswith("allkeys") else database.expiring
 
     def _random_victim(self) -> tuple[Database, bytes] | None:
-        """Some key, the databases taking turns."""
+        """Return a random key to evict.  The databases take turns."""
         databases = self.engine.databases
         for _ in databases:
             database = databases[self.next_database % len(databases)]
@@ -266,7 +266,7 @@ class Eviction:
         return None
 
     def _worst_victim(self) -> tuple[Database, bytes] | None:
-        """The worst of the pool, after a few more candidates from each database were let in."""
+        """Add a few samples from each database to the pool, and return its worst key."""
         databases = self.engine.databases
         while True:
             found = False
@@ -295,7 +295,7 @@ class Eviction:
         del self.pool[:-POOL_SIZE]
 
     def _badness(self, database: Database, key: bytes) -> int:
-        """The higher, the sooner it goes."""
+        """Return a score for `key`.  The key with the highest score is evicted first."""
         if self.policy == "volatile-ttl":
             return -database.expires[key]
         if self.frequency:

@@ -1,10 +1,9 @@
-"""The active expiry cycle: keys whose time has come go even when nobody asks for them.
+"""The active expiry cycle: expired keys are removed even if nobody asks for them.
 
-Lazy expiry (`Database._has_expired`) makes an expired key invisible; but a key that is never looked at again would stay
-in memory for ever.  So, ten times a second, a cursor walks on through the keys that have a time to live and removes the
-dead among them.  How far it walks adapts: as long as more than a tenth of what it looked at was dead it goes on, until a
-quarter of a core is spent, or so many keys are seen (in simulation computing takes no time, so a count must bound it
-too).
+Lazy expiry (`Database._has_expired`) removes an expired key when a command looks it up.  A key that is never looked up
+again would stay in memory.  So `hz` times a second (ten by default), a cursor moves through the keys that have a time
+to live, and removes the expired ones.  It continues while more than a tenth of the keys that it sees have expired, but
+uses at most a quarter of a core.  It also stops after KEYS_MAX keys, because in simulation computing takes no time.
 
 Source: Redis 7.2 `expire.c`, activeExpireCycle.
 """
@@ -25,7 +24,7 @@ KEYS_MAX = 20_000  # looked at in one cycle
 
 
 class ExpiryCycle:
-    """Goes on where the last cycle stopped, database by database."""
+    """Removes expired keys, one database after another.  Each cycle continues where the last one stopped."""
 
     def __init__(self, engine: Engine) -> None:
         self.engine = engine
@@ -33,7 +32,7 @@ class ExpiryCycle:
         self.next_database = 0
 
     def run(self, period_ms: int) -> None:
-        """One cycle, of those that come every `period_ms`."""
+        """Run one cycle.  `period_ms` is the time between two cycles."""
         engine, stats = self.engine, self.engine.stats
         if not self.enabled or engine.loading or engine.expiring_paused:
             return
@@ -44,9 +43,9 @@ class ExpiryCycle:
         stats.expired_stale_percent = 0.95 * stats.expired_stale_percent + 0.05 * (100 * dead / seen if seen else 0)
 
     def _walk(self, period_ms: int) -> tuple[int, int]:
-        """Walk on over the databases until few keys are dead or the cycle's share of time or keys is spent.
+        """Scan the databases until few keys are expired, or the cycle reaches its limit of time or keys.
 
-        Returns how many keys were seen, and how many of them were dead.
+        Returns how many keys were seen, and how many of them had expired.
         """
         engine = self.engine
         effort = engine.settings.active_expire_effort - 1
@@ -68,7 +67,7 @@ class ExpiryCycle:
         return all_seen, all_dead
 
     def _look(self, database: Database, wanted: int) -> tuple[int, int]:
-        """Walk on over about `wanted` keys; returns how many were seen, and how many of them were dead."""
+        """Scan about `wanted` keys and remove the expired ones.  Return how many were seen, and how many removed."""
         seen = dead = 0
         for _ in range(wanted * 20):  # buckets: most may be empty
             database.expiry_cursor, keys = database.expiring.scan(database.expiry_cursor)

@@ -1,17 +1,19 @@
 """Geohashes: a place on earth as one number whose order keeps neighbours together.
 
-Halve the world between west and east, note a bit, halve what is left between south and north, note a bit, and so on, 26
-times each.  The 52 bits are a number that a double holds exactly, so a sorted set can keep places as scores; and all
-places of a cell (a hash cut off after some steps) lie between two scores, so a search around a point is a search
-through nine ranges: the cell of the point, at the step where a cell is about as large as the search, and its
-neighbours.
+Halve the world between west and east, and note a bit.  Halve the rest between south and north, and note a bit.  Do both
+26 times.  A double holds these 52 bits exactly, so a sorted set can keep places as scores.
+
+A *cell* is a hash that is cut off after some steps, and its places form one range of scores.  A search around a point
+chooses the step at which a cell is about as large as the search.  It then reads nine ranges: the cell of the point and
+its neighbours.
 
     x (west to east)    bits 1 3 5 ...           a cell at step s:   (x, y), both of s bits
-    y (south to north)  bits 0 2 4 ...           its scores:         interleaved(x, y) << 2*(26-s), and so many more
+    y (south to north)  bits 0 2 4 ...           its first score:    interleaved(x, y) << 2*(26-s)
 
-The north and the south end at 85.05112878°, where the square map of Web Mercator (EPSG:3857) ends.  Every computation
-follows the order of Redis's, for the digits it shows depend on it.  Source: Redis 7.2 `geohash.c`, `geohash_helper.c`;
-Niemeyer 2008 for the text form.
+The north and the south end at 85.05112878°, where the square map of Web Mercator (EPSG:3857) ends.  All arithmetic is
+done in the same order as in Redis, because the printed digits depend on it.
+
+Source: Redis 7.2 `geohash.c`, `geohash_helper.c`; Niemeyer 2008 for the text form.
 """
 
 from __future__ import annotations
@@ -30,7 +32,7 @@ ALPHABET = "0123456789bcdefghjkmnpqrstuvwxyz"
 
 
 class Area(NamedTuple):
-    """A stretch of the map, in degrees."""
+    """A rectangle on the map, in degrees."""
 
     west: float
     south: float
@@ -55,14 +57,14 @@ class Cell(NamedTuple):
 
     @property
     def scores(self) -> tuple[int, int]:
-        """The lowest score inside, and the lowest behind it."""
+        """The first score inside the cell, and the first score after it."""
         shift = 2 * (STEPS - self.step)
         return self.bits << shift, (self.bits + 1) << shift
 
     def moved(self, east: int, north: int) -> Cell:
-        """The cell so many to the east and north; behind the last one comes the first.
+        """Return the cell that is `east` and `north` cells away.  The map wraps around.
 
-        The very edge of the world, 180° itself, lies one cell further than there are: who does not move stays there.
+        Exactly 180° lies one cell beyond the last one.  So a coordinate that does not move is not wrapped.
         """
         mask = (1 << self.step) - 1
         return Cell(self.x + east & mask if east else self.x, self.y + north & mask if north else self.y, self.step)
@@ -80,18 +82,18 @@ class Cell(NamedTuple):
 
 _SPREAD = ((16, 0x0000FFFF0000FFFF), (8, 0x00FF00FF00FF00FF), (4, 0x0F0F0F0F0F0F0F0F), (2, 0x3333333333333333),
            (1, 0x5555555555555555))  # fmt: skip
-"""(shift, mask): each step halves the groups of bits that still stand side by side."""
+"""(shift, mask) for `_spread`.  Each step halves the groups of bits that are still adjacent."""
 
 
 def _spread(number: int) -> int:
-    """The low 32 bits of `number`, a zero before each."""
+    """Return the low 32 bits of `number`, with a zero bit before each."""
     for shift, mask in _SPREAD:
         number = (number | number << shift) & mask
     return number
 
 
 def _gathered(number: int) -> int:
-    """Every second bit of `number`, the lowest included."""
+    """Return every second bit of `number`, the lowest included."""
     number &= 0x5555555555555555
     for shift, mask in ((1, 0x3333333333333333), (2, 0x0F0F0F0F0F0F0F0F), (4, 0x00FF00FF00FF00FF),
                         (8, 0x0000FFFF0000FFFF), (16, 0x00000000FFFFFFFF)):  # fmt: skip
@@ -104,19 +106,19 @@ def interleaved(x: int, y: int) -> int:
 
 
 def cell_at(longitude: float, latitude: float, step: int = STEPS, world: Area = WORLD) -> Cell:
-    """The cell that a place lies in."""
+    """Return the cell that a place lies in."""
     x = (longitude - world.west) / (world.east - world.west)
     y = (latitude - world.south) / (world.north - world.south)
     return Cell(int(x * (1 << step)), int(y * (1 << step)), step)
 
 
 def encode(longitude: float, latitude: float) -> int:
-    """The score of a place."""
+    """Return the score of a place."""
     return cell_at(longitude, latitude).bits
 
 
 def decode(score: float) -> tuple[float, float]:
-    """(longitude, latitude) of the middle of the smallest cell.  An infinite score, which no place has, counts as 0."""
+    """Return (longitude, latitude) of the centre of the cell with this `score`.  An infinite score counts as 0."""
     bits = int(score) & 0xFFFF_FFFF_FFFF_FFFF if isfinite(score) else 0
     west, south, east, north = Cell(_gathered(bits >> 1), _gathered(bits), STEPS).area
     longitude, latitude = (west + east) / 2, (south + north) / 2
@@ -127,8 +129,10 @@ def decode(score: float) -> tuple[float, float]:
 
 
 def text(score: float) -> bytes:
-    """The eleven letters that geohash.org knows the place by, whose world ends at 90°.  52 bits make ten letters and
-    two bits, so the last is always 0."""
+    """Return the eleven letters of a place on geohash.org, whose map ends at 90°.
+
+    52 bits fill only ten letters, so the last one is always 0.
+    """
     bits = cell_at(*decode(score), world=WHOLE_WORLD).bits
     return "".join(ALPHABET[bits >> (52 - 5 * end) & 31] for end in range(1, 11)).encode() + b"0"
 
@@ -137,7 +141,7 @@ def text(score: float) -> bytes:
 
 
 def distance_m(longitude1: float, latitude1: float, longitude2: float, latitude2: float) -> float:
-    """Between two places, in metres, on a sphere, by the haversine formula."""
+    """Return the distance in metres between two places on a sphere, by the haversine formula."""
     v = sin((longitude2 * RADIANS - longitude1 * RADIANS) / 2)
     if v == 0.0:
         return latitude_distance_m(latitude1, latitude2)
@@ -174,7 +178,7 @@ class Circle(NamedTuple):
         return self.radius_m
 
     def distance_to(self, longitude: float, latitude: float) -> float | None:
-        """From the centre, in metres; None for a place outside."""
+        """Return the distance of a place from the centre in metres, or None if the place is outside."""
         distance = distance_m(self.longitude, self.latitude, longitude, latitude)
         return distance if distance <= self.radius_m else None
 
@@ -197,11 +201,11 @@ class Box(NamedTuple):
 
     @property
     def reach_m(self) -> float:
-        """To the corners."""
+        """The distance from the centre to a corner."""
         return sqrt(self.half_width_m * self.half_width_m + self.half_height_m * self.half_height_m)
 
     def distance_to(self, longitude: float, latitude: float) -> float | None:
-        """From the centre, in metres; None for a place outside."""
+        """Return the distance of a place from the centre in metres, or None if the place is outside."""
         if latitude_distance_m(latitude, self.latitude) > self.half_height_m:
             return None
         if distance_m(longitude, latitude, self.longitude, latitude) > self.half_width_m:
@@ -213,7 +217,7 @@ Shape = Circle | Box
 
 
 def bounds(shape: Shape) -> Area:
-    """The stretch of the map that `shape` lies in.  Its sides are NaN if `shape` has no end, and nothing is beyond NaN."""
+    """Return the rectangle around `shape`.  An infinite shape has NaN as west and east, so comparisons with them fail."""
     height = shape.half_height_m / EARTH_RADIUS_M / RADIANS
     nearer_pole = (shape.latitude + (-height if shape.latitude < 0 else height)) * RADIANS
     width = shape.half_width_m / EARTH_RADIUS_M / (cos(nearer_pole) if isfinite(nearer_pole) else nan) / RADIANS
@@ -221,8 +225,10 @@ def bounds(shape: Shape) -> Area:
 
 
 def step_for(reach_m: float, latitude: float) -> int:
-    """The step at which a cell and its neighbours cover what is within `reach_m`.  Towards the poles, where the map is
-    stretched, cells cover less ground: they must be larger there."""
+    """Return the step at which a cell and its neighbours cover everything within `reach_m`.
+
+    Near the poles a cell covers less ground, so larger cells are chosen there.
+    """
     if reach_m == 0:
         return STEPS
     step = 1
@@ -240,7 +246,7 @@ NEIGHBOURS = ((0, 0), (0, 1), (0, -1), (1, 0), (-1, 0), (1, 1), (-1, 1), (1, -1)
 
 
 def cells_around(shape: Shape) -> Iterator[Cell]:
-    """The cells in which all of `shape` lies: nine of them, but for those it does not touch."""
+    """Yield the cell at the centre of `shape`, and those of its eight neighbours that `shape` touches."""
     wanted = bounds(shape)
     step = step_for(shape.reach_m, shape.latitude)
     centre = cell_at(shape.longitude, shape.latitude, step)
@@ -250,6 +256,7 @@ def cells_around(shape: Shape) -> Iterator[Cell]:
     area = centre.area
     last: Cell | None = None
     for east, north in NEIGHBOURS:
+        # Skip a neighbour if the shape ends inside the centre cell on that side.
         if step >= 2 and (
             (north < 0 and area.south < wanted.south)
             or (north > 0 and area.north > wanted.north)
@@ -266,7 +273,7 @@ def cells_around(shape: Shape) -> Iterator[Cell]:
 
 
 def _covers(centre: Cell, wanted: Area) -> bool:
-    """Whether the neighbours of `centre` reach as far as `wanted` in every direction."""
+    """Return whether the neighbours of `centre` reach as far as `wanted` in every direction."""
     return (
         centre.moved(0, 1).area.north >= wanted.north
         and centre.moved(0, -1).area.south <= wanted.south

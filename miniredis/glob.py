@@ -1,10 +1,10 @@
 """Glob patterns as Redis matches them, on bytes: * ? [abc] [^a-z] and backslash.
 
-Compiled once to a regular expression.  What stands between two stars may be matched where it first fits and never be
-looked at again, so each `*part` becomes an atomic group: `a*a*a*a*b` takes time in proportion to the text, where naive
-backtracking (and Redis, before it put a limit on the depth) takes it to the fourth power.
+A pattern is compiled once to a regular expression.  For the part between two stars, the first match is as good as any
+later one, so each `*part` becomes an atomic group.  Then `a*a*a*a*b` takes O(n) time for a text of n bytes.  Naive
+backtracking takes O(n⁴), as Redis did before it limited the depth.
 
-Source: Redis 7.2 `util.c`, stringmatchlen, whose reading of unclosed brackets is kept.
+Source: Redis 7.2 `util.c`, stringmatchlen.  Unclosed brackets are treated as they are there.
 """
 
 import re
@@ -13,7 +13,7 @@ from functools import lru_cache
 
 @lru_cache(maxsize=512)
 def compiled(pattern: bytes, ignore_case: bool = False) -> re.Pattern[bytes]:
-    """`pattern` as a regular expression for fullmatch."""
+    """Return `pattern` as a regular expression for fullmatch."""
     flags = re.DOTALL | (re.IGNORECASE if ignore_case else 0)
     first, *rest = _translate(pattern)
     if not rest:
@@ -23,12 +23,12 @@ def compiled(pattern: bytes, ignore_case: bool = False) -> re.Pattern[bytes]:
 
 
 def matches(pattern: bytes, text: bytes, ignore_case: bool = False) -> bool:
-    """Whether the whole of `text` fits `pattern`."""
+    """Return whether the whole of `text` fits `pattern`."""
     return compiled(pattern, ignore_case).fullmatch(text) is not None
 
 
 def _translate(pattern: bytes) -> list[bytes]:
-    """The parts between the stars, each as a regular expression."""
+    """Return the parts between the stars, each as a regular expression."""
     parts = [b""]
     at, end = 0, len(pattern)
     while at < end:
@@ -49,7 +49,7 @@ def _translate(pattern: bytes) -> list[bytes]:
 
 
 def _bracket(pattern: bytes, at: int) -> tuple[int, bytes]:
-    """A class that begins at `at`; returns the index of its last byte, and the class for `re`."""
+    """Translate the character class that begins at `at`.  Return the index of its last byte, and the class for `re`."""
     end = len(pattern)
     negated = pattern[at : at + 1] == b"^"
     if negated:

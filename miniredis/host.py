@@ -1,6 +1,6 @@
 """The process around the engine, as far as commands may touch it: INFO, SHUTDOWN, CONFIG REWRITE, ACL LOAD and SAVE.
 
-As with persistence, the shell puts the real one in place; here stands one without a process, for tests and simulation.
+The shell installs the real host (machine.py).  `NoHost` has no process, and serves tests and simulation.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ class ProcessFacts:
 
 @dataclass(slots=True)
 class ProcessUse:
-    """What it takes now.  Bytes; CPU seconds of this process, of its ended children, of the main thread."""
+    """What the process uses now: memory, and the CPU seconds of itself, its ended children and its main thread."""
 
     resident_bytes: int = 0
     system_seconds: float = 0.0
@@ -35,7 +35,7 @@ class ProcessUse:
 
 @dataclass(frozen=True, slots=True)
 class ShutdownWish:
-    """How SHUTDOWN asked the server to end.  `save` None: as the save points say."""
+    """How SHUTDOWN asked the server to end.  If `save` is None, a snapshot is saved if there are save points."""
 
     save: bool | None = None
     now: bool = False
@@ -43,20 +43,20 @@ class ShutdownWish:
 
 
 class Host(Protocol):
-    """A process."""
+    """What commands may ask of the process."""
 
     facts: ProcessFacts
 
     def use(self) -> ProcessUse: ...
 
     def shut_down(self, wish: ShutdownWish) -> bool:
-        """End, after saving what is to be saved; False when that failed and the server goes on."""
+        """Save as `wish` says, and end the process.  Return False if the save failed and the server continues."""
 
     def stop_shutdown(self) -> bool:
-        """SHUTDOWN ABORT: take back a shutdown that still waits; False when there is none."""
+        """Cancel a waiting shutdown, for SHUTDOWN ABORT.  Return False if there is none."""
 
     def rewrite_config(self) -> None:
-        """Bring the configuration file up to what is true now.  Raises OSError."""
+        """Write the current settings to the configuration file.  Raises OSError."""
 
     def read_acl_file(self) -> bytes:
         """Return the content of the file that `aclfile` names.  Raises OSError."""
@@ -66,7 +66,7 @@ class Host(Protocol):
 
 
 class NoHost:
-    """No process, no configuration file."""
+    """A host without a process and without a configuration file."""
 
     def __init__(self) -> None:
         self.facts = ProcessFacts()

@@ -1,16 +1,16 @@
 """The latency monitor: what made clients wait, when, and for how long.
 
-A slow log tells which command was slow; often no command was, but a fork, an fsync or an expiry cycle that stood in
-their way.  So every such place reports under the name of an event what it took, and what passes
-`latency-monitor-threshold` is kept: a ring of 160 samples per event, the worst of each second.
+The slow log shows slow commands, but clients often wait for something else: a fork, an fsync or an expiry cycle.  So
+the events below report how long they took, and durations that reach `latency-monitor-threshold` are kept.  Each event
+has a ring of 160 samples, with the worst duration of each second.
 
-    command, fast-command       a command, by what it promises to be
+    command, fast-command       a command without or with the flag FAST
     fork                        the beginning of a snapshot
-    aof-write                   one turn's changes on their way into the log
-    expire-cycle                the search for keys whose time has come
-    eviction-cycle              making room
+    aof-write                   writing one turn's changes to the log
+    expire-cycle                the search for expired keys
+    eviction-cycle              evicting keys
 
-Redis has a few more, for what it does in threads and when it moves memory about.
+Redis has a few more events, for its threads and for defragmentation.
 
 Source: Redis 7.2 `latency.c`, `sparkline.c`; documentation, "Redis latency monitoring".
 """
@@ -33,7 +33,7 @@ GRAPH_WIDTH = 80
 
 @dataclass(slots=True)
 class Series:
-    """One event: its newest samples, (second since 1970, ms), oldest first, and the worst of all times."""
+    """The latest samples of one event, oldest first, and its worst duration ever.  A sample is (second since 1970, ms)."""
 
     samples: deque[tuple[int, int]] = field(default_factory=lambda: deque(maxlen=HISTORY))
     worst_ms: int = 0
@@ -47,21 +47,21 @@ class Series:
 
 
 class LatencyMonitor:
-    """Event -> samples."""
+    """The samples of each event."""
 
     def __init__(self, engine: Engine) -> None:
         self.engine = engine
         self.events: dict[str, Series] = {}
 
     def note(self, event: str, ms: int) -> None:
-        """`event` took `ms`: kept when `latency-monitor-threshold` is set and not above that."""
+        """Record that `event` took `ms`, if `latency-monitor-threshold` is set and `ms` reaches it."""
         threshold = self.engine.settings.latency_monitor_threshold
         if 0 < threshold <= ms:
             self.events.setdefault(event, Series()).add(self.engine.clock.now_ms() // 1000, ms)
 
     @contextmanager
     def timed(self, event: str) -> Iterator[None]:
-        """What is done inside is `event`."""
+        """Measure the body of a `with` statement, and record it as `event`."""
         if not self.engine.settings.latency_monitor_threshold:
             yield
             return
@@ -74,7 +74,7 @@ class LatencyMonitor:
         return sum(self.events.pop(event, None) is not None for event in events or list(self.events))
 
     def graph(self, event: str) -> str:
-        """A picture of one event: a column per sample, and under it how long ago that was."""
+        """Draw one event: a column for each sample, with its age below it."""
         series = self.events[event]
         now = self.engine.clock.now_ms() // 1000
         values = [ms for _, ms in series.samples]
@@ -87,7 +87,7 @@ class LatencyMonitor:
 
 
 def ago(seconds: int) -> str:
-    """`seconds` as a label: 7s, 12m, 3h, 2d."""
+    """Return `seconds` as a label: 7s, 12m, 3h, 2d."""
     for unit, length in (("d", 86400), ("h", 3600), ("m", 60)):
         if seconds >= length:
             return f"{seconds // length}{unit}"
@@ -95,8 +95,10 @@ def ago(seconds: int) -> str:
 
 
 def sparkline(values: Sequence[int], labels: Sequence[str], start: int, end: int) -> str:
-    """The values from `start` to `end` as columns of `_`, `o`, `#` and `|`, scaled to all of `values`; labels stand
-    upright below, after an empty line."""
+    """Draw the values from `start` to `end` as columns of `_`, `o`, `#` and `|`, scaled to all of `values`.
+
+    The labels are written vertically below, after an empty line.
+    """
     low, spread = min(values), (max(values) - min(values)) or 1
     steps = 3 * GRAPH_ROWS
     heights = [min((value - low) * steps // spread, steps - 1) for value in values[start:end]]

@@ -1,4 +1,4 @@
-"""The process and the machine, as INFO tells of them and SHUTDOWN ends them.
+"""The real process and machine, for INFO, SHUTDOWN and CONFIG REWRITE.
 
 The one file of miniredis that asks the operating system about itself; simulation and tests use `host.NoHost`.
 """
@@ -44,7 +44,7 @@ class Machine:
         )
 
     def use(self) -> ProcessUse:
-        """What the process takes now."""
+        """Return the memory and CPU time that the process uses."""
         own = resource.getrusage(resource.RUSAGE_SELF)
         children = resource.getrusage(resource.RUSAGE_CHILDREN)
         thread = resource.getrusage(resource.RUSAGE_THREAD)
@@ -62,7 +62,7 @@ class Machine:
         return self._shut_down(wish)
 
     def stop_shutdown(self) -> bool:
-        """There is nothing to take back: without replicas a shutdown waits for nobody."""
+        """Return False: without replicas a shutdown never waits, so there is nothing to cancel."""
         return False
 
     def rewrite_config(self) -> None:

@@ -1,4 +1,4 @@
-"""The program: argv in, an exit code out.  Here alone the real clock, dice, disk and fork are chosen."""
+"""The program: argv in, an exit code out.  Only this file chooses the real clock, random generator, disk and fork."""
 
 from __future__ import annotations
 
@@ -31,16 +31,16 @@ logger = logging.getLogger("miniredis")
 
 USAGE = """Usage: mini redis start [redis.conf] [--directive value ...]
 
-A Redis server on one node.  Every directive of redis.conf can stand in a file, in the environment
-(MINI_REDIS_PORT=6380) or here; the later wins.  Without any, it listens on port 6379 and keeps its data in
-memory, with a snapshot as the default save points ask for; --appendonly yes keeps every write.
+A Redis server on one node.  Every directive of redis.conf can be set in a file, in the environment
+(MINI_REDIS_PORT=6380) or here; the last one wins.  Without any, it listens on port 6379 and keeps its data in
+memory, with snapshots at the default save points; --appendonly yes keeps every write.
 Other users of this machine can see the arguments of a program: write a password into a file.
 
 """
 
 
 def build(process: Process) -> Server:
-    """The server of this process.  Raises StartError."""
+    """Create the server of this process.  Raises StartError."""
     settings = process.settings
     try:
         enter_folder(settings)
@@ -93,8 +93,8 @@ def follow_settings(process: Process, server: Server) -> None:
 
 def main(arguments: Sequence[str]) -> int:
     """Run a server as `arguments` say, until it ends."""
-    # The collector looks for cycles whenever so many more objects were made than freed.  Requests and replies hold
-    # none, and a pipeline makes thousands at a time: looking a hundred times less often gives a tenth more requests.
+    # The garbage collector looks for cycles whenever the number of objects has grown by the threshold.  A pipeline
+    # creates thousands of objects without cycles.  Looking a hundred times less often serves a tenth more requests.
     gc.set_threshold(70_000, 20, 100)
     return run(PROGRAM, arguments)
 

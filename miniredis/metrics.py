@@ -1,4 +1,4 @@
-"""What `/metrics` shows of a Redis server, as a table; read when somebody asks, never counted twice.
+"""What `/metrics` shows of a Redis server.  The values are read from the server's own counters on request.
 
 The names follow the Prometheus exporter for Redis that people already have dashboards for, under our own prefix.
 """
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 def metrics_of(server: Server) -> list[Metric]:
-    """One row a figure."""
+    """Return the metrics of `server`."""
     engine = server.engine
     stats, state = engine.stats, server.persistence.state
 
@@ -35,11 +35,11 @@ def metrics_of(server: Server) -> list[Metric]:
         Metric("db_keys_expiring", "gauge", "Keys with a time to live.", lambda: per_database("expires"),
                labels=("db",)),
         Metric("keyspace_hits", "counter", "Look-ups that found a key.", lambda: engine.keyspace_hits),
-        Metric("keyspace_misses", "counter", "Look-ups that found none.", lambda: engine.keyspace_misses),
-        Metric("expired_keys", "counter", "Keys whose time had come.", lambda: engine.expired_keys),
+        Metric("keyspace_misses", "counter", "Look-ups that found no key.", lambda: engine.keyspace_misses),
+        Metric("expired_keys", "counter", "Keys that have expired.", lambda: engine.expired_keys),
         Metric("evicted_keys", "counter", "Keys removed to make room.", lambda: stats.evicted_keys),
         Metric("memory_used_bytes", "gauge", "Bytes of data, estimated.", lambda: engine.eviction.used()),
-        Metric("memory_max_bytes", "gauge", "The limit; 0 is none.", lambda: engine.settings.maxmemory),
+        Metric("memory_max_bytes", "gauge", "The value of maxmemory; 0 is no limit.", lambda: engine.settings.maxmemory),
         Metric("blocked_clients", "gauge", "Clients that wait in a command.",
                lambda: len(engine.waiting.sessions)),
         Metric("net_input_bytes", "counter", "Bytes received.", lambda: stats.input_bytes),
@@ -52,7 +52,7 @@ def metrics_of(server: Server) -> list[Metric]:
 
 
 def admin_of(server: Server) -> Admin:
-    """The side door of `server`."""
+    """Create the admin port of `server`."""
 
     def trouble() -> str | None:
         if server.engine.loading:

@@ -40,9 +40,9 @@ EVENT_CLASSES = {
 
 
 def parse_classes(text: str) -> str | None:
-    """The canonical form of a `notify-keyspace-events` value: "A" where all are there, then K, E, m, n.
+    """Return the canonical form of a `notify-keyspace-events` value, or None if it has an unknown letter.
 
-    None when a letter means nothing.
+    The classes come first, or "A" for all of them.  K, E, m and n follow.
     """
     letters = set(text)
     if "A" in letters:
@@ -62,7 +62,7 @@ class Notifications:
         self.configure(engine.settings.notify_keyspace_events)
 
     def configure(self, text: str) -> None:
-        """Take over a new value of `notify-keyspace-events`."""
+        """Apply a new value of `notify-keyspace-events`."""
         letters = set(text)
         if "A" in letters:
             letters |= set(ALL)
@@ -70,7 +70,7 @@ class Notifications:
         self.engine.notifying = bool(letters & {"K", "E"})
 
     def publish(self, kind: str, event: str, key: bytes, database: int) -> None:
-        """Tell that `event`, of class `kind`, happened to `key`."""
+        """Publish that `event`, of class `kind`, happened to `key`."""
         if kind not in self.enabled:
             return
         name = event.encode()

@@ -1,8 +1,8 @@
 """Numbers as Redis reads and prints them.
 
-An integer is canonical or it is not one: "7" is, "+7", "07", " 7" and "7 " are not, which is what lets a server keep
-"7" as a number and hand back the same bytes.  A float is read as C's strtod does and printed as the shortest text that
-reads back as the same double (Redis 7.2; 7.0 prints 17 digits).
+Only the canonical form counts as an integer: "7" does, but "+7", "07", " 7" and "7 " do not.  So a server can store "7"
+as a number and return the same bytes.  A float is read as by C's strtod.  It is printed as the shortest text that reads
+back as the same double (Redis 7.2; 7.0 prints 17 digits).
 
 Source: Redis 7.2 `util.c` (string2ll, d2string) and `fpconv_dtoa.c` (where the exponent begins).
 """
@@ -22,11 +22,11 @@ _CONVERSION = re.compile(
 
 
 _SPELLS_LIMIT = re.compile(rb"[+-]?(?:inf(?:inity)?|(?:0x)?[0.]+(?:[ep][+-]?\d+)?)", re.IGNORECASE)
-"""Infinity, or zero, by intention."""
+"""Matches a text that really means infinity or zero, and is not just rounded to it."""
 
 
 def parse_integer(text: bytes | bytearray) -> int | None:
-    """The integer that `text` canonically spells, within 64 bits, or None."""
+    """Return the 64-bit integer whose canonical form is `text`, or None."""
     size = len(text)
     if size < 19 and text.isdigit() and (text[0] != 0x30 or size == 1):
         return int(text)
@@ -39,7 +39,7 @@ def parse_integer(text: bytes | bytearray) -> int | None:
 
 
 def integer(text: bytes | bytearray, error: str | None = None) -> int:
-    """The same, or the error reply: Redis's usual one, or `error`."""
+    """Return `text` as a 64-bit integer.  Raises RedisError(`error`), or NotAnInteger by default."""
     number = parse_integer(text)
     if number is None:
         raise RedisError(error) if error else NotAnInteger()
@@ -47,7 +47,7 @@ def integer(text: bytes | bytearray, error: str | None = None) -> int:
 
 
 def integer_between(text: bytes, low: int, high: int, error: str | None = None) -> int:
-    """An integer in [low, high].  Raises RedisError(`error`), or the usual complaint."""
+    """Return `text` as an integer in [low, high].  Raises RedisError(`error`), or NotAnInteger by default."""
     number = integer(text, error)
     if not low <= number <= high:
         raise RedisError(error) if error else NotAnInteger()
@@ -55,7 +55,7 @@ def integer_between(text: bytes, low: int, high: int, error: str | None = None) 
 
 
 def parse_float(text: bytes | bytearray) -> float | None:
-    """As strtod reads the whole of `text`: no spaces, no NaN; hexadecimal and infinities count."""
+    """Read all of `text` as strtod does, or return None.  Hexadecimal and infinity are valid; spaces and NaN are not."""
     text = bytes(text)
     if not _CONVERSION.fullmatch(text):
         return None
@@ -69,8 +69,10 @@ def parse_float(text: bytes | bytearray) -> float | None:
 
 
 def float_number(text: bytes | bytearray, error: str | None = None) -> float:
-    """A double, or the error reply: Redis's usual one, or `error`.  What is too large or too small for one is refused,
-    not rounded to infinity or zero."""
+    """Return `text` as a double.  Raises RedisError(`error`), or NotAFloat by default.
+
+    A number that is too large or too small is refused, and not rounded to infinity or zero.
+    """
     number = parse_float(text)
     if number is None or ((number == 0 or math.isinf(number)) and not _SPELLS_LIMIT.fullmatch(text)):
         raise RedisError(error) if error else NotAFloat()
@@ -78,7 +80,7 @@ def float_number(text: bytes | bytearray, error: str | None = None) -> float:
 
 
 def format_float(number: float) -> bytes:
-    """The shortest text that reads back as `number`: 3, 0.1, 1e+22, inf.
+    """Return the shortest text that reads back as `number`: 3, 0.1, 1e+22, inf.
 
     Python's repr finds the same digits; only where it puts the point and the exponent differs.
     """
@@ -90,6 +92,7 @@ def format_float(number: float) -> bytes:
         return b"-0" if math.copysign(1, number) < 0 else b"0"
     if number.is_integer() and abs(number) <= INT64_MAX / 2:
         return b"%d" % int(number)
+    # Take the significant digits and the power of ten from Python's repr.
     sign = "-" if number < 0 else ""
     mantissa, _, exponent = f"{abs(number)!r}".partition("e")
     whole, _, fraction = mantissa.partition(".")
@@ -100,6 +103,7 @@ def format_float(number: float) -> bytes:
     stripped = digits.rstrip("0")
     power += len(digits) - len(stripped)
     digits = stripped
+    # Choose Redis's notation: trailing zeros, a decimal point, or an exponent.
     scientific = abs(power + len(digits) - 1)
     if power >= 0 and scientific < len(digits) + 7:
         text = digits + "0" * power

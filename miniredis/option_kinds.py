@@ -46,8 +46,11 @@ CLIENT_CLASSES = {"normal": "normal", "slave": "slave", "replica": "slave", "pub
 
 
 class BufferLimits(Kind):
-    """`normal 0 0 0 slave 256mb 64mb 60`: per class of clients, a hard limit, a soft one, and for how many seconds the
-    soft one may be passed.  Classes that are not named keep theirs.  The value is class -> three numbers."""
+    """The output limits of each class of clients, such as `normal 0 0 0 slave 256mb 64mb 60`.
+
+    The value maps a class to its hard limit, its soft limit, and the seconds for which the soft limit may be exceeded.
+    A class that is not named keeps its limits.
+    """
 
     several = True
 
@@ -92,14 +95,14 @@ class EventClasses(Kind):
 
 
 class Hertz(Integer):
-    """Times a second, quietly kept between 1 and 500."""
+    """A frequency, which is silently clamped to the range from 1 to 500."""
 
     def read(self, text: str, option: Option) -> int:
         return min(max(super().read(text, option), 1), 500)
 
 
 class ScoreAdjustments(Words):
-    """Three integers for the kernel's choice of whom to kill: the server, its replicas, its children."""
+    """Three scores for the kernel's out-of-memory killer: for a master, a replica and a child process."""
 
     def parse(self, words: Sequence[str], option: Option) -> tuple[int, ...]:
         if len(words) != 3:
@@ -139,14 +142,14 @@ class Address(Words):
 
 
 def memory_size(text: str) -> int | None:
-    """The bytes that `text` means, as `maxmemory` reads it: 100, 1k, 1kb, 2gb; None when it means none."""
+    """Return the bytes of a size such as 100, 1k, 1kb or 2gb, as `maxmemory` reads it, or None if it is invalid."""
     found = MEMORY_SIZE.fullmatch(text)
     unit = found and UNITS.get(found[2].lower())
     return int(found[1] or 0) * unit if found and unit else None
 
 
 def plain_name(value: str) -> None:
-    """A file in `dir`, not a path."""
+    """Raise ValueError if `value` is a path and not a plain file name."""
     if "/" in value:
         raise ValueError("dbfilename can't be a path, just a filename")
 
@@ -171,7 +174,7 @@ def few_enough(value: tuple[str, ...]) -> None:
 
 
 def possible_shutdown(value: tuple[str, ...]) -> None:
-    """Check what a signal means.  Raises ValueError without any word, and for `save` together with `nosave`."""
+    """Check the shutdown modes of a signal.  Raises ValueError if there is none, or both `save` and `nosave`."""
     if not value:
         raise ValueError("argument(s) must be one of the following: " + ", ".join(SHUTDOWN_MODES))
     if {"save", "nosave"} <= set(value):
@@ -179,7 +182,7 @@ def possible_shutdown(value: tuple[str, ...]) -> None:
 
 
 def known_variables(value: str) -> None:
-    """A title such as `{title} {port}`."""
+    """Raise ValueError if a title template such as `{title} {port}` is empty or has an unknown variable."""
     known = r"\{(title|listen-addr|server-mode|port|tls-port|unixsocket|config-file)\}"
     if not value or re.search(r"[{}]", re.sub(known, "", value)):
         raise ValueError("template format is invalid or contains unknown variables")

@@ -1,8 +1,8 @@
 """CLIENT PAUSE: hold commands back for a while, so that a failover loses nothing.
 
-A held request stays at the head of its client's queue, and the client with it; when the pause ends, all go on in the
-order in which they had come.  While writes are held the data must not change by itself either: keys whose time has come
-are unseen, but not removed.
+A held request stays at the head of its client's queue, and the client is blocked.  When the pause ends, the clients
+continue in order of arrival.  The data must not change by itself during a pause, so expired keys are hidden but not
+removed.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ class Pause:
         self.timer = engine.call_later((self.until_ms - engine.now_ms) / 1000, self.end)
 
     def end(self) -> None:
-        """Let everyone who was held go on, at the end of this turn."""
+        """End the pause.  The held clients continue at the end of this turn."""
         engine = self.engine
         self.what, self.until_ms = None, 0
         engine.guards.discard("paused")
@@ -60,7 +60,7 @@ class Pause:
         session.block()
 
     def holds(self, session: Session, command: Command) -> bool:
-        """Whether `command` of `session` has to wait."""
+        """Return whether `command` of `session` has to wait."""
         if self.what is None:
             return False
         return self.what == ALL or bool(session.flags_of(command) & (Flag.WRITE | Flag.MAY_REPLICATE))

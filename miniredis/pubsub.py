@@ -1,8 +1,8 @@
-"""Publish and subscribe: channels, patterns and shard channels, and who listens to them.
+"""Publish and subscribe: channels, patterns and shard channels, and their subscribers.
 
-Nothing is kept: a message goes to those who listen at that moment, in the order they subscribed, patterns after
-channels.  A subscriber that does not read fast enough is cut off by its output buffer limit, or the server would hold
-its messages for ever.
+No message is stored.  It goes to the current subscribers in the order in which they subscribed, first those of the
+channel and then those of patterns.  A subscriber that reads too slowly is disconnected at its output buffer limit, or
+its messages would fill the server's memory.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 class PubSub:
-    """Who listens where.  Dicts keep the order in which they came."""
+    """The subscribers of each channel and pattern, in the order in which they subscribed."""
 
     def __init__(self, engine: Engine) -> None:
         self.engine = engine
@@ -40,7 +40,7 @@ class PubSub:
         return receivers
 
     def publish_shard(self, channel: bytes, message: bytes) -> int:
-        """The same for SPUBLISH, which knows no patterns."""
+        """Send `message` to the listeners of a shard channel, and return their number.  Patterns do not apply."""
         listeners = self.shard_channels.get(channel, ())
         for session in listeners:
             session.push(Push([b"smessage", channel, message]))

@@ -1,15 +1,16 @@
 """The shell: sockets, timers and files around the engine.
 
-What happens in one turn of the event loop, and in which order, is the promise a client relies on:
+Clients rely on the order of these steps in each turn of the event loop:
 
     1  bytes arrive; the reader cuts them into requests; the session runs them     (engine: no input or output)
-    2  what they changed is appended to the file and has gone through write()       (persistence)
-    3  the replies leave; under `appendfsync always` when fsync has covered them     (here)
+    2  the changes are written to the append-only file                             (persistence)
+    3  the replies are sent; under `appendfsync always`, only after the fsync      (here)
 
-Without an append-only file 2 is empty.  With one, all clients served in one turn share one write(), and under `always`
-one fsync: a reply carries the position in the file that it may depend on and waits at the gate until that position is
-durable.  This holds for every byte that leaves: a read may show what another client
-wrote a moment ago.
+Without an append-only file, step 2 does nothing.  With one, all clients of a turn share one write(), and under `always`
+one fsync.  A reply carries the position in the file that it may depend on, and waits at the gate until that position is
+durable.  Replies to reads wait too, because a read may show what another client wrote a moment ago.
+
+client.py does step 1 for one connection.
 """
 
 from __future__ import annotations
@@ -23,18 +24,21 @@ from typing import TYPE_CHECKING, Any
 
 import miniredis.commands  # noqa: F401  fills the command table
 from durable.disk import Disk
+from miniredis.client import BLOCKED as BLOCKED
+from miniredis.client import DENIED as DENIED
+from miniredis.client import ENDING as ENDING
+from miniredis.client import LOOPBACK as LOOPBACK
+from miniredis.client import Client as Client
+from miniredis.client import shown_address as shown_address
 from miniredis.engine import Engine
-from miniredis.errors import RedisError
 from miniredis.host import Host, ShutdownWish
 from miniredis.listening import endpoints_of as endpoints_of
 from miniredis.persistence.files import FilePersistence, LoadFailed
 from miniredis.persistence.snapshotter import Snapshotter
-from miniredis.session import REPLY_BUFFER, Session
-from miniredis.wire.replies import encode_error
-from miniredis.wire.requests import CrossProtocol, RequestReader
+from miniredis.session import REPLY_BUFFER
 from serving.background import Background
 from serving.clock import Clock
-from serving.connection import Connection, Limits
+from serving.connection import Limits
 from serving.listener import Endpoint, Listener
 from serving.open_connections import OpenConnections
 from serving.program import StartError, StopRefused
@@ -45,145 +49,14 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("miniredis")
 
-BLOCKED = "blocked"
-ENDING = "ending"
-LOOPBACK = ("127.", "[::1]", "::1", "[::ffff:127.")
-DENIED = RedisError(
-    "DENIED Redis is running in protected mode because protected mode is enabled and no password is set for the "
-    "default user. In this mode connections are only accepted from the loopback interface. To accept clients from "
-    "other machines, set a password with requirepass, or start the server with --protected-mode no."
-)
-
-
-class Client(Connection):
-    """One client's socket: bytes to the reader, requests to the session, replies back.  It knows no command."""
-
-    def __init__(self, server: Server) -> None:
-        super().__init__(server.connections, server.limits["normal"])
-        self.server = server
-        self.kind = "normal"  # whose output limits hold: a subscriber's differ
-        self.gated = 0  # replies of ours that wait for an fsync
-        self.unheard: deque[bytes] = deque()  # bytes that came while no request may begin
-        self.unheard_bytes = 0
-
-    def made(self) -> None:
-        self.engine = engine = self.server.engine
-        self.counted = engine.stats
-        here = self.transport.get_extra_info("sockname")
-        self.reader = RequestReader(engine.settings.proto_max_bulk_len)
-        self.session = session = Session(
-            engine,
-            address=shown_address(self.transport.get_extra_info("peername") or here),
-            local_address=shown_address(here),
-        )
-        session.wake = self
-        session.measure = lambda: (
-            self.reader.buffered + self.unheard_bytes,
-            self.transport.get_write_buffer_size(),
-        )
-        if (bound := self.transport.get_extra_info("socket")) is not None:
-            session.fd = bound.fileno()
-        self.reader.authenticated = session.authenticated
-        engine.stats.connections_received += 1
-        if self.server.ending:
-            self.hold(ENDING)
-        if engine.settings.protected_mode and engine.acl.default.no_password and not session.is_local:
-            self.write(encode_error(DENIED))
-            self.close("protected mode")
-
-    def data_received(self, data: bytes) -> None:
-        if self.held:
-            self._hear_later(data)
-            return
-        counted = self.counted
-        counted.input_bytes += len(data)
-        counted.total_reads += 1
-        session, reader = self.session, self.reader
-        requests = reader.receive(data)
-        if requests:
-            self.heard = True
-            session.run(requests)
-        elif reader.buffered:
-            self.check_query_buffer(reader.buffered)
-        if session.careful or session.blocked or session.closing or reader.error or not reader.authenticated:
-            self._settle()
-        if session.out:
-            self.server.answer(self)
-        if self.engine.to_flush:
-            self.server.flush_sessions()
-
-    def _hear_later(self, data: bytes) -> None:
-        """Keep `data` until the client may go on.
-
-        The socket is read all the time, up to the limit of the query buffer.  So the server notices when a client that waits
-        in BLPOP hangs up, however much that client has sent before, and gives it no element.
-        """
-        if not self.closing:
-            self.unheard.append(data)
-            self.unheard_bytes += len(data)
-            self.check_query_buffer(self.unheard_bytes + self.reader.buffered)
-
-    def _settle(self) -> None:
-        """The unusual ends of a turn: a protocol error, a stranger let in, a subscriber, a client that must wait."""
-        session = self.session
-        if not session.authenticated:
-            self.reader.authenticated = False
-        elif not self.reader.authenticated and (requests := self.reader.admit()):
-            session.run(requests)
-        kind = "pubsub" if session.subscriptions else "normal"
-        if kind != self.kind:
-            self.kind = kind
-            self.use_limits(self.server.limits[kind])
-        if isinstance(self.reader.error, CrossProtocol) and not session.blocked and not self.closing:
-            self.server.log_foreigner(session.address)
-            session.out.clear()
-            self.abort("HTTP")
-        elif self.reader.error is not None and not session.blocked and not session.closing:
-            session.out.append(self.reader.error.reply())
-            session.close("protocol error")
-        if session.blocked:
-            self.hold(BLOCKED)
-        if session.closing:
-            self.hold(ENDING)  # its last reply may still wait for an fsync; no request is run after it
-        self.idle_allowed = session.waits_by_right
-
-    def resumed(self) -> None:
-        """Nothing holds the client back any more: on with what it had sent."""
-        self.session.go_on()
-        self._settle()
-        if self.session.out:
-            self.server.answer(self)
-        while self.unheard and not self.held:
-            data = self.unheard.popleft()
-            self.unheard_bytes -= len(data)
-            self.data_received(data)
-
-    def flush_session(self) -> None:
-        """The session has something to say, or has been served, or ends."""
-        session = self.session
-        session.scheduled = False
-        if session.out:
-            self.server.answer(self)
-        if not session.blocked:
-            self.resume(BLOCKED)
-        self._settle()
-        if session.closing:
-            self.server.close_after_answer(self)
-
-    def refused(self) -> None:
-        self.server.engine.stats.connections_rejected += 1
-
-    def lost(self, why: Exception | str | None) -> None:
-        self.session.end()
-        self.server.engine.end_unit()
-
 
 class Server:
     """A Redis server on the running event loop.
 
     disk, snapshotter   where files are, and how a copy of the data is taken while it changes
-    host                the process around it, for INFO, SHUTDOWN and CONFIG REWRITE; none in simulation
     endpoints           where to listen, instead of what the settings say
+
+    `use_host` adds the process around the server, for INFO, SHUTDOWN and CONFIG REWRITE.
     """
 
     def __init__(
@@ -211,26 +84,26 @@ class Server:
         engine.serve_while_busy = self._serve_while_busy
         self.rescue = Rescue(self.connections, lambda: self.listener.sockets, self.client)
         self.rescuing = self._handing_over = False
-        self.answering: dict[Client, None] = {}  # whose replies leave at the end of this turn
-        self.gate: deque[tuple[int, Client, bytes]] = deque()  # (position, ...): what waits for an fsync
-        self.request_stop: Any = lambda exit_code=0: None  # the program's: end the process in good order
+        self.answering: dict[Client, None] = {}  # the clients whose replies are sent at the end of this turn
+        self.gate: deque[tuple[int, Client, bytes]] = deque()  # (log position, client, replies), until the fsync
+        self.request_stop: Any = lambda exit_code=0: None  # set by the program; ends the process cleanly
         self.foreigner_logged_ms = 0
         self.failed = False
         self.ending = False  # SHUTDOWN has saved the data, and no client is served any more
-        self.admin: Admin | None = None  # /metrics and /health, where asked for
+        self.admin: Admin | None = None  # /metrics and /health, if the admin port is set
         self._take_limits()
         settings.on_change(lambda _: self._take_limits())
 
     def use_host(self, host: Host) -> None:
         self.engine.host = host
 
-    # -- life -----------------------------------------------------------------------------------------------------
+    # -- start and stop -------------------------------------------------------------------------------------------
 
     def addresses(self) -> Sequence[tuple[str, int] | str]:
         return self.listener.addresses
 
     async def start(self) -> None:
-        """Listen, read the data in (clients are answered -LOADING meanwhile), begin the regular work."""
+        """Listen, load the data, and start the periodic work.  Clients get LOADING until the data is loaded."""
         if self.settings.aclfile:  # before anybody can connect
             try:
                 self.engine.acl.load_file()
@@ -247,7 +120,7 @@ class Server:
         logger.info("%s", kept_by(self.settings))
 
     async def stop(self) -> None:
-        """Take no new clients, save what the save points ask for, let clients take their replies."""
+        """Save a snapshot if there are save points, stop accepting clients, and send the remaining replies."""
         if not self.failed and not self.ending and not self.persistence.prepare_stop(ShutdownWish()):
             raise StopRefused("the snapshot could not be written; SHUTDOWN NOSAVE ends without it")
         self.listener.stop_accepting()
@@ -258,10 +131,10 @@ class Server:
             await self.admin.stop()
 
     def shut_down(self, wish: ShutdownWish) -> bool:
-        """Carry out a client's SHUTDOWN; False if a save failed and the server goes on.
+        """Carry out a client's SHUTDOWN.  Return False if a save failed and the server continues.
 
-        While a script runs too long, only NOSAVE ends the server.  What the script has written by then is neither saved nor
-        logged, because it is only a part.  Raises Busy for any other wish.
+        While a script runs too long, only NOSAVE ends the server; any other SHUTDOWN raises Busy.  The script's changes
+        are incomplete, so they are neither saved nor logged.
         """
         if self.rescuing and wish.save is not False:
             raise self.engine.scripts.busy_error()
@@ -269,7 +142,7 @@ class Server:
             return False
         if self.rescuing:
             self.engine.abandon_unit()
-            self.engine.scripts.caller.wake.abort("shutdown")
+            self.engine.scripts.caller.connection.abort("shutdown")
         self._serve_nobody()
         self.request_stop(0)
         return True
@@ -285,7 +158,7 @@ class Server:
             session.closing = session.closing or "shutdown"
 
     def _fail(self, reason: str) -> None:
-        """Nothing may be acknowledged any more: end before another reply leaves."""
+        """Stop the server before another reply is sent, because nothing may be acknowledged any more."""
         logger.critical("%s: exiting", reason)
         self.failed = True
         self.gate.clear()
@@ -297,7 +170,7 @@ class Server:
         self.request_stop(1)
 
     def _cron(self) -> None:
-        """The regular work, `hz` times a second."""
+        """Do the periodic work.  Called `hz` times a second."""
         if self.ending or self.engine.cron_paused:
             return
         engine = self.engine
@@ -312,7 +185,7 @@ class Server:
         self._end_turn_soon()
 
     def _call_later(self, seconds: float, callback: Any) -> asyncio.TimerHandle:
-        """Timers of the engine; what they make sessions say leaves when they end."""
+        """Set a timer for the engine.  After the callback, its changes are written and its replies are sent."""
 
         def fire() -> None:
             self.engine.refresh_time()
@@ -324,7 +197,7 @@ class Server:
         return self.loop.call_later(seconds, fire)
 
     def _take_limits(self) -> None:
-        """Take over what settings say about clients."""
+        """Apply the settings that limit clients."""
         settings = self.settings
         self.connections.maximum = settings.maxclients
         self.connections.use_idle_seconds(settings.timeout)
@@ -340,7 +213,7 @@ class Server:
                 connection.reader.bulk_max = settings.proto_max_bulk_len
 
     def log_foreigner(self, address: str) -> None:
-        """Tell the log that a client has sent HTTP.  It is told once a minute at most, or a page could fill the disk."""
+        """Log that a client has sent HTTP, but at most once a minute, or a web page could fill the disk."""
         if self.engine.now_ms - self.foreigner_logged_ms > 60_000:
             self.foreigner_logged_ms = self.engine.now_ms
             logger.warning(
@@ -352,14 +225,14 @@ class Server:
     # -- replies --------------------------------------------------------------------------------------------------
 
     def client(self) -> Client:
-        """A protocol for one accepted connection."""
+        """Create the protocol object for an accepted connection."""
         return Client(self)
 
-    def answer(self, client: Client) -> None:
-        """Send what `client.session.out` holds at the end of this turn.
+    def queue_replies(self, client: Client) -> None:
+        """Note that `client.session.out` must be sent at the end of this turn.
 
-        All clients served in one turn are answered together.  A log needs that, to give them one write(); without a log
-        it is still a quarter quicker than to answer each at once, as clients then find their replies together too.
+        All clients of a turn are answered together, so that their changes share one write().  Even without a log this
+        is a quarter faster than answering each at once, because the clients then read their replies together too.
         """
         if self.rescuing:
             self._answer_now(client)
@@ -368,8 +241,16 @@ class Server:
             self.loop.call_soon(self._end_turn)
         self.answering[client] = None
 
+    answer = queue_replies  # an alias
+
+    def __init_subclass__(cls, **options: Any) -> None:
+        """Let a subclass override `queue_replies` under its alias too."""
+        super().__init_subclass__(**options)
+        if "answer" in vars(cls):
+            cls.queue_replies = cls.answer  # type: ignore[method-assign]
+
     def _answer_now(self, client: Client) -> None:
-        """Answer `client` in the middle of a script, while the event loop stands still.
+        """Answer `client` in the middle of a script, while the event loop is blocked.
 
         The client may also have replies to earlier writes, from this turn or at the gate.  So what was changed before the
         script is written first, and under `always` fsynced.
@@ -394,12 +275,12 @@ class Server:
             client.close(client.session.closing)
 
     def _end_turn_soon(self) -> None:
-        """Background work may have changed data that no reply will flush."""
+        """Schedule `_end_turn` after background work, whose changes must be written although no reply waits."""
         if self.persistence.appending and not self.answering:
             self.loop.call_soon(self._end_turn)
 
     def _end_turn(self) -> None:
-        """All that was changed in this turn goes through write(), then the replies may leave."""
+        """Write the changes of this turn to the log, then send the replies or put them at the gate."""
         persistence = self.persistence
         persistence.flush()
         if self.failed:
@@ -420,7 +301,7 @@ class Server:
                 self._write(client, data)
 
     def _open_gate(self) -> None:
-        """More has become durable: let out what waited for it."""
+        """Send the replies at the gate whose position has become durable."""
         durable = self.persistence.durable_offset
         gate = self.gate
         while gate and gate[0][0] <= durable:
@@ -429,26 +310,26 @@ class Server:
             self._write(client, data)
 
     def flush_sessions(self) -> None:
-        """Send what sessions have to say that were not asked, and let those go on that were served."""
+        """Queue the output of all scheduled sessions, and resume those that are no longer blocked."""
         engine = self.engine
         while engine.to_flush:
             for session in engine.take_scheduled():
-                session.wake.flush_session()
+                session.connection.flush_session()
 
     def close_after_answer(self, client: Client) -> None:
         if not client.gated and client not in self.answering:
             client.close(client.session.closing or "closed")
 
     def _serve_while_busy(self) -> None:
-        """A script takes too long: answer the others, who get BUSY or kill it."""
+        """Serve other clients while a script runs too long.  They get BUSY, or they kill the script."""
         engine = self.engine
         if self.ending or self.failed:
             engine.stop_scripts()  # a transaction may hold several scripts
             return
         self.rescuing = engine.interrupted = True
         try:
-            self._answer_those_before(engine.scripts.caller.wake)
-            self.rescue.look(engine.scripts.caller.wake)
+            self._answer_those_before(engine.scripts.caller.connection)
+            self.rescue.look(engine.scripts.caller.connection)
             self.flush_sessions()
         finally:
             self.rescuing = engine.interrupted = False
@@ -473,14 +354,18 @@ class Server:
         self.rescue.hand_over()
 
 
-LOSS = {"always": "nothing acknowledged", "everysec": "two seconds of writes at most", "no": "what the system held"}
+LOSS = {
+    "always": "nothing acknowledged",
+    "everysec": "the writes of about one second plus the time of one fsync",
+    "no": "the writes that the kernel has not synced yet",
+}
 
 
 def kept_by(settings: Any) -> str:
-    """What a crash would lose, in a line for the log."""
+    """Return a line for the log that says what a crash would lose."""
     where, policy = settings.dir, settings.appendfsync
     if settings.appendonly:
-        return f"Every write is kept in {where}; with appendfsync {policy} a crash loses {LOSS[policy]}"
+        return f"Every write is kept in {where}; with appendfsync {policy} a power failure loses {LOSS[policy]}"
     if settings.save:
         points = ", ".join(f"{changes} changes in {seconds} s" for seconds, changes in settings.save)
         return (
@@ -488,11 +373,3 @@ def kept_by(settings: Any) -> str:
             "(--appendonly yes keeps every write)"
         )
     return "Nothing is kept: neither save points nor an append-only file"
-
-
-def shown_address(name: Any) -> str:
-    """Return `host:port` as CLIENT LIST shows it, or the path of a Unix socket and `:0`."""
-    if isinstance(name, tuple):
-        host, port = name[:2]
-        return f"[{host}]:{port}" if ":" in str(host) else f"{host}:{port}"
-    return f"{name or ''}:0"

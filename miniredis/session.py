@@ -1,11 +1,14 @@
 """A session: one client, from its first byte to its last, without the socket.
 
-Requests go in by `run`; replies collect in `out`, where the shell takes them after each turn.  Two roads lead through
-`run`.  Nearly every command of a nearly every client takes the fast one: look up, run, encode.  Whoever is in a
-transaction, subscribed, tracking keys, not yet authenticated, or talks to a server that is loading, full or watched by
-MONITOR, takes the careful one, which asks Redis's questions in Redis's order (`server.c`, processCommand), because the
-order decides which error is seen.  A request also takes the careful road if its user's permissions depend on its
-arguments.
+`run` takes requests.  Replies collect in `out`, and the server sends them after each turn.
+
+Nearly every request takes the fast path: look up, run, encode.  The general path (`_run_carefully`) makes Redis's
+checks in Redis's order (`server.c`, processCommand), because the order decides which error the client sees.  It is
+taken if
+
+  - the client is in a transaction, subscribed, tracking keys or not yet authenticated (`settle` has the whole list),
+  - the server is loading, has `maxmemory` set or is watched by MONITOR (see `Engine.guards`), or
+  - the user's permissions depend on the arguments of the request.
 """
 
 from __future__ import annotations
@@ -38,13 +41,13 @@ if TYPE_CHECKING:
     from miniredis.tracking import Tracker
 
 SUBSCRIBING = {"subscribe", "ssubscribe", "psubscribe", "unsubscribe", "sunsubscribe", "punsubscribe"}
-"""What answers by pushes, one per channel."""
+"""The commands that answer with one push per channel."""
 
 IN_SUBSCRIPTION = SUBSCRIBING | {"ping", "quit", "reset"}
-"""What a RESP2 client may say while it is subscribed: it could not tell a reply from a message."""
+"""The commands that a subscribed RESP2 client may send.  It could not tell other replies from messages."""
 
 OUTPUT_LIMIT = "output buffer limit"
-"""Why a connection ends that was given more than it may leave unread."""
+"""The reason for closing a client that has too many unread replies."""
 
 DOES = Flag.WRITE | Flag.READONLY | Flag.DENYOOM | Flag.MAY_REPLICATE
 MAY = Flag.LOADING | Flag.STALE
@@ -53,44 +56,49 @@ REPLY_BUFFER = 16 * 1024
 """Bytes that no output limit counts: in Redis they fit into a buffer that each client has."""
 
 UNQUEUED = {"exec", "discard", "multi", "watch", "quit", "reset"}
-"""What is carried out at once inside MULTI."""
+"""The commands that run at once inside MULTI."""
 
 
 class Session:
     """The state of one client."""
 
     def __init__(self, engine: Engine, *, address: str = "", local_address: str = "", internal: bool = False) -> None:
-        """`internal`: in whose name scripts and the loading of files run commands; no client, never listed."""
+        """Create a session.  An `internal` one runs the commands of scripts or of the log, and is not listed as a client."""
+        # The connection and its user.
         self.engine = engine
         self.id = 0 if internal else engine.next_session_id
         self.address, self.local_address = address, local_address
         self.database: Database = engine.databases[0]
         self.encode = encode2
         self.protocol = 2
-        self.authenticated = not engine.acl.login_required  # asked only while a login is required
+        self.authenticated = not engine.acl.login_required  # checked only while a login is required
         self.account = engine.acl.default  # the user whose permissions apply
-        self.fast_commands: CommandTable = {}  # the commands that may take the fast road now; see `settle`
+        self.fast_commands: CommandTable = {}  # the commands that may take the fast path now; see `settle`
 
+        # Replies, and requests that must wait.
         self.out: list[bytes] = []  # what is to be sent, in order
         self.output_limit = 0  # bytes that one turn may collect in `out`; 0 is no limit
         self.collected = 0  # bytes in `out`, counted while there is a limit
         self.queue: deque[Request] = deque()  # read, but not to be run before a waiting command is answered
         self.blocked = False
         self.closing: str | None = None  # why the connection ends once `out` is sent
-        self.scheduled = False  # stands in engine.to_flush
+        self.scheduled = False  # the session is in engine.to_flush
 
+        # Transactions and scripts.
         self.in_transaction = False
         self.transaction: list[tuple[Command, Request]] = []
         self.transaction_failed = False  # a command could not be queued: EXECABORT
         self.transaction_broken = False  # a watched key was touched: EXEC answers nil
         self.watched: list[tuple[Database, bytes]] = []
-        self.in_exec = False  # nobody can wait or be told things one by one: replies are parts of a whole
+        self.in_exec = False  # inside EXEC no command blocks, and all replies form one array
         self.in_script = False
 
+        # Subscriptions.
         self.channels: dict[bytes, None] = {}
         self.patterns: dict[bytes, None] = {}
         self.shard_channels: dict[bytes, None] = {}
 
+        # What CLIENT and MONITOR set, and what CLIENT LIST shows.
         self.tracker: Tracker | None = None  # after CLIENT TRACKING ON
         self.held_pushes: list[bytes] | None = None  # while a command runs: what follows its reply
         self.reply_mode = "on"  # CLIENT REPLY: on, off, skip (this one), skip next, skip both
@@ -99,12 +107,12 @@ class Session:
         self.library_version = b""
         self.no_evict = self.no_touch = False
         self.monitoring = False
-        self.shown_to_itself: list[bytes] = []  # of a monitor's own commands: what follows the reply
-        self.paused = False  # a request stands at the head of `queue` until CLIENT PAUSE is over
+        self.shown_to_itself: list[bytes] = []  # a monitor's own commands, which are shown after the reply
+        self.paused = False  # a request waits at the head of `queue` until CLIENT PAUSE is over
         self.created_ms = self.last_used_ms = engine.now_ms
-        self.log_offset: int | None = None  # how far the log went when this client was answered last, if that is known
+        self.log_offset: int | None = None  # the end of the log at this client's last reply, if known
         self.last_command = "NULL"
-        self.wake: Any = None  # the shell's object for this client
+        self.connection: Any = None  # the `Client` that owns this session's socket
         self.fd = -1
         self.measure: Callable[[], tuple[int, int]] = self._unsent  # bytes (read but not yet run, not yet sent)
         self.settle()
@@ -128,7 +136,7 @@ class Session:
         remaining = iter(requests)
         command = None
         for request in remaining:
-            # Choose the road.
+            # Choose the fast or the general path.
             count = len(request)
             command = self.fast_commands.get(request[0])
             if engine.guards or command is None or not command.fewest <= count <= command.most:
@@ -206,12 +214,12 @@ class Session:
         self.last_used_ms = engine.now_ms
 
     def go_on(self) -> None:
-        """Carry out what came while the session was blocked."""
+        """Run the requests that arrived while the session was blocked."""
         if self.queue and not self.blocked and not self.closing:
             requests, self.queue = self.queue, deque()
             self.run(requests)
 
-    # -- the careful road -----------------------------------------------------------------------------------------
+    # -- the general path -----------------------------------------------------------------------------------------
 
     def _run_carefully(self, request: Request) -> None:
         engine = self.engine
@@ -251,7 +259,7 @@ class Session:
             engine.end_unit()
             engine.waiting.block(self, command, request, reply)
         else:
-            self.reply(reply)  # before those whom this command serves: their replies are later in time
+            self.reply(reply)  # first, because the blocked clients that this command wakes are served later
             engine.end_unit()
         if self.held_pushes is not None:
             self.release_pushes()
@@ -277,12 +285,12 @@ class Session:
         return reply
 
     def _refuse(self, command: Command | None, request: Request, error: RedisError) -> None:
-        """Answer a request that may not even be queued."""
+        """Answer a rejected request with `error`.  An open transaction fails too."""
         if command is not None and not unknown_below(command, request):
             self.engine.stats.commands[command.name].rejected += 1
         if command is not None and command.name == "exec":
             self.end_transaction()
-            self.engine.feed_monitors(self, request)  # whoever saw MULTI sees that it is over
+            self.engine.feed_monitors(self, request)  # so that monitors see the transaction end
             error = RedisError(f"EXECABORT Transaction discarded because of: {error.text.removeprefix('ERR ')}")
         elif self.in_transaction:
             self.transaction_failed = True
@@ -291,14 +299,16 @@ class Session:
         self._end_command()
 
     def _check(self, command: Command | None, request: Request) -> None:
-        """Whether `request` may be carried out, or queued, now.  Raises the error that Redis would give first."""
+        """Check that `request` may be run or queued now.  Raises the error that Redis would give first."""
         engine = self.engine
+        # Is the request valid?
         if command is None:
             raise unknown_command(request)
         if unknown_below(command, request):
             raise unknown_subcommand(request)
         if command.handler is None or not command.accepts(len(request)):
             raise wrong_arity(command.name)
+        # May this client send it?
         if command.name == "debug" and not self._may_debug():
             raise RedisError(
                 'ERR DEBUG command not allowed. If the enable-debug-command option is set to "local", you can run it '
@@ -311,6 +321,7 @@ class Session:
         if self.in_transaction and flags & Flag.NO_MULTI:
             raise RedisError("ERR Command not allowed inside a transaction")
         engine.acl.check(self, command, request)
+        # Does the present state of the server and the session allow it?
         if engine.guards:
             engine.check_memory_and_disk(self, command)
         if self.protocol == 2 and self.subscriptions and command.name not in IN_SUBSCRIPTION:
@@ -335,7 +346,10 @@ class Session:
         return self.address.startswith(("127.", "[::1]", "::1")) or self.address.endswith(":0")
 
     def flags_of(self, command: Command) -> Flag:
-        """The flags of `command`; EXEC may do what all of its commands may, and does what any of them does."""
+        """Return the flags of `command`.
+
+        EXEC has a flag of DOES if any queued command has it, and a flag of MAY only if all of them have it.
+        """
         flags = command.flags
         if command.name == "exec":
             for queued, _ in self.transaction:
@@ -391,7 +405,7 @@ class Session:
         out.append(data)
 
     def _end_command(self) -> None:
-        """A command is over: CLIENT REPLY SKIP and CLIENT CACHING concern the one after them, and that one alone."""
+        """Finish a command.  CLIENT REPLY SKIP and CLIENT CACHING apply only to the command that follows them."""
         if self.tracker and not self.in_transaction and not self.last_command.startswith("client|"):
             self.tracker.caching_said = False
         if self.reply_mode in ("skip next", "skip both"):
@@ -401,7 +415,7 @@ class Session:
             self.settle()
 
     def push(self, value: Any) -> None:
-        """Say something unasked: a message, a notification.  What a command of its own led to comes behind the reply."""
+        """Queue a message or a notification.  If this client's own command caused it, it follows that command's reply."""
         if self.held_pushes is not None:
             self.held_pushes.append(self.encode(value))
             return
@@ -409,11 +423,11 @@ class Session:
         self.schedule()
 
     def confirm(self, value: Any) -> None:
-        """Say, as part of the reply, that a subscription has begun or ended; not even CLIENT REPLY silences that."""
+        """Queue the confirmation that a subscription has begun or ended.  CLIENT REPLY does not suppress it."""
         self._say(self.encode(value))
 
     def show(self, line: Status, *, its_own: bool) -> None:
-        """To a monitor: a command.  One of its own it sees behind the reply; CLIENT REPLY silences this too."""
+        """Show a command to this monitor, unless CLIENT REPLY forbids it.  Its own commands are shown after their replies."""
         if self.reply_mode in ("on", "skip next"):
             if its_own:
                 self.shown_to_itself.append(self.encode(line))
@@ -431,7 +445,7 @@ class Session:
         self.blocked = True
 
     def unblock(self, reply: Any) -> None:
-        """A command that waited has its reply; what came meanwhile is carried out at the end of this turn."""
+        """Answer the blocked command.  The requests behind it run at the end of this turn."""
         self.blocked = False
         self.reply(reply)
         self._end_command()
@@ -456,8 +470,24 @@ class Session:
 
     @property
     def user(self) -> str:
-        """The name of this client's user."""
+        """The name of this client's user.  Assigning a name switches to that ACL user, or raises KeyError if there is
+        none.
+        """
         return self.account.name.decode(errors="surrogateescape")
+
+    @user.setter
+    def user(self, name: str) -> None:
+        self.account = self.engine.acl.users[name.encode(errors="surrogateescape")]
+        self.settle()
+
+    @property
+    def wake(self) -> Any:
+        """An alias of `connection`."""
+        return self.connection
+
+    @wake.setter
+    def wake(self, connection: Any) -> None:
+        self.connection = connection
 
     @property
     def client(self) -> Session:
@@ -466,7 +496,7 @@ class Session:
 
     @property
     def type(self) -> str:
-        """How buffer limits and CLIENT LIST class a client: normal or pubsub."""
+        """The class of this client for buffer limits and CLIENT LIST: normal or pubsub."""
         return "pubsub" if self.subscriptions else "normal"
 
     @property
@@ -475,11 +505,11 @@ class Session:
 
     @property
     def waits_by_right(self) -> bool:
-        """Whether `timeout` does not concern this client: it is blocked, has subscriptions, or has said MONITOR."""
+        """Whether this client is exempt from `timeout`, because it is blocked, subscribed or a monitor."""
         return self.blocked or self.monitoring or bool(self.subscriptions)
 
     def settle(self) -> None:
-        """Decide again which road the commands of this session take, and how many bytes it may leave unread.
+        """Decide again which path the commands of this session take, and how many bytes it may leave unread.
 
         Called after its state or a setting has changed.
         """
@@ -501,7 +531,7 @@ class Session:
         return 0, sum(map(len, self.out))
 
     def start_over(self) -> None:
-        """RESET: be as a client that has just come, the library it named aside."""
+        """Return to the state of a new client, for RESET.  The name and version of the client's library are kept."""
         engine = self.engine
         self.end_transaction()
         self._leave_channels()
@@ -512,7 +542,7 @@ class Session:
         self.select(0)
         self.speak(2)
         self.name = b""
-        if self.reply_mode != "skip":  # which ends with this very command
+        if self.reply_mode != "skip":  # "skip" ends after this command anyway
             self.reply_mode = "on"
         self.no_evict = self.no_touch = False
         self.account, self.authenticated = engine.acl.default, not engine.acl.login_required
@@ -522,7 +552,7 @@ class Session:
         self.database = self.engine.databases[index]
 
     def speak(self, protocol: int) -> None:
-        """HELLO: 2 or 3 from now on."""
+        """Use RESP2 or RESP3 from now on, as HELLO asks."""
         self.protocol = protocol
         self.encode = encode3 if protocol == 3 else encode2
 
@@ -541,7 +571,7 @@ class Session:
         database.watchers.setdefault(key, {})[self] = expired
 
     def watches_expired_key(self) -> bool:
-        """Whether the time of a watched key has come since it was watched, though nobody has removed it yet."""
+        """Return whether a watched key has expired since WATCH, but has not been removed yet."""
         return any(database.peek_expired(key) and not database.watchers[key][self] for database, key in self.watched)
 
     def unwatch(self) -> None:
@@ -554,7 +584,7 @@ class Session:
         self.transaction_broken = False
 
     def end(self) -> None:
-        """The connection is gone: leave every place where this session stood."""
+        """Remove this session from all tables of the engine, because its connection has ended."""
         engine = self.engine
         engine.waiting.leave(self)
         engine.pause.held.pop(self, None)
@@ -579,5 +609,5 @@ class Session:
 
 
 def unknown_below(command: Command, request: Request) -> bool:
-    """Whether `request` names a subcommand that the container `command` does not have."""
+    """Return whether `request` names a subcommand that the container `command` does not have."""
     return bool(command.subcommands) and len(request) > 1

@@ -1,6 +1,6 @@
 """The slow log: the last commands that took longer than `slowlog-log-slower-than`.
 
-In memory, of bounded length, and with long arguments cut, because the slowest commands tend to be the largest.
+The log is in memory and has a bounded length.  Long arguments are cut, because slow commands tend to be large.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ class Entry:
 
 
 class Slowlog:
-    """The newest first."""
+    """The latest slow calls, the newest first."""
 
     def __init__(self, engine: Engine) -> None:
         self.engine = engine
@@ -64,7 +64,7 @@ class Slowlog:
 
 
 def shortened(request: Request) -> list[bytes]:
-    """The arguments as the log keeps them: 32 at most, of 128 bytes at most, each cut saying how much is missing."""
+    """Return at most 32 arguments of at most 128 bytes each.  A note at each cut says how much is missing."""
     shown = list(request) if len(request) <= ARGUMENTS_SHOWN else list(request[: ARGUMENTS_SHOWN - 1])
     for index, argument in enumerate(shown):
         if len(argument) > BYTES_SHOWN:

@@ -7,16 +7,15 @@ from dataclasses import dataclass, field, fields
 from itertools import accumulate
 
 EXACT_US = 1000
-"""Durations below this are counted one by one."""
+"""Durations below this many microseconds are counted exactly."""
 
 
 class CommandStats(defaultdict[int, int]):
     """How often one command took how many microseconds: duration -> calls.
 
-    One dictionary entry per duration is one addition per call, less than the two for a count and a sum would cost, and
-    holds the whole distribution: calls, total, percentiles are read off it.  Redis keeps an HDR histogram beside the
-    two sums for the same answers.  What took a millisecond or more is counted under its first binary digits (`rough`),
-    so there are a few thousand entries at most.
+    This costs one addition per call, where a count and a sum would cost two.  It also holds the whole distribution,
+    which gives the calls, the total and the percentiles.  Redis keeps two sums and an HDR histogram for that.
+    Durations of a millisecond or more are rounded (`rough`), so there are a few thousand entries at most.
     """
 
     __slots__ = ("failed", "rejected")
@@ -35,14 +34,14 @@ class CommandStats(defaultdict[int, int]):
         return sum(duration * calls for duration, calls in self.items())
 
     def percentiles(self, wanted: Iterable[float]) -> list[int]:
-        """The duration that so many percent of the calls did not exceed, for each of `wanted`."""
+        """Return for each percentage in `wanted` the duration that this share of the calls did not exceed."""
         durations = sorted(self)
         ranks = list(accumulate(self[duration] for duration in durations))
         return [durations[bisect_left(ranks, max(1, int(share / 100 * ranks[-1] + 0.5)))] for share in wanted]
 
 
 def rough(duration_us: int) -> int:
-    """`duration_us` cut to three binary digits more than its magnitude in the thousands, exact below a millisecond.
+    """Round `duration_us` down to its first eight binary digits.  A duration below a millisecond stays exact.
 
     >>> rough(999), rough(1234), rough(1_000_001)
     (999, 1232, 999424)
@@ -52,7 +51,7 @@ def rough(duration_us: int) -> int:
 
 
 def highest_equivalent_ns(duration_ns: int) -> int:
-    """The longest duration that Redis's histograms count together with `duration_ns`.
+    """Return the longest duration that Redis's histograms count together with `duration_ns`.
 
     They look at the first eight binary digits only.
 
@@ -64,7 +63,7 @@ def highest_equivalent_ns(duration_ns: int) -> int:
 
 
 class CommandCounters(dict[str, CommandStats]):
-    """By the command's name, made when first asked for."""
+    """The statistics of each command by its name, created on first use."""
 
     def __missing__(self, name: str) -> CommandStats:
         counters = self[name] = CommandStats()
@@ -97,7 +96,7 @@ class Stats:
 
     @property
     def calls(self) -> int:
-        """Of all commands together."""
+        """The number of calls of all commands together."""
         return sum(counters.calls for counters in self.commands.values())
 
     @property
@@ -109,15 +108,14 @@ class Stats:
         self.errors[code] = self.errors.get(code, 0) + 1
 
     def reset(self) -> None:
-        """Everything back to nothing."""
+        """Set all counters to zero."""
         nothing = Stats()
         for one in fields(self):
             setattr(self, one.name, getattr(nothing, one.name))
 
 
 class Rates:
-    """What happens per second of late: calls, bytes in and out, as the mean of sixteen samples a tenth of a second
-    apart."""
+    """The recent calls, input bytes and output bytes per second, as the mean over the last sixteen samples."""
 
     SAMPLES = 16
 
@@ -125,7 +123,7 @@ class Rates:
         self.samples: deque[tuple[int, int, int, int]] = deque(maxlen=self.SAMPLES + 1)
 
     def sample(self, now_ms: int, stats: Stats) -> None:
-        """Called ten times a second."""
+        """Record the current counters.  Called `hz` times a second."""
         self.samples.append((now_ms, stats.calls, stats.input_bytes, stats.output_bytes))
 
     def _per_second(self, which: int) -> float:

@@ -8,7 +8,7 @@ The notes cost memory, so `tracking-table-max-keys` bounds them.  If there are m
 they have not changed.  That is safe: the client only reads them again.  In *broadcast* mode there are no notes, and a client
 hears of every changed key that begins with one of its prefixes.  Both modes go by the key's name, whatever its database is.
 
-An invalidation must never overtake the reply that it invalidates, or the client would keep the old value for ever.  So what a
+An invalidation must never overtake the reply that it invalidates, or the client would keep the old value forever.  So what a
 client's own command causes is sent after that command's reply (`Session.held_pushes`).
 
 Source: Redis 7.2 `tracking.c`.  Next: commands/tracking.py.
@@ -53,14 +53,14 @@ class Tracker:
 
 
 class Change(NamedTuple):
-    """Who has changed a key in this turn."""
+    """Which client has changed a key in this turn."""
 
     client: Session | None  # None unless it was one client alone
     by_script: bool  # as in Redis, NOLOOP does not spare a client the broadcast of what its script has changed
 
 
 class Tracking:
-    """Who must be told of a change to which key."""
+    """Which clients must be told of a change to which key."""
 
     def __init__(self, engine: Engine) -> None:
         self.engine = engine

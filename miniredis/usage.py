@@ -36,7 +36,7 @@ class Argument:
     parts: list[Argument] = field(default_factory=list)
 
     def description(self, key_numbers: list[int]) -> dict[str, Any]:
-        """As COMMAND DOCS shows it.  `key_numbers`: one element, the number of keys described so far."""
+        """Describe this argument for COMMAND DOCS.  `key_numbers[0]` counts the keys described so far."""
         shown: dict[str, Any] = {"name": self.name, "type": self.kind}
         if self.kind not in ("oneof", "block"):
             shown["display_text"] = self.name
@@ -54,7 +54,7 @@ class Argument:
 
 
 def arguments_of(usage: str, words_of_name: int) -> list[Argument]:
-    """The arguments of a usage line whose first `words_of_name` words are the command."""
+    """Return the arguments of a usage line whose first `words_of_name` words are the command."""
     tokens = re.findall(r"\[|\]|<|>|\||\.\.\.|[^\s\[\]<>|]+", usage)[words_of_name:]
     return _Reader(tokens).sequence()
 
@@ -72,7 +72,7 @@ class _Reader:
         return self.tokens[self.at - 1]
 
     def sequence(self) -> list[Argument]:
-        """Arguments up to a closing bracket, a `|`, or the end."""
+        """Read arguments up to a closing bracket, a `|`, or the end."""
         found: list[Argument] = []
         while self.peek() and self.peek() not in ("]", ">", "|"):
             if self.peek() == "...":
@@ -109,7 +109,7 @@ class _Reader:
         return [argument]
 
     def _alternatives(self) -> list[list[Argument]]:
-        """What stands between two brackets: alternatives, each a sequence."""
+        """Read the alternatives between two brackets.  Each is a sequence."""
         found = [self.sequence()]
         while self.peek() == "|":
             self.take()
@@ -118,12 +118,12 @@ class _Reader:
 
 
 def _is_name(word: str) -> bool:
-    """Something to fill in, as opposed to a token, a bracket, the dots or the end."""
+    """Return whether `word` is something to fill in, and not a token, a bracket, the dots or the end."""
     return bool(re.search(r"[a-z]", word))
 
 
 def _as_one(alternatives: list[list[Argument]]) -> Argument:
-    """One argument for a bracketed group: itself, a block of several, or a choice."""
+    """Return a bracketed group as one argument: its only member, a block of several, or a choice."""
     nodes = [parts[0] if len(parts) == 1 else _block(parts) for parts in alternatives]
     if len(nodes) == 1:
         return nodes[0]
@@ -135,7 +135,7 @@ def _block(parts: list[Argument]) -> Argument:
 
 
 def _only_dots(parts: list[Argument]) -> bool:
-    """`key value ...`: the dots stood behind the last, and mean all."""
+    """Take the dots off the last part, and return whether it had any.  In `key value ...` they repeat the whole block."""
     repeated = parts[-1].multiple if parts else False
     if repeated:
         parts[-1].multiple = False
@@ -143,7 +143,7 @@ def _only_dots(parts: list[Argument]) -> bool:
 
 
 def _repeats(found: list[Argument], argument: Argument) -> bool:
-    """`key [key ...]`: the bracket says again what stands before it; that is then one argument, repeated."""
+    """Merge `argument` into the end of `found` if it repeats that end, as in `key [key ...]`.  Return whether it did."""
     parts = argument.parts if argument.kind == "block" else [argument]
     if not argument.multiple or [part.name for part in found[-len(parts) :]] != [part.name for part in parts]:
         return False

@@ -2,7 +2,7 @@
 
 Most requests are not checked at all.  Each user has a command table of its own, which holds the commands that the user may
 run with any arguments.  `Session.run` looks a request up in that table, and only a request that it does not find there takes
-the careful road, where `check` is called.
+the general path, where `check` is called.
 
 Permissions may change while a request waits.  So EXEC checks its queued commands again, and so does a blocked command when it
 is woken.  Each command of a script is checked with the permissions of the script's caller.
@@ -46,7 +46,7 @@ class AccessControl:
         self.engine = engine
         self.users = users_of_settings(engine.settings)
         self.log = AccessLog(engine)
-        self._tables: dict[bytes, CommandTable] = {}  # by the name of the user; made when first needed
+        self._tables: dict[bytes, CommandTable] = {}  # by the name of the user; created on first use
         engine.settings.on_change(self._take_requirepass, "requirepass")
 
     @property
@@ -137,7 +137,7 @@ class AccessControl:
         self.engine.host.write_acl_file(content)
 
     def update_settings(self) -> None:
-        """Make the settings say who the users are now, so that CONFIG REWRITE can write them down."""
+        """Copy the current users into the settings, so that CONFIG REWRITE can save them."""
         settings = self.engine.settings
         if self.default.no_password:
             settings.requirepass = ""

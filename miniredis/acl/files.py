@@ -95,7 +95,7 @@ def check_users(settings: Any) -> None:
 
 
 def with_user_lines(text: str, users: Lines) -> str:
-    """Return the configuration `text` with its `user` lines replaced by those of `users`, which stand at the end."""
+    """Return the configuration `text` without its `user` lines, and with those of `users` at the end."""
     kept = [line for line in text.removesuffix("\n").split("\n") if line.lower().split()[:1] != ["user"]]
     return "\n".join([*kept, *(f"user {Words().lines(words)[0]}" for words in users), ""])
 

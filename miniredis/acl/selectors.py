@@ -128,7 +128,7 @@ class Selector:
             self.first_arguments.setdefault(row.name, set()).add(argument)
         elif (head or name) not in ABSENT_COMMANDS or not re.fullmatch(rb"[a-z-]+", argument):
             raise ValueError(UNKNOWN_NAME)
-        # The rule overrides the earlier ones for the same name and for its subcommands, so the list does not grow for ever.
+        # The rule overrides the earlier ones for the same name and for its subcommands, so the list stays bounded.
         kept = [old for old in self.command_rules if not (old[1:] + b"|").startswith(name + b"|")]
         self.command_rules = [*kept, _one_word(rule)]
 

@@ -162,7 +162,7 @@ def _hashed(password: bytes) -> bytes:
 
 
 def _hash_in(rule: bytes) -> bytes:
-    """Return the hash that a rule means.  After > and < stands a password, after # and ! its hash.  Raises ValueError."""
+    """Return the hash that a rule means.  A password follows > and <, and a hash follows # and !.  Raises ValueError."""
     if rule.startswith((b">", b"<")):
         return _hashed(rule[1:])
     if not re.fullmatch(rb"[0-9a-f]{64}", rule[1:]):

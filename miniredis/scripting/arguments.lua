@@ -1,9 +1,9 @@
--- How a library complains of its arguments: in the words, with the name and with the line that a C function would give.
+-- Argument checks for the libraries.  Their errors have the text, the name and the line that a C function would give.
 --
 --   user_script:7: bad argument #1 to 'decode' (string expected, got nil)
 --   ^ the line of the script that called       ^ the name by which it called
 --
--- Source: Lua 5.1 lauxlib.c.  The libraries are programs of ours, so the script is the first caller that is not.
+-- Source: Lua 5.1 lauxlib.c.  The script is the first caller on the stack that is not one of our Lua programs.
 
 local getinfo = debug.getinfo
 local error, type, tonumber, tostring = error, type, tonumber, tostring
@@ -11,7 +11,7 @@ local floor, ceil, format = math.floor, math.ceil, string.format
 
 local checks = {}
 
--- What is known of the script's line, and of the library function that it called.
+-- Return debug information about the script's line, and about the library function that it called.
 local function caller()
     local level = 3
     local info = getinfo(level, 'Sl')
@@ -39,7 +39,7 @@ local function bad_argument(position, reason)
 end
 checks.bad_argument = bad_argument
 
--- `count` is how many arguments there were: one that is missing is no nil.
+-- `count` is how many arguments there were.  A missing argument is reported differently from nil.
 local function expected(what, position, value, count)
     bad_argument(position, what .. ' expected, got ' .. (position > count and 'no value' or type(value)))
 end
@@ -58,7 +58,7 @@ function checks.text(position, value, count)
     return tostring(value)
 end
 
--- A number as C casts it to an int of 32 bits.
+-- Convert a number to a 32-bit int, as a cast in C does.
 function checks.int(position, value, count)
     local number = checks.number(position, value, count)
     if number ~= number then return 0 end

@@ -23,7 +23,7 @@ for a = 0, 15 do
     end
 end
 
--- Any number as 32 bits, 0 .. 2^32 - 1.
+-- Convert any number to 32 bits, 0 .. 2^32 - 1.
 local function bits(position, value, count)
     local number = (type(value) == 'number' and value or checks.number(position, value, count)) + ROUNDING
     if number >= 2 ^ 52 and number < 2 ^ 53 then return number % WORD end

@@ -40,7 +40,7 @@ local function number_text(number, settings)
     return format(settings.number_format, number)
 end
 
--- The highest index of an array; 0 for a table that is not an array.
+-- Return the highest index of an array, or 0 for a table that is not an array.
 local function array_length(values, settings)
     local highest, count = 0, 0
     for key in next, values do
@@ -56,7 +56,7 @@ local function array_length(values, settings)
     return highest
 end
 
--- Write `value` behind the first `count` pieces; how many there are then.
+-- Write `value` after the first `count` pieces, and return the new count.
 local function write(value, pieces, count, depth, settings)
     local kind = type(value)
     if kind == 'string' then
@@ -152,7 +152,7 @@ local function read_string(text, at)
     return concat(pieces), stop + 1
 end
 
--- As much of the text as strtod takes for a number.
+-- Read as much of the text as strtod would accept as a number.
 local function read_number(text, at, settings)
     local digits = match(text, '^[+-]?()', at)
     if not settings.decode_invalid_numbers and (digits > at and byte(text, at) ~= MINUS
@@ -187,7 +187,7 @@ local function read_scalar(text, at, first, settings)
     return nil, 'invalid token', at
 end
 
--- Raise the error that something else than `expected` is at the position `at`, or behind the white space there.
+-- Raise the error that something other than `expected` is at the position `at`, or behind the white space there.
 local function unexpected(expected, text, at, settings)
     at = find(text, '[^ \t\n\r]', at) or #text + 1
     local first = byte(text, at) or 0
@@ -256,6 +256,7 @@ end
 
 -- The library, with settings of its own --------------------------------------------------------------------------------
 
+-- Create an instance of the library.  Each instance has its own settings.
 local function new()
     local settings = {
         sparse_convert = false, sparse_ratio = 2, sparse_safe = 10, encode_max_depth = 1000, decode_max_depth = 1000,
@@ -283,6 +284,7 @@ local function new()
         return value
     end
 
+    -- These helpers check a setting, store it if it is given, and return its current value.
     local function at_most(count, ...)
         if select('#', ...) > count then bad_argument(count + 1, 'found too many arguments') end
     end
@@ -310,6 +312,7 @@ local function new()
         return settings[name]
     end
 
+    -- The functions with which a script reads and changes the settings.
     local switch = {off = false, on = true}
     function cjson.encode_sparse_array(...)
         at_most(3, ...)

@@ -1,7 +1,7 @@
 -- The cmsgpack library: MessagePack and Lua tables.
 --
--- Lua has one kind of number: it goes out as an integer where it is one, as a float of 32 bits where that loses nothing,
--- else as one of 64.  A table whose keys are 1..n is an array, an empty one too; what is nested deeper than sixteen is nil.
+-- Lua has one kind of number.  It is packed as an integer if it is whole, as a 32-bit float if that loses nothing, and
+-- otherwise as a 64-bit float.  A table that is empty or has the keys 1..n is an array.  Tables deeper than 16 become nil.
 --
 -- Source: MessagePack specification; antirez/lua-cmsgpack 0.4 for the texts and the limits.
 
@@ -15,7 +15,7 @@ local TOO_MANY = 'stack overflow (too many return values at once; use unpack_one
 
 -- Values to bytes ------------------------------------------------------------------------------------------------------
 
--- A whole number, not negative, as `size` bytes; the first is the highest.
+-- Encode a non-negative integer as `size` bytes, the highest first.
 local function big_endian(number, size)
     if size == 1 then return char(number) end
     if size == 2 then return char(floor(number / 0x100), number % 0x100) end
@@ -43,14 +43,14 @@ local function number_bytes(number)
     return '\211' .. big_endian(2 ^ 32 + floor(number / 2 ^ 32), 4) .. big_endian(number % 2 ^ 32, 4)
 end
 
--- The head of a string, an array or a map with `count` bytes, elements or pairs: one byte for a few, else a kind and `count`.
+-- Encode the header of a string, array or map.  A small `count` fits into the type byte, and a larger one follows it.
 local function head(count, few, fixed, kind16)
     if count <= few then return char(fixed + count) end
     if count < 0x10000 then return char(kind16) .. big_endian(count, 2) end
     return char(kind16 + 1) .. big_endian(count, 4)
 end
 
--- How many elements a table has, and whether they are an array.
+-- Return how many elements a table has, and whether they are an array.
 local function measure(values)
     local count, highest, whole = 0, 0, true
     for key in next, values do
@@ -64,7 +64,7 @@ local function measure(values)
     return count, whole and highest == count
 end
 
--- Write `value` behind the first `count` pieces; how many there are then.
+-- Write `value` after the first `count` pieces, and return the new count.
 local function write(value, pieces, count, level)
     local kind = type(value)
     count = count + 1
@@ -100,7 +100,7 @@ end
 
 local function missing() fail('Missing bytes in input.') end
 
--- An integer of `size` bytes; the first is the highest.
+-- Read an integer of `size` bytes, the highest first.
 local function read_integer(data, at, size)
     local a, b, c, d = byte(data, at, at + size - 1)
     if size == 1 then return a or missing() end
@@ -130,10 +130,11 @@ local NUMBERS = {
 }
 local STRINGS, ARRAYS, MAPS = {[0xD9] = 1, [0xDA] = 2, [0xDB] = 4}, {[0xDC] = 2, [0xDD] = 4}, {[0xDE] = 2, [0xDF] = 4}
 
--- The value that begins at `at`, and the position behind it; `depth` arrays and maps are around it.
+-- Return the value that begins at `at`, and the position after it.  `depth` arrays and maps are around it.
 local function read(data, at, depth)
     local first = byte(data, at)
     if not first then missing() end
+    -- A number, nil or a boolean.
     if first < 0x80 then return first, at + 1 end
     if first >= 0xE0 then return first - 0x100, at + 1 end
     if first == 0xC0 then return nil, at + 1 end
@@ -141,6 +142,7 @@ local function read(data, at, depth)
     local number = NUMBERS[first]
     if number then return number[1](data, at + 1, number[2]), at + 1 + number[2] end
 
+    -- A string.  The size of a short one is in its first byte.
     local width = STRINGS[first]
     if width or first >= 0xA0 and first < 0xC0 then
         local size = width and read_integer(data, at + 1, width) or first - 0xA0
@@ -149,6 +151,7 @@ local function read(data, at, depth)
         return sub(data, at, at + size - 1), at + size
     end
 
+    -- An array or a map.
     local values = {}
     width, depth = ARRAYS[first], depth + 1
     if width or first >= 0x90 and first < 0xA0 then
@@ -176,7 +179,7 @@ local function read(data, at, depth)
     fail('Bad data format in input.')
 end
 
--- Up to `limit` values from `offset` on, after the offset to go on with (-1 at the end); with neither, all the values.
+-- Return the next offset (-1 at the end) and up to `limit` values from `offset` on.  If both are 0, return just all values.
 local function read_several(data, limit, offset)
     if offset < 0 or limit < 0 then
         fail('Invalid request to unpack with offset of %d and limit of %d.', offset, #data)

@@ -69,7 +69,7 @@ class Functions:
 
     @property
     def sandbox(self) -> Sandbox:
-        """The Lua of all libraries, which is opened for the first of them."""
+        """The Lua state of all libraries, which is created on first use."""
         if self._sandbox is None:
             self._sandbox = self.engine.scripts.new_sandbox()
         return self._sandbox
@@ -140,7 +140,7 @@ class Functions:
             raise RedisError(b"ERR Library '%b' already exists" % library.name)
 
         def register(name: bytes, callback: Any, description: bytes | None, flags: Any) -> bytes | None:
-            """Called by Lua for each function.  Returns the text of an error, because an exception cannot cross Lua."""
+            """Register one function for Lua.  An error is returned as text, because an exception cannot cross Lua."""
             declared = frozenset(flags.values())
             if not declared.issubset(FLAGS):
                 return b"ERR unknown flag given"

@@ -4,11 +4,11 @@
 -- reads from the real table and refuses writes.  `pairs`, `next`, `rawget`, `rawset`, `setmetatable` and `getmetatable` know
 -- such tables, so that no script leaves a trace for the next.
 --
--- Three rules keep Python and Lua apart, each learnt from what goes wrong without it:
+-- Three rules keep Python and Lua apart:
 --
 --     only Lua functions are visible    a Python object shows its attributes, and from there the whole interpreter
 --     failures cross as values          a Python exception would arrive as userdata, so a Python function that fails returns
---                                       nil and why, and the error is raised here
+--                                       nil and the reason, and the error is raised here
 --     the hook follows coroutines       Lua counts instructions per coroutine, so each new one gets the hook too
 --
 -- The chunk returns four functions to Python: `compile` and `run` for scripts, `load_library` and `call` for functions.
@@ -48,7 +48,7 @@ local redis = {
 local python_call, python_call_many, DIRECT_MAX = python.call, python.call_many, 200
 
 function redis.call(...)
-    local value, failure, counted                        -- counted: among the errors of the command
+    local value, failure, counted                        -- counted: the error is already in the statistics
     if select('#', ...) > DIRECT_MAX then
         value, failure, counted = python_call_many(select('#', ...), {...})
     else
@@ -59,7 +59,7 @@ function redis.call(...)
 end
 
 function redis.pcall(...)
-    local value, failure, counted                        -- counted: among the errors of the command
+    local value, failure, counted                        -- counted: the error is already in the statistics
     if select('#', ...) > DIRECT_MAX then
         value, failure, counted = python_call_many(select('#', ...), {...})
     else
@@ -71,7 +71,7 @@ end
 
 local function refuse(message) error({err = 'ERR ' .. message}, 0) end
 
-local function whole(value)                             -- as C makes an int of any argument
+local function whole(value)                             -- convert any argument to an int, as in C
     return checks.int(1, tonumber(value) or 0, 1)
 end
 
@@ -160,7 +160,7 @@ end
 
 function mathematics.randomseed(...) python.random_seed(checks.int(1, (...), select('#', ...))) end
 
--- What Lua has, where a read-only table must be known ------------------------------------------------------------------
+-- Lua's basic functions, adapted to read-only tables -------------------------------------------------------------------
 
 local globals = {
     assert = assert, collectgarbage = collectgarbage, error = error, gcinfo = gcinfo, ipairs = ipairs, rawequal = rawequal,
@@ -217,7 +217,7 @@ local function caught(ok, ...)
 end
 function globals.pcall(...) return caught(pcall(...)) end
 
--- A finalizer runs when Lua likes, without the hook that ends an endless one: a proxy cannot be given any.
+-- A proxy may not have a finalizer, because it could run at any time, and without the hook that ends an endless loop.
 local function without_finalizer(metatable, key, value)
     if key ~= '__gc' then rawset(metatable, key, value) end
 end
@@ -231,7 +231,7 @@ end
 -- Globals of functions -------------------------------------------------------------------------------------------------
 
 local environment                                       -- what a script sees as its globals
-local changed = false                                   -- whether setfenv has given a function others
+local changed = false                                   -- whether setfenv has changed a function's globals
 
 local function function_at(level, name)                 -- a level counts from the script that asks
     if type(level) == 'function' then return level end
@@ -258,7 +258,7 @@ function globals.setfenv(level, values)
     return setfenv(body, values)
 end
 
--- Precompiled chunks are not checked by Lua and can break it: source text only.
+-- Precompiled chunks are not checked by Lua and can break it, so only source text is accepted.
 local function compiled(text, name)
     if byte(text, 1) == 27 then text = ' ' .. text end
     local chunk, failure = loadstring(text, name)
@@ -290,7 +290,7 @@ local INSTRUCTIONS = 100000
 local python_tick = python.tick
 local killed                                            -- the error that ends the script, once it is to end
 
--- A script's own `pcall` catches the first such error; so from then on there is one at every line of the script.
+-- A script's own `pcall` could catch that error, so it is raised again at every line of the script.
 local function on_line()
     if getinfo(2, 'S').source ~= '=sandbox' then error({err = killed}, 0) end
 end
@@ -353,7 +353,7 @@ function globals.getmetatable(...)
     return getmetatable(value)
 end
 
--- An error with the script's own line in which it was raised.
+-- Return the text of an error, and the line of the script in which it was raised.
 local function handler(failure)
     local level = 2
     local info = getinfo(level, 'Sl')
@@ -361,7 +361,7 @@ local function handler(failure)
         level = level + 1
         info = getinfo(level, 'Sl')
     end
-    local text, counted                                 -- counted: among the errors of the command that gave it
+    local text, counted                                 -- counted: the error is already in the statistics
     if type(failure) == 'table' then
         text, counted = rawget(failure, 'err'), rawget(failure, 'ignore_error_stats_update') == true
         text = (type(text) == 'string' or type(text) == 'number') and tostring(text) or 'ERR unknown error'
@@ -375,9 +375,9 @@ local function compile(text)
     return compiled(text, '@user_script')
 end
 
--- What `body` returns; or nil, the error's text, and where it was raised.
+-- Run `body` and return its result.  If it fails, return nil, the error's text, and where it was raised.
 local function attempt(body)
-    local ok, result = xpcall(body, handler) if killed then sethook() end       -- one line: a killed script is hooked by line
+    local ok, result = xpcall(body, handler) if killed then sethook() end       -- on one line, so that no line hook runs
     globals.KEYS, globals.ARGV = nil, nil
     if changed then
         setfenv(body, environment)

@@ -1,12 +1,13 @@
-"""The sandbox seen from Python: Lua is opened for scripts, and values cross its border.
+"""The Python side of the sandbox: it starts Lua, and converts values between the two languages.
 
-Lua itself (5.1, as in Redis) comes with `lupa`.  What a script sees of it is the program sandbox.lua; the libraries that
-Redis adds are Lua programs too (cjson.lua, cmsgpack.lua, struct.lua, bit.lua).  They are faster that way, since Python
-needs 0.3 µs to read one field of a Lua table, and a table may be nested as deep as Lua's stack allows, not Python's.
+Lua itself (5.1, as in Redis) comes with `lupa`.  sandbox.lua decides what a script sees.  The libraries that Redis adds
+are Lua programs too (cjson.lua, cmsgpack.lua, struct.lua, bit.lua).  That is faster, because Python needs 0.3 µs to
+read one field of a Lua table.  It also means that Lua's stack, and not Python's, limits how deeply tables may be
+nested.
 
-What crosses is plain: numbers, bytes, tables.  A reply becomes what Redis makes of it by the protocol that the script
-chose, and what a script returns becomes a reply (`script_lua.c`: redisProtocolToLuaType, luaReplyToRedisReply).  Tables
-are read without their metatables, as there: a program of the script's must not run while its reply is made.
+Only numbers, bytes and tables are passed.  A reply is converted as in Redis, for the protocol that the script chose,
+and the script's result becomes a reply (`script_lua.c`: redisProtocolToLuaType, luaReplyToRedisReply).  As in Redis,
+tables are read without their metatables, because no code of the script may run while its reply is built.
 """
 
 from __future__ import annotations
@@ -40,15 +41,18 @@ from miniredis.wire.replies import (
 DEPTH_MAX = 200  # of a table returned as a reply
 
 TYPE_FIELDS = {b"err", b"ok", b"double", b"big_number", b"verbatim_string", b"map", b"set"}
-"""A returned table with one of these fields is no array, but a reply of that type."""
+"""A returned table with one of these fields is not an array, but a reply of that type."""
 
 
 class Sandbox:
-    """One Lua, with nothing in it yet."""
+    """One Lua state in which scripts can run."""
 
     def __init__(self, functions: dict[str, Any], error_reply: Callable[[bytes, bool], Any]) -> None:
-        """`functions`: what sandbox.lua may call of Python, by name.  `error_reply` makes an error that a script returns, and
-        is told whether it has been counted already."""
+        """Start Lua and run sandbox.lua in it.
+
+        functions    the Python functions that sandbox.lua may call, by name
+        error_reply  builds the reply for a script's error, from its text and whether it has been counted already
+        """
         self.error_reply = error_reply
         self.runtime = lua.LuaRuntime(
             encoding=None,
@@ -78,7 +82,7 @@ class Sandbox:
     # -- a reply as a script sees it ------------------------------------------------------------------------------
 
     def from_reply(self, value: Any, protocol: int) -> Any:
-        """A command's reply as a Lua value; `protocol` is the one that the script chose."""
+        """Convert a command's reply to a Lua value.  `protocol` is the one that the script chose."""
         kind = type(value)
         if kind is bytes or kind is int:
             return value
@@ -100,6 +104,7 @@ class Sandbox:
             return self.from_reply(value.value, protocol)
         if protocol == 3 and (found := self._of_resp3(value)) is not None:
             return found
+        # RESP2 has only strings and arrays for the remaining types.
         if isinstance(value, float):
             return value.printed() if isinstance(value, LongDouble) else format_float(value)
         if kind is BigNumber:
@@ -118,7 +123,7 @@ class Sandbox:
         return self.table_from(values)
 
     def _of_resp3(self, value: Any) -> Any:
-        """What only RESP3 tells apart: a table with one field, named after the type.  None for anything else."""
+        """Convert a type that only RESP3 has to a table whose one field names the type.  Return None for other types."""
         kind = type(value)
         if isinstance(value, float):
             return self.table_from({b"double": float(value)})
@@ -138,7 +143,7 @@ class Sandbox:
     # -- what a script returns, as a reply ------------------------------------------------------------------------
 
     def to_reply(self, value: Any, protocol: int, depth: int = 0) -> Any:
-        """Make a reply of a value that a script has returned; `protocol` is the one that the script chose."""
+        """Convert a script's result to a reply.  `protocol` is the one that the script chose."""
         if isinstance(value, bytes):
             return value
         if value is None:
@@ -159,6 +164,7 @@ class Sandbox:
             reply = self._of_named_field(fields, protocol, depth + 1)
             if reply is not None:
                 return reply
+        # Any other table is an array, which ends at the first nil.
         values: list[Any] = []
         for index in range(1, len(fields) + 1):
             item = fields.get(index)
@@ -168,7 +174,7 @@ class Sandbox:
         return values
 
     def _of_named_field(self, fields: dict[Any, Any], protocol: int, depth: int) -> Any:
-        """The reply of a table with a field that names its type, such as `err` or `map`; None for any other table."""
+        """Return the reply of a table with a field that names its type, such as `err` or `map`; None for any other table."""
         table: Any
         number: Any
         if isinstance(text := fields.get(b"err"), bytes):
@@ -199,7 +205,7 @@ class Sandbox:
 
 
 def _fields(table: Any) -> dict[Any, Any]:
-    """The fields of a Lua table, which does not take `true` for 1 as Python does."""
+    """Return the fields of a Lua table, except the key `true`, which a Python dict would confuse with 1."""
     return {key: value for key, value in table.items() if key is not True}
 
 
@@ -208,7 +214,7 @@ def _is_table(value: Any) -> bool:
 
 
 def _truncated(number: float) -> int:
-    """As C casts a double to a 64-bit integer."""
+    """Convert a double to a 64-bit integer, as a cast in C does."""
     if number != number or abs(number) >= 2**63:
         return -(2**63)
     return int(number)
@@ -219,8 +225,10 @@ def _truncated(number: float) -> int:
 
 @cache
 def _program(name: bytes) -> bytes:
-    """One of our Lua programs, compiled.  It has no tail calls, so that Lua's stack shows which function a script has
-    called, and from which line."""
+    """Compile one of our Lua programs.
+
+    Its tail calls are removed, so that Lua's stack shows which function a script has called, and from which line.
+    """
     text = resources.files("miniredis.scripting").joinpath(f"{name.decode()}.lua").read_bytes()
     compiler = lua.LuaRuntime(encoding=None, register_eval=False, register_builtins=False)
     dump = compiler.eval(b"function(text) return string.dump(assert(loadstring(text, '=sandbox'))) end")
@@ -228,7 +236,7 @@ def _program(name: bytes) -> bytes:
 
 
 def _float_bytes(letter: bytes, number: bytes) -> bytes:
-    """A number, given as text so that -0 and -nan keep their sign, as a float (f) or a double (d) of IEEE 754."""
+    """Encode a number as an IEEE 754 float (f) or double (d).  It comes as text, so that -0 and -nan keep their sign."""
     value = float(number)
     try:
         return struct.pack(f">{letter.decode()}", value)
@@ -242,5 +250,5 @@ def _float_number(letter: bytes, data: bytes) -> float:
 
 
 def _deny(obj: object, name: object, setting: bool) -> object:
-    """No attribute of any Python object is a script's business."""
+    """Refuse a script's access to any attribute of a Python object."""
     raise AttributeError("not for scripts")

@@ -1,9 +1,10 @@
-"""Scripts: Lua programs that run inside the server, between two requests of anybody else.
+"""Scripts: Lua programs that run inside the server, while no other request runs.
 
-That is their whole point (what a script reads cannot change before it writes) and their danger (nobody is served until
-it ends).  So a script has a session of its own, on which the usual questions are asked for each `redis.call`; its effects are
-written down as one unit; and Lua's instruction count calls back here, where a script that takes too long is declared
-busy: other clients are then answered with BUSY, and one of them may kill it, as long as it has written nothing.
+So what a script reads cannot change before it writes.  The price is that nobody else is served until it ends.
+
+A script has a session of its own, and each `redis.call` is checked like a request.  Its changes are logged as one unit.
+Lua counts instructions and regularly calls a hook, which marks a script as busy if it takes too long.  Other clients
+then get BUSY, and may kill the script if it has written nothing.
 
 Redis handles those other clients from within the same hook (`script.c`, scriptInterrupt), and so does this server: the
 hook calls `engine.serve_while_busy`, which the shell provides.
@@ -43,7 +44,7 @@ KILLED = b"ERR Script killed by user with SCRIPT KILL..."
 LOG_LEVELS = (logging.DEBUG, logging.DEBUG, logging.INFO, logging.WARNING)
 REPLICATE_AOF, REPLICATE_ALL = 1, 3
 EXACT_MAX = 2**62
-"""A larger integer is written as the double that it is."""
+"""An integer above this is printed as a double."""
 
 LONGEST_CODE = 31
 """An error whose first space comes later than after so many bytes has no code."""
@@ -59,16 +60,16 @@ class Script:
     sha: str
     text: bytes
     chunk: Any
-    declared: frozenset[bytes] | None  # the flags of its `#!lua` line; None without one: the rules before Redis 7
+    declared: frozenset[bytes] | None  # the flags of its `#!lua` line; if None, the rules before Redis 7 apply
 
     @property
     def name(self) -> bytes:
-        """What errors and the log call the script."""
+        """The name of the script in errors and in the log."""
         return self.sha.encode()
 
 
 class Scripts:
-    """The programs of one server and the Lua they run in, made when first needed."""
+    """The scripts of one server, and the Lua state in which they run.  The engine creates this on first use."""
 
     def __init__(self, engine: Engine) -> None:
         self.engine = engine
@@ -95,7 +96,7 @@ class Scripts:
         self.running_in = self.sandbox  # functions have a sandbox of their own
 
     def new_sandbox(self) -> Sandbox:
-        """Open a Lua whose `redis.call` and time limit lead to this object."""
+        """Create a sandbox whose `redis.call` and time limit are handled by this object."""
         major, minor, patch = map(int, REDIS_VERSION.split("."))
         return Sandbox(
             {
@@ -226,8 +227,11 @@ class Scripts:
 
     @property
     def failures(self) -> int:
-        """How often the script that ran last counts as a failed call: for each error of a command in its reply, and once
-        for those of its own.  That is how Redis counts (`networking.c`, afterErrorReply)."""
+        """How many failed calls the last script counts as.
+
+        As in Redis (`networking.c`, afterErrorReply), each error of a command in its reply counts, and all errors of
+        the script itself count as one.
+        """
         return self.old_errors + (self.new_errors > 0)
 
     def busy_error(self) -> Busy:
@@ -250,7 +254,7 @@ class Scripts:
     # -- calls out of Lua -----------------------------------------------------------------------------------------
 
     def _call(self, *words: Any) -> Any:
-        """redis.call and redis.pcall: the reply as Lua sees it; or None, the error's text, and whether it is counted."""
+        """Serve redis.call and redis.pcall.  Return the reply for Lua, or (None, error text, whether it was counted)."""
         try:
             request = [word if type(word) is bytes else _argument(word) for word in words]
             if not request:
@@ -268,7 +272,7 @@ class Scripts:
         return self.running_in.from_reply(reply, self.protocol)
 
     def _call_many(self, count: int, words: Any) -> Any:
-        """redis.call and redis.pcall with more words than fit on Lua's stack in a call to Python: they come in a table."""
+        """Serve a redis.call or redis.pcall whose words come in a table, because they do not fit on Lua's stack."""
         return self._call(*(words[index] for index in range(1, count + 1)))
 
     def _execute(self, request: list[bytes]) -> Any:
@@ -290,7 +294,7 @@ class Scripts:
         reply = session.carry_out(command, request)
         if self.replicate != REPLICATE_ALL and not self.replicate & REPLICATE_AOF:
             del engine.pending[noted:]
-        if type(reply) is Wait:  # a script cannot wait: the command has taken what was there, which is nothing
+        if type(reply) is Wait:  # a script cannot wait, so the command answers as if it had timed out
             reply = reply.reply_at_once()
             session.count(command, request, 0, reply)
         return reply
@@ -319,7 +323,7 @@ class Scripts:
             self.wrote = command.writes
 
     def _may_call(self, *words: Any) -> Any:
-        """redis.acl_check_cmd.  Returns whether the script's caller may run a request; or None and the text of an error."""
+        """Return whether the caller may run a request, or (None, error text).  This serves redis.acl_check_cmd."""
         if not words:
             return None, b"ERR Please specify at least one argument for this redis lib call"
         try:
@@ -332,7 +336,7 @@ class Scripts:
         return self.session.account.check(command, request) is None
 
     def _tick(self, instructions: int) -> bytes | None:
-        """Called by Lua every so many instructions; returns the error that ends the script, if it is to end."""
+        """Check the time limit after more `instructions` of Lua.  Return the error that ends the script, or None."""
         engine = self.engine
         if self.running is None:
             return b"ERR FUNCTION LOAD timeout" if engine.functions.load_is_overdue() else None
@@ -394,8 +398,10 @@ def _argument(word: Any) -> bytes:
 
 
 def _without_first_line(text: bytes) -> tuple[bytes, frozenset[bytes] | None]:
-    """The program without its `#!lua flags=...` line, which stays as an empty one to keep the numbers; and the
-    flags.  Raises RedisError."""
+    """Return the program without its `#!lua flags=...` line, and the flags.  Raises RedisError.
+
+    An empty line takes its place, so that the line numbers stay the same.
+    """
     if not text.startswith(b"#!"):
         return text, None
     line, newline, body = text.partition(b"\n")
@@ -418,7 +424,7 @@ def _without_first_line(text: bytes) -> tuple[bytes, frozenset[bytes] | None]:
 
 @cache
 def _with_flags(command: Command, declared: frozenset[bytes]) -> Command:
-    """A row like `command` for scripts that declare what they do (`script.c`, scriptFlagsToCmdFlags)."""
+    """Return a copy of `command` with the flags that a script has `declared` (`script.c`, scriptFlagsToCmdFlags)."""
     flags = command.flags & ~(Flag.STALE | Flag.DENYOOM | Flag.WRITE | Flag.MAY_REPLICATE)
     if not declared & {ALLOW_OOM, NO_WRITES}:
         flags |= Flag.DENYOOM
@@ -427,5 +433,5 @@ def _with_flags(command: Command, declared: frozenset[bytes]) -> Command:
     if ALLOW_STALE in declared:
         flags |= Flag.STALE
     row = copy.copy(command)
-    row.flags = flags  # but not `writes`: what is written down are the commands of the script
+    row.flags = flags  # `writes` stays False, because the log gets the script's commands and not the script
     return row

@@ -1,11 +1,11 @@
 -- The struct library: numbers and strings as packed bytes.
 --
---     > <       big, little endian (little at first)         !n    align to n, a power of two
+--     > <       big, little endian (little by default)       !n    align to n, a power of two
 --     b B h H l L i I in In      signed, unsigned integers of 1, 2, 8, 4, n bytes
 --     f d       float, double     T  size_t     x  a zero byte
 --     s         a string up to its zero byte    cn   n bytes; c0: the whole string, or as many as the number before says
 --
--- Source: Roberto Ierusalimschy, "struct: library for converting data to and from C structs"; the texts are its C code's.
+-- Source: Roberto Ierusalimschy, "struct: library for converting data to and from C structs"; error texts from its C code.
 
 local checks, band, float_bytes, float_number = ...
 
@@ -52,14 +52,14 @@ local function walk(layout, position, pad, place, unknown_too)
     return position
 end
 
--- A number as C casts it to 64 bits without a sign, on the processors that Redis runs on.
+-- Convert a number to an unsigned 64-bit integer, as a cast in C does on the processors that Redis runs on.
 local function cast(number)
     if number ~= number or number < -2 ^ 63 then return 2 ^ 63 end
     if number >= 2 ^ 64 then return 0 end
     return number < 0 and ceil(number) or floor(number)
 end
 
--- The bytes of a number, the lowest first.  Bytes beyond the eighth are zero.
+-- Return the bytes of a number, the lowest first.  Bytes beyond the eighth are zero.
 local function integer_bytes(number, size)
     number = cast(number)
     local low, high = number % 2 ^ 32, floor(number / 2 ^ 32) % 2 ^ 32
@@ -71,7 +71,7 @@ local function integer_bytes(number, size)
     return concat(bytes) .. rep('\0', size - 8)
 end
 
--- The number in bytes of which the lowest is the first; the sign is in the highest bit of `size` bytes.
+-- Return the number in `bytes`, which begin with the lowest.  If `signed`, the highest bit is the sign.
 local function integer_of(bytes, signed)
     local low, high = 0, 0
     for index = min(#bytes, 8), 1, -1 do

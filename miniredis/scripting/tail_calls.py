@@ -1,14 +1,14 @@
-"""`return redis.call(...)`, with its line in the error.
+"""Removing tail calls, so that an error in `return redis.call(...)` can name its line.
 
-Redis names the line of a script in which a command failed.  There `redis.call` is a C function, and Lua keeps the
-caller's frame while C runs.  Ours is a Lua function, and `return f(x)` to one of those is a tail call: the frame, and
-with it the line, is gone before `f` begins.  It is the commonest form of all scripts.
+Redis names the line of a script in which a command failed.  In Redis, `redis.call` is a C function, and Lua keeps the
+caller's frame while C runs.  Ours is a Lua function, so the very common `return redis.call(...)` is a tail call.  The
+caller's frame, and with it the line, is gone before the call begins.
 
-So this module turns a tail call into an ordinary call if the function is written in C there.  One instruction of the
-compiled program changes its opcode.  The program shows which calls these are: a script cannot make globals, so a function
-that it reads from a global (`tostring`, `redis.call`) belongs to a library.  In the main chunk every tail call is changed,
-because scripts often begin with `local call = redis.call`.  Functions of a script that call each other keep their tail
-calls, and can call themselves any number of times.
+So this module turns a tail call into an ordinary call if Redis has the function in C.  That changes one opcode of the
+compiled program.  These calls are easy to find: a script cannot create globals, so a function that it reads from a
+global (`tostring`, `redis.call`) belongs to a library.  In the main chunk every tail call is changed, because scripts
+often begin with `local call = redis.call`.  Calls between a script's own functions stay tail calls, so they can recurse
+without limit.
 
 Source: Lua 5.1 `lopcodes.h` (the instructions), `ldump.c` (the layout of a compiled chunk).
 """
@@ -16,12 +16,14 @@ Source: Lua 5.1 `lopcodes.h` (the instructions), `ldump.c` (the layout of a comp
 HEADER = 12  # bytes: signature, version, format, byte order, sizes of int, size_t, instruction, number, integral
 OPCODE = 0x3F
 GETGLOBAL, GETTABLE, CALL, TAILCALL = 5, 6, 28, 29
-CONSTANT_SIZES = {0: 0, 1: 1, 3: 8}  # nil, boolean, number; a string (4) says its own
+CONSTANT_SIZES = {0: 0, 1: 1, 3: 8}  # nil, boolean, number; a string (4) begins with its size
 
 
 def without_tail_calls(chunk: bytes, everywhere: bool = False) -> bytes:
-    """Return `chunk`, which string.dump has made, with ordinary calls in place of tail calls: those of the main function
-    and those to library functions, or, if `everywhere` is true, all."""
+    """Return `chunk`, a result of string.dump, with ordinary calls in place of tail calls.
+
+    Only calls in the main function and calls to library functions are changed, unless `everywhere` is true.
+    """
     walker = _Walker(chunk)
     walker.function(HEADER, whole=True, everywhere=everywhere)
     return bytes(walker.code)
@@ -34,7 +36,7 @@ class _Walker:
         self.code = bytearray(chunk)
 
     def function(self, at: int, *, whole: bool, everywhere: bool) -> int:
-        """Change the function at `at`, all of its tail calls if `whole`; returns the position behind it."""
+        """Change the tail calls of the function at `at`, all of them if `whole`.  Return the position after it."""
         at = self._string(at) + 4 + 4 + 4  # its source; first line, last line; upvalues, parameters, vararg, stack
         instructions = self._count(at)
         at += 4
@@ -42,6 +44,7 @@ class _Walker:
             if self.code[place] & OPCODE == TAILCALL and (whole or self._of_a_library(at, place)):
                 self.code[place] = self.code[place] & ~OPCODE | CALL
         at += 4 * instructions
+        # Skip the constants, change the nested functions, and skip the debug information.
         constants = self._count(at)
         at += 4
         for _ in range(constants):
@@ -63,7 +66,7 @@ class _Walker:
         return at
 
     def _of_a_library(self, first: int, place: int) -> bool:
-        """Whether the function that is called at `place` was read from a global, or from a field of one."""
+        """Return whether the function that is called at `place` was read from a global, or from a field of one."""
         register = self._register(place)
         for before in range(place - 4, first - 1, -4):
             if self._register(before) == register:  # the last value put there; arguments are in higher registers
@@ -73,16 +76,16 @@ class _Walker:
         return False
 
     def _register(self, place: int) -> int:
-        """Where the instruction at `place` puts its result."""
+        """Return the register in which the instruction at `place` puts its result."""
         return self._count(place) >> 6 & 0xFF
 
     def _table(self, place: int) -> int:
-        """The register of the table that GETTABLE reads."""
+        """Return the register of the table that GETTABLE reads."""
         return self._count(place) >> 23
 
     def _count(self, at: int) -> int:
         return int.from_bytes(self.code[at : at + 4], "little")
 
     def _string(self, at: int) -> int:
-        """The position behind a string: a size of 8 bytes, and as many as it says."""
+        """Return the position after a string, which consists of an 8-byte size and that many bytes."""
         return at + 8 + int.from_bytes(self.code[at : at + 8], "little")

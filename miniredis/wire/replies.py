@@ -57,7 +57,7 @@ class NestedMap(list[Any]):
 
 
 class Push(list[Any]):
-    """Out of band: pub/sub, invalidation."""
+    """A message that answers no request: pub/sub or an invalidation."""
 
 
 class Verbatim(str):
@@ -71,7 +71,7 @@ class BigNumber(bytes):
 
 
 class LongDouble(float):
-    """A number whose every decimal is shown, up to 17: coordinates."""
+    """A number that is printed with up to 17 decimals, as coordinates are."""
 
     __slots__ = ()
 
@@ -88,7 +88,7 @@ class Attributed:
 
 
 class Encoded(bytes):
-    """RESP already."""
+    """Bytes that are already encoded as RESP."""
 
     __slots__ = ()
 
@@ -100,10 +100,10 @@ class _NullArray:
 OK = Status("OK")
 QUEUED = Status("QUEUED")
 NULL_ARRAY = _NullArray()
-"""What a blocking command that timed out and an aborted EXEC answer."""
+"""The reply of a blocking command that timed out, and of an aborted EXEC."""
 
 NO_REPLY = Encoded(b"")
-"""For a command that has said all it has to say by itself (SUBSCRIBE), or must not answer (CLIENT REPLY OFF)."""
+"""Returned by a command that has queued its replies itself (SUBSCRIBE), or must not answer (CLIENT REPLY OFF)."""
 
 SMALL_INTEGERS = [b":%d\r\n" % number for number in range(1024)]
 BULK_FORMATS = [b"$%d\r\n%%b\r\n" % size for size in range(1024)]
@@ -127,7 +127,7 @@ def encode_status(text: str) -> bytes:
 
 
 class _StatusLines(dict[str, bytes]):
-    """The lines of the few statuses that are answered all day; any other is encoded when it comes."""
+    """The encoded lines of the most frequent statuses.  Any other status is encoded each time."""
 
     def __missing__(self, text: str) -> bytes:
         return encode_status(text)
@@ -137,7 +137,7 @@ STATUS_LINES = _StatusLines({text: encode_status(text) for text in ("OK", "PONG"
 
 
 def encode_error(error: RedisError) -> bytes:
-    """An error is one line: what would end it early becomes a space."""
+    """Encode an error as one line.  CR and LF in its text become spaces."""
     line = error.text.replace("\r", " ").replace("\n", " ")
     return b"-%b\r\n" % line.encode("latin-1", "replace")
 
@@ -188,12 +188,12 @@ RESP3: dict[type, Callable[[Any], bytes]] = {}
 
 
 def encode2(value: Any) -> bytes:
-    """`value` as RESP2."""
+    """Encode `value` as RESP2."""
     return RESP2[type(value)](value)
 
 
 def encode3(value: Any) -> bytes:
-    """`value` as RESP3."""
+    """Encode `value` as RESP3."""
     return RESP3[type(value)](value)
 
 
@@ -205,7 +205,7 @@ ALIKE: dict[type, Callable[[Any], bytes]] = {
     Status: encode_status,
     Encoded: bytes,
 }
-"""What both protocols write in the same way."""
+"""The types that both protocols encode in the same way."""
 
 RESP2.update(
     {
@@ -260,7 +260,7 @@ def _verbatim(text: Verbatim) -> bytes:
 
 
 class _ErrorEncoders(dict[type, Callable[[Any], bytes]]):
-    """Every subclass of RedisError is encoded alike, found once per class."""
+    """A table of encoders that adds each subclass of RedisError when it is first seen."""
 
     def __missing__(self, kind: type) -> Callable[[Any], bytes]:
         if not issubclass(kind, RedisError):

@@ -1,14 +1,15 @@
 """Requests: bytes in, lists of arguments out.  No sockets, no commands, no clock.
 
-A request is an array of bulk strings, or, for people with a telnet, a line of words:
+A request is an array of bulk strings, or, for people who use telnet, a line of words:
 
     *2 CRLF  $3 CRLF  GET CRLF  $1 CRLF  k CRLF            GET k LF
 
-In C one walks along the bytes.  In Python every step costs 50 ns, so the walk is left to `bytes.split`: cut the whole
-read once at CRLF, then *prove* that each token is as long as the token before it announces.  The proof is what makes
-this a parser and not a guess: a value that holds a CRLF of its own fails it and is read the careful way, byte counts
-in hand.  Three ways, each the fallback of the one above:
+A parser in C looks at one byte after another.  In Python every step costs 50 ns, so `bytes.split` does that work.  It
+cuts all received bytes at CRLF, and the reader *checks* that each token is as long as the previous token announces.  A
+value that contains a CRLF fails this check, and is then read by its length.  There are four ways to read, each the
+fallback of the one above:
 
+    single     exactly one whole request, from a client that waits for each reply
     table      a deep pipeline of requests of one width: the tokens as a table, checked column by column
     row        request by request, each checked by one comparison of two lists
     careful    length by length: values with CRLF, long values, cut requests, inline commands, every error
@@ -51,17 +52,17 @@ class CrossProtocol(ProtocolError):
 
 
 class RequestReader:
-    """Cuts a byte stream into requests; whoever owns the socket calls `receive`.
+    """Cuts a byte stream into requests.  The owner of the socket calls `receive`.
 
     After a protocol error `error` is set: the requests before it are still delivered, nothing after it can be trusted.
     """
 
     def __init__(self, bulk_max: int = 512 * 1024 * 1024) -> None:
         self.bulk_max = bulk_max  # bytes; `proto-max-bulk-len`
-        self.authenticated = True  # a stranger may send only little
+        self.authenticated = True  # before AUTH, a client may send only small requests
         self.error: ProtocolError | None = None
         self._pieces: list[bytes] = []  # of an unfinished request: joined once, not once per read
-        self._missing = 0  # more bytes than have come are needed before reading on is worth it
+        self._missing = 0  # how many more bytes must arrive before it is worth parsing again
         self._pending = 0  # bytes held in _pieces
 
     @property
@@ -70,9 +71,10 @@ class RequestReader:
         return self._pending
 
     def receive(self, data: bytes) -> list[Request]:
-        """The requests that `data` completes, in order."""
+        """Return the requests that `data` completes, in order."""
         tokens = None
         if self._pieces:
+            # Continue an unfinished request.
             self._pieces.append(data)
             self._pending += len(data)
             self._missing -= len(data)
@@ -82,7 +84,8 @@ class RequestReader:
             self._pieces = []
             self._pending = 0
         elif self.authenticated and self.error is None:
-            tokens = data.split(b"\r\n")  # one whole request: what a client sends that waits for each reply
+            # The fast path: `data` is exactly one request, as it is from a client that waits for each reply.
+            tokens = data.split(b"\r\n")
             count = COUNTS.get(tokens[0])
             if count is not None and len(tokens) == 2 * count + 2 and not tokens[-1]:
                 at = 2 * count
@@ -93,6 +96,7 @@ class RequestReader:
         requests: list[Request] = []
         if self.error is not None:
             return requests
+        # Read as much as possible from the tokens, then the rest by lengths, and keep what is unfinished.
         end = self._read_rows(data, tokens or data.split(b"\r\n"), requests) if self.authenticated else 0
         if end < len(data):
             try:
@@ -107,7 +111,7 @@ class RequestReader:
         return requests
 
     def admit(self) -> list[Request]:
-        """The password was right: no limits of a stranger any more.  The requests that had to wait for that."""
+        """Lift the limits for unauthenticated clients, and return the requests that those limits held back."""
         self.authenticated = True
         if isinstance(self.error, TooMuchForAStranger):
             self.error = None
@@ -115,7 +119,7 @@ class RequestReader:
         return []
 
     def _read_rows(self, data: bytes, tokens: list[bytes], requests: list[Request]) -> int:
-        """Append what can be proved by the lengths of `tokens`, the lines of `data`; returns where the proof ended."""
+        """Append the requests whose `tokens` have the announced lengths.  Return where they end in `data`."""
         whole = len(tokens) - 1  # the last one has no CRLF behind it
         count = COUNTS.get(tokens[0])
         if count is None:
@@ -123,6 +127,7 @@ class RequestReader:
         width = 2 * count + 1
         rows = whole // width
         position = 0
+        # If all requests have the same width, check them column by column.
         if rows > 2 and tokens[0 : rows * width : width].count(tokens[0]) == rows:
             end = rows * width
             columns = []
@@ -134,6 +139,7 @@ class RequestReader:
             else:
                 requests.extend(zip(*columns, strict=True))
                 position = end
+        # Check the remaining requests one by one.
         while position < whole:
             count = COUNTS.get(tokens[position])
             if count is None:
@@ -146,6 +152,7 @@ class RequestReader:
                 break
             requests.append(request)
             position = end
+        # Convert the position in `tokens` to a position in `data`.
         if position == whole:
             return len(data) - len(tokens[-1])
         rest = tokens[position:]
@@ -156,6 +163,7 @@ class RequestReader:
         size = len(data)
         while start < size:
             if data[start] != 0x2A:
+                # A request that does not begin with `*` is an inline command.
                 end = data.find(b"\n", start)
                 if end < 0 or data.find(b"\0", start, end) >= 0:
                     if size - start > LINE_MAX:
@@ -183,9 +191,10 @@ class RequestReader:
         return start
 
     def _read_array(self, data: bytes, start: int) -> tuple[list[bytes] | None, int]:
-        """One request and where it ends, or None and a note in `_missing` of how much more it takes."""
+        """Return one request and where it ends.  If it is unfinished, return None and `start`, and set `_missing`."""
         size = len(data)
         self._missing = 0
+        # Read `*count`.
         line_end = data.find(b"\r", start)
         if line_end < 0 or line_end + 1 >= size:
             if size - start > LINE_MAX:
@@ -198,6 +207,7 @@ class RequestReader:
             raise TooMuchForAStranger("unauthenticated multibulk length")
         position = line_end + 2
         request: list[bytes] = []
+        # Read `$length` and the bytes of each argument.
         while len(request) < count:
             line_end = data.find(b"\r", position)
             if line_end < 0 or line_end + 1 >= size:
@@ -220,9 +230,10 @@ class RequestReader:
 
 
 def split_words(line: bytes) -> list[bytes] | None:
-    """The words of an inline command, as a shell would: "double" quotes with \\n \\x41, 'single' ones without.
+    """Split an inline command into words, as a shell does.  Escapes such as \\n and \\x41 work in double quotes.
 
-    None where a quote is not closed, or something stands right behind a closing one.  Source: Redis `sds.c`, sdssplitargs.
+    Returns None if a quote is not closed, or if text directly follows a closing quote.  Source: Redis `sds.c`,
+    sdssplitargs.
     """
     words: list[bytes] = []
     at, end = 0, len(line)
@@ -238,6 +249,7 @@ def split_words(line: bytes) -> list[bytes] | None:
                 word.append(quote)
                 at += 1
                 continue
+            # Read up to the closing quote.  0x22 is a double quote, 0x27 a single quote, and 0x5C a backslash.
             at += 1
             while True:
                 if at == end:
@@ -253,6 +265,7 @@ def split_words(line: bytes) -> list[bytes] | None:
                 else:
                     word.append(byte)
                     at += 1
+            # The closing quote must end the word.
             at += 1
             if at < end and line[at] not in SPACE:
                 return None

@@ -1,4 +1,4 @@
-"""An engine without a server: time that stands until it is turned, timers that are called by hand."""
+"""An engine without a server.  The test advances its clock and fires its timers."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class ManualClock:
 
 
 class ManualTimers:
-    """Collects timers; `World.advance` fires those that are due."""
+    """Collects timers; `Redis.advance` fires those that are due."""
 
     def __init__(self, clock: ManualClock) -> None:
         self.clock = clock
@@ -78,7 +78,7 @@ class Redis:
         return decoded(self.said(session))
 
     def turn(self) -> None:
-        """The end of a turn, as the server does it: clients that were served go on with what they had sent."""
+        """End a turn as the server does: unblocked clients run their queued requests."""
         while self.engine.to_flush:
             for session in self.engine.take_scheduled():
                 session.scheduled = False

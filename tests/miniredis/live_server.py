@@ -78,7 +78,7 @@ class Live:
         return await self.dial_at(asyncio.open_connection("127.0.0.1", self.port, limit=2**26))
 
     async def dial_at(self, opening):
-        """A client of any other way in: `opening` yields the streams."""
+        """Return a client for any other kind of connection.  `opening` is awaited for its streams."""
         reader, writer = await opening
         self._stack.callback(writer.transport.abort)
         return RawClient(reader, writer)

@@ -1,4 +1,4 @@
-"""Who waits for a key, and what may have happened by the time that it appears."""
+"""Clients that wait for a key, and what may happen before it appears."""
 
 from tests.miniredis.engine_fixtures import Redis
 
@@ -13,7 +13,7 @@ def waiting_for(redis, *request):
 
 
 def test_what_has_expired_within_the_transaction_that_made_it_serves_nobody():
-    """Redis 7.2 blocked.c, handleClientsBlockedOnKey: the key is looked up at the time that it is by then."""
+    """Redis 7.2 blocked.c, handleClientsBlockedOnKey: the clock is read again before the key is looked up."""
     redis = Redis()
     waiting = waiting_for(redis, "BRPOP", "list", 0)
     sleeps = redis.engine.clock

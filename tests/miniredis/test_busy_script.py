@@ -1,4 +1,4 @@
-"""A script that runs too long lets others in: what they do there must not touch what the script is in the middle of."""
+"""A script that runs too long lets other clients in.  Their requests must not affect the script's unit."""
 
 import asyncio
 import socket
@@ -24,7 +24,7 @@ def in_a_folder_of_its_own(tmp_path, monkeypatch):
 
 
 class Meanwhile:
-    """A client that speaks while a script stands in the way of everyone; `heard` is what it is answered there and then."""
+    """A client that sends requests while a script is busy.  `heard` has the replies that it gets during the script."""
 
     @classmethod
     async def of(cls, live, *said):
@@ -166,7 +166,7 @@ async def test_a_client_that_was_served_just_before_the_script_is_answered_while
             await live.until(lambda: len(engine.sessions) == 1)
             await live.dial()
             await live.until(lambda: len(engine.sessions) == 2)
-            first, second = (session.wake for session in engine.sessions.values())
+            first, second = (session.connection for session in engine.sessions.values())
             first.data_received(b"PING\r\n")
             second.data_received(b'EVAL "for i = 1, 1000000 do end" 0\r\n')
             assert early.recv(100) == b"+PONG\r\n"  # the event loop has had no turn since the PING

@@ -1,4 +1,4 @@
-"""maxmemory: the account, each policy, and the error when nothing may go."""
+"""maxmemory: counting memory, each policy, and the error when no key may be evicted."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Keys die lazily and actively, and their death is written down."""
+"""Keys expire lazily and actively, and their removal is logged."""
 
 import pytest
 
@@ -9,18 +9,18 @@ STORING = [
     "ZUNIONSTORE k 1 s", "SORT s STORE k", "BITOP NOT k t", "RENAME t k", "COPY t k", "COPY t k REPLACE",
     "GEOSEARCHSTORE k g FROMLONLAT 1 1 BYRADIUS 1 km", "ZRANGESTORE k g 0 -1", "LMOVE l k LEFT LEFT", "PFMERGE k",
 ]  # fmt: skip
-"""What stores at k, whatever stands there."""
+"""Commands that overwrite k, whatever it holds."""
 
 
 def events(listener, redis):
-    """What `listener`, who asked for all events, was told since: `event key` for each."""
+    """Return the events that `listener` has received since the last call, each as `event key`."""
     words = redis.said(listener).split(b"\r\n")
     channels = [at for at, word in enumerate(words) if word.startswith(b"__keyevent@0__:")]
     return [f"{words[at].partition(b':')[2].decode()} {words[at + 2].decode()}" for at in channels]
 
 
 def watched_redis():
-    """A server that publishes events, and who listens to them."""
+    """Return a server that publishes events, and a client that listens to them."""
     redis = Redis()
     redis("CONFIG", "SET", "notify-keyspace-events", "EA")
     listener = redis.connect()

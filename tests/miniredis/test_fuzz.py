@@ -1,4 +1,4 @@
-"""Whatever comes in: an answer or a closed connection, never a fault of ours, never memory without bound."""
+"""Any input leads to an answer or a closed connection, and never to an internal error or unbounded memory."""
 
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
@@ -7,7 +7,7 @@ from miniredis.command import COMMANDS
 from miniredis.wire.requests import LINE_MAX, RequestReader
 from tests.miniredis.engine_fixtures import Redis
 
-LEFT_OUT = {"debug", "monitor", "shutdown", "pfselftest"}  # they stop, or test, the server by right
+LEFT_OUT = {"debug", "monitor", "shutdown", "pfselftest"}  # they are meant to stop or test the server
 NAMES = sorted(
     {row.usage.split()[0].encode() for row in COMMANDS.values() if row.usage} - {n.upper().encode() for n in LEFT_OUT}
 )

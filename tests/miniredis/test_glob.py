@@ -1,4 +1,4 @@
-"""Glob patterns, and that none of them takes for ever."""
+"""Glob patterns match correctly, and none of them takes too long."""
 
 import pytest
 

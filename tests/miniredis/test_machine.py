@@ -98,7 +98,7 @@ def test_the_words_of_shutdown_on_sigterm_are_those_of_shutdown(modes, wish):
 
 
 def test_config_rewrite_keeps_who_may_read_the_file_and_how_it_was_saved(tmp_path):
-    """With the mark that Notepad writes, Windows' line ends, and a password in it."""
+    """The file has Notepad's byte order mark, Windows line ends, and a password."""
     conf = tmp_path / "redis.conf"
     conf.write_bytes(b"\xef\xbb\xbfport 1\r\n# caf\xe9\r\nrequirepass old\r\n")
     conf.chmod(0o640)

@@ -1,4 +1,4 @@
-"""The program as a shell sees it: what is wrong is one line and an exit code."""
+"""The program as a shell sees it.  Each failure gives one line and an exit code."""
 
 import json
 import signal
@@ -50,7 +50,7 @@ def test_damaged_data_is_refused_with_file_reason_and_position(tmp_path):
 
 
 def test_a_snapshot_that_holds_a_modules_value_is_refused_and_not_dropped(tmp_path):
-    """Type 7 is a module's value: not built here, so its data would be lost by going on."""
+    """Type 7 is a module's value.  Modules are not supported, so starting anyway would lose that data."""
     (tmp_path / "dump.rdb").write_bytes(b"REDIS0011" + b"\xfe\x03" + b"\x07" + b"\x06events" + bytes(20))
     code, output = started("--dir", str(tmp_path))
     assert code == 1

@@ -103,11 +103,11 @@ def load(text):
 
 @pytest.mark.parametrize("version", SHIPPED)
 def test_the_file_shipped_with_every_redis_starts_this_server(version):
-    """Each holds what it brought and what those before it did."""
+    """Each file holds the directives of its own version and of all earlier ones."""
     until = list(SHIPPED).index(version) + 1
     lines = [line.strip() for text in list(SHIPPED.values())[:until] for line in text.replace(";", "\n").splitlines()]
     settings = load("\n".join(lines))
-    changed = {"always-show-logo", "aof-use-rdb-preamble", "repl-diskless-sync"}  # whose default is another since
+    changed = {"always-show-logo", "aof-use-rdb-preamble", "repl-diskless-sync"}  # their defaults have changed since
     assert set(settings.without_effect) <= changed
     assert (settings.port, settings.list_max_listpack_size, settings.maxmemory) == (6379, -2, 0)
 
@@ -147,7 +147,7 @@ def test_what_protects_nothing_here_starts(line):
 
 
 def test_every_option_that_is_said_to_work_is_read_somewhere():
-    """One that nobody reads is accepted, and nothing happens."""
+    """An option that no code reads would be accepted and have no effect."""
     files = [path for folder in ("miniredis", "serving") for path in (ROOT / folder).rglob("*.py")]
     source = "\n".join(path.read_text() for path in files if path.name not in ("options.py", "our_options.py"))
     names = set(re.findall(r"\.([a-z_0-9]+)", source))

@@ -9,6 +9,7 @@ import subprocess
 
 import pytest
 
+from miniredis.server import Server
 from serving import open_connections
 from serving.listener import Bound, Unix, tls_context
 from tests.miniredis.live_server import live_server, request
@@ -99,7 +100,7 @@ async def test_whatever_a_waiting_client_sends_is_carried_out_afterwards():
         await live.until(lambda: live.server.engine.sessions[1].blocked)
         pings = 400_000
         client.send(request("PING") * pings)  # 5.6 MB
-        await live.until(lambda: live.server.engine.sessions[1].wake.unheard_bytes == 14 * pings)
+        await live.until(lambda: live.server.engine.sessions[1].connection.unheard_bytes == 14 * pings)
         other.call("RPUSH", "list", "x")
         expected = b"*2\r\n$4\r\nlist\r\n$1\r\nx\r\n" + b"+PONG\r\n" * pings
         assert await client.receive(expected) == expected
@@ -318,3 +319,18 @@ async def test_waitaof_waits_for_the_writes_of_its_client_and_for_no_later_ones(
         other.call("WAITAOF", 1, 0, 10)
         assert await client.receive(b"*2\r\n:1\r\n:0\r\n") == b"*2\r\n:1\r\n:0\r\n"
         assert await other.receive(b"*2\r\n:0\r\n:0\r\n") == b"*2\r\n:0\r\n:0\r\n"
+
+
+async def test_a_subclass_can_override_answer(monkeypatch):
+    seen = []
+
+    class Tracing(Server):
+        def answer(self, client):
+            seen.extend(client.session.out)
+            super().answer(client)
+
+    monkeypatch.setattr("tests.miniredis.live_server.Server", Tracing)
+    async with live_server() as live:
+        client = await live.dial()
+        client.call("PING")
+        assert [await client.line()] == seen == [b"+PONG\r\n"]

@@ -1,4 +1,6 @@
-"""One client: the order of its replies, the questions asked before a command, and what ends it."""
+"""One client: the order of its replies, the checks before a command, and what ends it."""
+
+import pytest
 
 from tests.miniredis.engine_fixtures import Redis
 
@@ -89,3 +91,22 @@ def test_who_waits_listens_or_looks_on_may_be_silent_for_long():
         session = redis.connect()
         redis(*request, client=session)
         assert session.waits_by_right
+
+
+def test_assigning_a_user_switches_to_its_permissions():
+    redis = Redis()
+    redis.ask("ACL SETUSER reader on ~* +get")
+    redis.client.user = "reader"
+    assert redis.ask("GET k") is None
+    assert redis.ask("SET k v").startswith("NOPERM User reader")
+    with pytest.raises(KeyError):
+        redis.client.user = "nobody"
+    assert redis.client.user == "reader"
+    redis.client.user = "default"
+    assert redis.ask("SET k v") == "OK"
+
+
+def test_wake_is_an_alias_of_connection():
+    session = Redis().client
+    session.wake = connection = object()
+    assert session.wake is session.connection is connection

@@ -1,4 +1,4 @@
-"""Permissions where one connection with random requests cannot look: other clients, pipelines, waiting, and the log."""
+"""Permissions in cases that the comparer's single connection misses: other clients, pipelines, waiting, and the log."""
 
 from random import Random
 

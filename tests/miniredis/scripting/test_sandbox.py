@@ -105,7 +105,7 @@ def test_an_error_is_counted_once_for_the_command_that_gave_it(redis):
 
 
 def test_the_globals_of_lua_itself_are_not_to_be_had(redis):
-    """They hold os, io and package."""
+    """Lua's own globals include os, io and package."""
     for program in (
         "return getfenv(0) == _G",
         "return getfenv(1) == _G",
@@ -126,7 +126,7 @@ def test_a_script_may_have_globals_of_its_own_until_it_ends(redis):
 
 
 def test_a_proxy_has_no_finalizer(redis):
-    """It would run between two scripts, where nothing stops it."""
+    """A finalizer would run between two scripts, where nothing can stop it."""
     redis("EVAL", "getmetatable(newproxy(true)).__gc = function() redis.call('SET', 'late', 1) end", 0)
     redis("EVAL", "rawset(getmetatable(newproxy(true)), '__gc', function() redis.call('SET', 'late', 1) end)", 0)
     redis("EVAL", "collectgarbage() collectgarbage()", 0)
@@ -137,7 +137,7 @@ def test_a_proxy_has_no_finalizer(redis):
     "program", ["\x1bLua", "return loadstring('\\27LuaQ')()", "return load(function() return nil end)"]
 )
 def test_compiled_programs_are_taken_for_text(redis, program):
-    """Lua does not check them, and one made with care breaks it."""
+    """Lua does not check bytecode, so crafted bytecode could break it."""
     reply = redis("EVAL", program, 0)
     assert (
         reply == b"$-1\r\n" or b"unexpected symbol near 'char(27)'" in reply or b"attempt to call a nil value" in reply

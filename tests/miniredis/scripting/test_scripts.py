@@ -1,4 +1,4 @@
-"""What a script may do, by its own word and by the command that runs it."""
+"""What a script may do, depending on its declared flags and on the command that runs it."""
 
 import pytest
 

@@ -1,0 +1,160 @@
+"""The server's end of one client connection.
+
+    socket ──bytes──▶ RequestReader ──requests──▶ Session ──replies──▶ Server.queue_replies
+
+Next: server.py decides when the replies are sent.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import TYPE_CHECKING, Any
+
+from miniredis.errors import RedisError
+from miniredis.session import Session
+from miniredis.wire.replies import encode_error
+from miniredis.wire.requests import CrossProtocol, RequestReader
+from serving.connection import Connection
+
+if TYPE_CHECKING:
+    from miniredis.server import Server
+
+BLOCKED = "blocked"
+ENDING = "ending"
+LOOPBACK = ("127.", "[::1]", "::1", "[::ffff:127.")
+DENIED = RedisError(
+    "DENIED Redis is running in protected mode because protected mode is enabled and no password is set for the "
+    "default user. In this mode connections are only accepted from the loopback interface. To accept clients from "
+    "other machines, set a password with requirepass, or start the server with --protected-mode no."
+)
+
+
+class Client(Connection):
+    """One client's connection: it passes bytes to the reader, and requests to the session.  It knows no command."""
+
+    def __init__(self, server: Server) -> None:
+        super().__init__(server.connections, server.limits["normal"])
+        self.server = server
+        self.kind = "normal"  # which output limits apply: "normal" or "pubsub"
+        self.gated = 0  # how many of this client's replies wait for an fsync
+        self.unheard: deque[bytes] = deque()  # bytes that arrived while no request could run
+        self.unheard_bytes = 0
+
+    def made(self) -> None:
+        self.engine = engine = self.server.engine
+        self.counted = engine.stats
+        here = self.transport.get_extra_info("sockname")
+        self.reader = RequestReader(engine.settings.proto_max_bulk_len)
+        self.session = session = Session(
+            engine,
+            address=shown_address(self.transport.get_extra_info("peername") or here),
+            local_address=shown_address(here),
+        )
+        session.connection = self
+        session.measure = lambda: (
+            self.reader.buffered + self.unheard_bytes,
+            self.transport.get_write_buffer_size(),
+        )
+        if (bound := self.transport.get_extra_info("socket")) is not None:
+            session.fd = bound.fileno()
+        self.reader.authenticated = session.authenticated
+        engine.stats.connections_received += 1
+        if self.server.ending:
+            self.hold(ENDING)
+        if engine.settings.protected_mode and engine.acl.default.no_password and not session.is_local:
+            self.write(encode_error(DENIED))
+            self.close("protected mode")
+
+    def data_received(self, data: bytes) -> None:
+        if self.held:
+            self._hear_later(data)
+            return
+        counted = self.counted
+        counted.input_bytes += len(data)
+        counted.total_reads += 1
+        session, reader = self.session, self.reader
+        requests = reader.receive(data)
+        if requests:
+            self.heard = True
+            session.run(requests)
+        elif reader.buffered:
+            self.check_query_buffer(reader.buffered)
+        if session.careful or session.blocked or session.closing or reader.error or not reader.authenticated:
+            self._settle()
+        if session.out:
+            self.server.queue_replies(self)
+        if self.engine.to_flush:
+            self.server.flush_sessions()
+
+    def _hear_later(self, data: bytes) -> None:
+        """Keep `data` until the client may go on.
+
+        The socket is read all the time, up to the limit of the query buffer.  So the server notices when a client that waits
+        in BLPOP hangs up, however much that client has sent before, and gives it no element.
+        """
+        if not self.closing:
+            self.unheard.append(data)
+            self.unheard_bytes += len(data)
+            self.check_query_buffer(self.unheard_bytes + self.reader.buffered)
+
+    def _settle(self) -> None:
+        """Handle the unusual results of requests: a login, a subscription, a protocol error, or a blocked client."""
+        session = self.session
+        if not session.authenticated:
+            self.reader.authenticated = False
+        elif not self.reader.authenticated and (requests := self.reader.admit()):
+            session.run(requests)
+        kind = "pubsub" if session.subscriptions else "normal"
+        if kind != self.kind:
+            self.kind = kind
+            self.use_limits(self.server.limits[kind])
+        if isinstance(self.reader.error, CrossProtocol) and not session.blocked and not self.closing:
+            self.server.log_foreigner(session.address)
+            session.out.clear()
+            self.abort("HTTP")
+        elif self.reader.error is not None and not session.blocked and not session.closing:
+            session.out.append(self.reader.error.reply())
+            session.close("protocol error")
+        if session.blocked:
+            self.hold(BLOCKED)
+        if session.closing:
+            self.hold(ENDING)  # its last reply may still wait for an fsync; no request is run after it
+        self.idle_allowed = session.waits_by_right
+
+    def resumed(self) -> None:
+        """Run the requests that arrived while the client was held back."""
+        self.session.go_on()
+        self._settle()
+        if self.session.out:
+            self.server.queue_replies(self)
+        while self.unheard and not self.held:
+            data = self.unheard.popleft()
+            self.unheard_bytes -= len(data)
+            self.data_received(data)
+
+    def flush_session(self) -> None:
+        """Act on a scheduled session: queue its output, resume it if it is unblocked, or close it."""
+        session = self.session
+        session.scheduled = False
+        if session.out:
+            self.server.queue_replies(self)
+        if not session.blocked:
+            self.resume(BLOCKED)
+        self._settle()
+        if session.closing:
+            self.server.close_after_answer(self)
+
+    def refused(self) -> None:
+        self.server.engine.stats.connections_rejected += 1
+
+    def lost(self, why: Exception | str | None) -> None:
+        self.session.end()
+        self.server.engine.end_unit()
+
+
+def shown_address(name: Any) -> str:
+    """Return `host:port` as CLIENT LIST shows it, or the path of a Unix socket and `:0`."""
+    if isinstance(name, tuple):
+        host, port = name[:2]
+        return f"[{host}]:{port}" if ":" in str(host) else f"{host}:{port}"
+    return f"{name or ''}:0"
