@@ -1,4 +1,4 @@
-"""The commands: a chapter per data type, and one per other theme.  Importing this package fills the table."""
+"""The commands, in modules by data type or subject.  Importing this package fills the command table."""
 
 import importlib
 

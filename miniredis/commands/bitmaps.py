@@ -1,8 +1,8 @@
 """Bitmaps: a string seen as bits, or as integers of any width side by side.
 
-Bit 0 is the highest of the first byte.  What lies beyond the end is 0, and a write there makes the string longer.
-Large values are never walked bit by bit: counting and the logical operations take whole stretches as one Python
-integer, a search skips with a regular expression over bytes that cannot hold what is sought.
+Bit 0 is the highest bit of the first byte.  Bits beyond the end are 0, and a write there makes the string longer.
+Large values are never read bit by bit.  Counting and the logical operations treat many bytes as one Python integer.
+A search uses a regular expression to skip the bytes that cannot hold the bit.
 
 Source: Redis 7.2 `bitops.c`.
 """
@@ -26,7 +26,7 @@ CHUNK = 1 << 16  # bytes counted at a time
 
 
 def _offset(db: Database, text: bytes, width: int = 0) -> int:
-    """A bit offset; `#2` means two widths of an integer where `width` is given.  Raises RedisError."""
+    """Parse a bit offset.  If `width` is given, `#2` means twice that width.  Raises RedisError."""
     scaled = bool(width) and text[:1] == b"#"
     offset = parse_integer(text[scaled:])
     if offset is not None and scaled:
@@ -37,7 +37,7 @@ def _offset(db: Database, text: bytes, width: int = 0) -> int:
 
 
 def _grown(db: Database, key: bytes, last_bit: int) -> tuple[bytearray, bool]:
-    """The string at `key`, made changeable and long enough to hold `last_bit`; and whether it became longer."""
+    """Return the string at `key` as a bytearray long enough to hold `last_bit`, and whether it had to grow."""
     value = db.string_to_write(key)
     missing = (last_bit >> 3) + 1 - (0 if value is None else len(value))
     buffer = changeable(db, key, b"" if value is None else value)
@@ -51,7 +51,7 @@ def _grown(db: Database, key: bytes, last_bit: int) -> tuple[bytearray, bool]:
 
 @command("SETBIT key offset value", WRITE | DENYOOM, since="2.2.0")
 def setbit(db: Database, key: bytes, offset: bytes, value: bytes) -> int:
-    """Set or clear a bit; what it was before.  O(1)."""
+    """Set or clear a bit, and return its old value.  O(1)."""
     position = _offset(db, offset)
     bit = parse_integer(value)
     if bit not in (0, 1):
@@ -68,7 +68,7 @@ def setbit(db: Database, key: bytes, offset: bytes, value: bytes) -> int:
 
 @command("GETBIT key offset", READONLY | FAST, since="2.2.0")
 def getbit(db: Database, key: bytes, offset: bytes) -> int:
-    """One bit, 0 beyond the end.  O(1)."""
+    """Return one bit.  Bits beyond the end are 0.  O(1)."""
     position = _offset(db, offset)
     value = db.string(key)
     if value is None or position >> 3 >= len(value):
@@ -80,7 +80,7 @@ def getbit(db: Database, key: bytes, offset: bytes) -> int:
 
 
 def _unit(options: Sequence[bytes]) -> int:
-    """Bits in what a range counts: 8 for BYTE, the default, 1 for BIT."""
+    """Return the bits in one unit of a range: 8 for BYTE, which is the default, and 1 for BIT."""
     if not options or options[0].upper() == b"BYTE":
         return 8
     if options[0].upper() == b"BIT":
@@ -89,7 +89,7 @@ def _unit(options: Sequence[bytes]) -> int:
 
 
 def _bit_range(start: int, end: int | None, unit: int, size: int) -> tuple[int, int]:
-    """First and last bit of the units `start` to `end` of a string of `size` bytes; negative ones count from there."""
+    """Return the first and last bit of a range of units in `size` bytes.  Negative positions count from the end."""
     total = size * 8 // unit
     end = total - 1 if end is None else end
     start = max(start + total, 0) if start < 0 else start
@@ -98,7 +98,7 @@ def _bit_range(start: int, end: int | None, unit: int, size: int) -> tuple[int, 
 
 
 def count_bits(data: String, first: int, last: int) -> int:
-    """How many of the bits `first` to `last` are set."""
+    """Return how many of the bits `first` to `last` are set."""
     if first > last:
         return 0
     start, stop = first >> 3, (last >> 3) + 1
@@ -113,7 +113,7 @@ def count_bits(data: String, first: int, last: int) -> int:
 
 @command("BITCOUNT key [start end [BYTE | BIT]]", READONLY, since="2.6.0")
 def bitcount(db: Database, key: bytes, *options: bytes) -> int:
-    """How many bits are set, in all or in a range.  O(N)."""
+    """Count the bits that are set, in the whole string or in a range.  O(N)."""
     value = db.string(key)
     if value is None:
         return 0
@@ -129,11 +129,11 @@ def bitcount(db: Database, key: bytes, *options: bytes) -> int:
 
 
 HOLDS = {0: re.compile(rb"[^\xff]"), 1: re.compile(rb"[^\x00]")}
-"""bit -> the next byte that holds it"""
+"""For 0 and for 1, the pattern that finds the next byte with such a bit."""
 
 
 def find_bit(data: String, bit: int, first: int, last: int) -> int:
-    """The first of the bits `first` to `last` that is `bit`, -1 when none is."""
+    """Return the first position from `first` to `last` that holds `bit`, or -1 if there is none."""
     flip = 0 if bit else 0xFF
     at = first >> 3
     found = (data[at] ^ flip) & (0xFF >> (first & 7))
@@ -149,9 +149,9 @@ def find_bit(data: String, bit: int, first: int, last: int) -> int:
 
 @command("BITPOS key bit [start [end [BYTE | BIT]]]", READONLY, since="2.8.7")
 def bitpos(db: Database, key: bytes, bit: bytes, *options: bytes) -> int:
-    """Where the first bit of a value stands, in all or in a range; -1 when there is none.  O(N).
+    """Return the position of the first 0 or 1 in the string or in a range, or -1 if there is none.  O(N).
 
-    A search for 0 that is given no end may find it behind the last byte.
+    If no end is given, a search for 0 may return the position after the last byte.
     """
     sought = integer(bit)
     if sought not in (0, 1):
@@ -176,7 +176,7 @@ def bitpos(db: Database, key: bytes, bit: bytes, *options: bytes) -> int:
 
 @command("BITOP operation destkey key [key ...]", WRITE | DENYOOM, since="2.6.0")
 def bitop(db: Database, operation: bytes, destination: bytes, *keys: bytes) -> int:
-    """Store AND, OR or XOR of strings, or NOT of one; the length of the result.  O(N)."""
+    """Store the AND, OR or XOR of strings, or the NOT of one, and return the length of the result.  O(N)."""
     name = operation.upper()
     if name not in (b"AND", b"OR", b"XOR", b"NOT"):
         raise SyntaxFault
@@ -231,14 +231,14 @@ class Field(NamedTuple):
         data[start:stop] = window.to_bytes(stop - start, "big")
 
     def fit(self, number: int) -> int | None:
-        """`number` as far as the width allows: None where that is to FAIL."""
+        """Fit `number` into the width by the overflow rule.  Return None if it overflows and the rule is FAIL."""
         low, high = (-1 << (self.width - 1), (1 << (self.width - 1)) - 1) if self.signed else (0, (1 << self.width) - 1)
         if low <= number <= high:
             return number
         if self.overflow == b"WRAP":
             return (number - low) % (1 << self.width) + low
         if self.overflow == b"SAT":
-            # Redis subtracts in 64 bits: a number that SET gives and that is very far below `low` counts as too large
+            # Redis subtracts in 64 bits, so a number of SET that is very far below `low` counts as too large.
             far_below = self.operation == b"SET" and high - number > INT64_MAX
             return high if number > high or far_below else low
         return None
@@ -273,7 +273,7 @@ def _fields(db: Database, words: Sequence[bytes]) -> list[Field]:
 
 
 def _integer_type(text: bytes) -> tuple[bool, int]:
-    """`u8` or `i16` as (signed, width).  Raises RedisError."""
+    """Parse a type such as `u8` or `i16` into (signed, width).  Raises RedisError."""
     signed = text[:1] == b"i"
     width = parse_integer(text[1:]) if text[:1] in (b"i", b"u") else None
     if width is None or not 1 <= width <= (64 if signed else 63):
@@ -319,7 +319,7 @@ def bitfield(db: Database, key: bytes, *words: bytes) -> list[int | None]:
 
 @command("BITFIELD_RO key [GET encoding offset [GET encoding offset ...]]", READONLY | FAST, since="6.0.0")
 def bitfield_ro(db: Database, key: bytes, *words: bytes) -> list[int]:
-    """BITFIELD that may only GET.  O(1) for each."""
+    """Read integers like BITFIELD, but accept only GET.  O(1) for each."""
     fields = _fields(db, words)
     if any(field.operation != b"GET" for field in fields):
         raise RedisError("ERR BITFIELD_RO only supports the GET subcommand")

@@ -1,4 +1,4 @@
-"""CLIENT: a client about itself, and an administrator about all of them.
+"""CLIENT: commands about one's own connection, and an administrator's commands about all connections.
 
 Source: Redis 7.2 `networking.c`, clientCommand.
 """
@@ -24,24 +24,24 @@ CALM = NOSCRIPT | LOADING | STALE
 ADMINISTRATION = ADMIN | CALM
 
 
-# -- about oneself --------------------------------------------------------------------------------------------------
+# -- this connection ------------------------------------------------------------------------------------------------
 
 
 @command("CLIENT ID", CALM, since="5.0.0", group="connection")
 def client_id(session: Session) -> int:
-    """The number of this connection; later ones have higher numbers.  O(1)."""
+    """Return the number of this connection.  Later connections have higher numbers.  O(1)."""
     return session.id
 
 
 @command("CLIENT INFO", CALM, since="6.2.0", group="connection")
 def client_info(session: Session) -> Verbatim:
-    """This connection's line of CLIENT LIST.  O(1)."""
+    """Return this connection's line of CLIENT LIST.  O(1)."""
     return Verbatim(line_of(session) + "\n")
 
 
 @command("CLIENT GETNAME", CALM, since="2.6.9", group="connection")
 def client_getname(session: Session) -> bytes | None:
-    """The name given by CLIENT SETNAME, nil when none was.  O(1)."""
+    """Return the name given by CLIENT SETNAME, or nil if there is none.  O(1)."""
     return session.name or None
 
 
@@ -68,7 +68,7 @@ def client_setinfo(session: Session, attribute: bytes, value: bytes) -> Status:
 
 @command("CLIENT GETREDIR", CALM, since="6.0.0", group="connection")
 def client_getredir(session: Session) -> int:
-    """Which client gets the invalidation messages; -1: tracking is off.  O(1)."""
+    """Return the id of the client that gets the invalidations: 0 without REDIRECT, -1 if tracking is off.  O(1)."""
     return -1 if session.tracker is None else session.tracker.redirect
 
 
@@ -93,7 +93,7 @@ def client_trackinginfo(session: Session) -> dict[bytes, Any]:
 
 @command("CLIENT REPLY <ON | OFF | SKIP>", CALM, since="3.2.0", group="connection")
 def client_reply(session: Session, mode: bytes) -> Any:
-    """Answer as usual, not at all, or not to the next command.  O(1)."""
+    """Switch replies on or off, or skip the reply to the next command.  O(1)."""
     word = mode.upper()
     if word == b"ON":
         announced = session.reply_mode in ("skip next", "skip both")  # by a SKIP within the same EXEC
@@ -112,14 +112,14 @@ def client_reply(session: Session, mode: bytes) -> Any:
 
 @command("CLIENT NO-EVICT <ON | OFF>", ADMINISTRATION, since="7.0.0", group="connection")
 def client_no_evict(session: Session, switch: bytes) -> Status:
-    """Spare this client when the memory of all clients is too much.  O(1)."""
+    """Mark this client as exempt from eviction.  This server evicts no clients, so only the flag changes.  O(1)."""
     session.no_evict = on_or_off(switch)
     return OK
 
 
 @command("CLIENT NO-TOUCH <ON | OFF>", CALM, since="7.2.0", group="connection")
 def client_no_touch(session: Session, switch: bytes) -> Status:
-    """Let the commands of this client leave no trace in the keys' recency.  O(1)."""
+    """Keep the commands of this client from marking keys as recently used.  O(1)."""
     session.no_touch = on_or_off(switch)
     session.settle()
     return OK
@@ -132,7 +132,7 @@ def on_or_off(switch: bytes) -> bool:
     return word == b"ON"
 
 
-# -- about all of them ----------------------------------------------------------------------------------------------
+# -- all connections ------------------------------------------------------------------------------------------------
 
 
 @command(
@@ -142,7 +142,7 @@ def on_or_off(switch: bytes) -> bool:
     group="connection",
 )
 def client_list(session: Session, *words: bytes) -> Verbatim:
-    """A line about each client, or about some.  O(N) in the clients."""
+    """Return a line about each client, or about the chosen ones.  O(N) in the clients."""
     sessions = session.engine.sessions
     shown: Sequence[Session] = list(sessions.values())
     if len(words) == 2 and words[0].upper() == b"TYPE":
@@ -157,7 +157,7 @@ def client_list(session: Session, *words: bytes) -> Verbatim:
 
 
 def client_type(word: bytes) -> str:
-    """normal, slave, pubsub or master.  Raises RedisError."""
+    """Parse a client type into normal, slave, pubsub or master.  Raises RedisError."""
     name = word.decode("latin-1").lower()
     if name not in ("normal", "slave", "replica", "pubsub", "master"):
         raise RedisError(f"ERR Unknown client type '{word.decode('latin-1')}'")
@@ -165,7 +165,7 @@ def client_type(word: bytes) -> str:
 
 
 def flags_of(session: Session) -> str:
-    """The letters of CLIENT LIST; N when there are none."""
+    """Return the flag letters of CLIENT LIST, or N if there are none."""
     letters = (
         ("O", session.monitoring),
         ("P", session.subscriptions),
@@ -184,7 +184,7 @@ def flags_of(session: Session) -> str:
 
 
 def line_of(session: Session) -> str:
-    """One client as `name=value` fields.  Sizes are bytes; what belongs to C's buffers alone is 0."""
+    """Describe a client as `name=value` fields.  Sizes are in bytes.  Buffers that only Redis has are shown as 0."""
     now_ms = session.engine.now_ms
     unread, unsent = session.measure()
     fields = {
@@ -250,7 +250,7 @@ def client_kill(session: Session, *words: bytes) -> Any:
 def kill_filters(
     words: Sequence[bytes], users: Container[bytes] = (b"default",)
 ) -> tuple[list[Callable[[Session], bool]], bool]:
-    """What the victims must fit, and whether whoever asks is spared."""
+    """Return the filters of CLIENT KILL, and whether the caller's own connection is spared."""
     filters: list[Callable[[Session], bool]] = []
     skip_me = True
     remaining = iter(words)
@@ -283,7 +283,7 @@ def _is(attribute: str, wanted: Any) -> Callable[[Session], bool]:
 
 
 def kill(victim: Session, by: Session) -> None:
-    """Close `victim`; it hears nothing more, unless it did this to itself and has a reply to come."""
+    """Close `victim` and drop its unsent replies.  A client that kills itself still gets its replies."""
     if victim is not by:
         victim.out.clear()
     victim.close("CLIENT KILL")
@@ -291,7 +291,7 @@ def kill(victim: Session, by: Session) -> None:
 
 @command("CLIENT UNBLOCK client-id [TIMEOUT | ERROR]", ADMINISTRATION, since="5.0.0", group="connection")
 def client_unblock(session: Session, number: bytes, *reason: bytes) -> int:
-    """End the waiting of a client in BLPOP or the like; 1 when it was waiting.  O(log N) in the clients."""
+    """End a client's wait in a command such as BLPOP.  Return 1 if it was waiting.  O(log N) in the clients."""
     with_error = False
     if reason:
         word = reason[0].upper()
@@ -311,7 +311,7 @@ def client_unblock(session: Session, number: bytes, *reason: bytes) -> int:
 
 @command("CLIENT PAUSE timeout [WRITE | ALL]", ADMINISTRATION, since="3.0.0", group="connection")
 def client_pause(session: Session, timeout: bytes, *mode: bytes) -> Status:
-    """Hold back all commands, or those that write, for so many milliseconds.  O(1)."""
+    """Hold back all commands, or those that write, for `timeout` milliseconds.  O(1)."""
     what = ALL
     if mode:
         word = mode[0].upper()
@@ -324,13 +324,13 @@ def client_pause(session: Session, timeout: bytes, *mode: bytes) -> Status:
 
 @command("CLIENT UNPAUSE", ADMINISTRATION, since="6.2.0", group="connection")
 def client_unpause(session: Session) -> Status:
-    """Let commands go on that CLIENT PAUSE holds back.  O(N) in the clients."""
+    """Release the commands that CLIENT PAUSE holds back.  O(N) in the clients."""
     session.engine.pause.end()
     return OK
 
 
 def milliseconds(session: Session, text: bytes) -> int:
-    """A timeout in whole milliseconds.  Raises the errors of WAIT and CLIENT PAUSE."""
+    """Parse a timeout in whole milliseconds.  Raises the errors of WAIT and CLIENT PAUSE."""
     number = parse_integer(text)
     if number is None:
         raise RedisError("ERR timeout is not an integer or out of range")

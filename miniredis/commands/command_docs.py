@@ -1,7 +1,7 @@
-"""COMMAND: the command table, told to clients.
+"""COMMAND, which describes the command table to clients.
 
-Nothing is written down twice: arity, flags and keys come from the declarations and `command_facts.py`, arguments from
-the usage line, summary and complexity from the docstring.
+Each fact has one source.  Arity, flags and keys come from the declarations and `command_facts.py`.  Arguments come from
+the usage line, and summary and complexity from the docstring.
 
 Source: Redis 7.2 `server.c`; documentation, COMMAND, COMMAND DOCS.
 """
@@ -37,7 +37,7 @@ ASKING = LOADING | STALE
 
 
 def all_commands(commands: CommandTable = COMMANDS) -> list[Command]:
-    """Every command of a server's table once, containers without their subcommands."""
+    """Return each command of a server's table once.  Subcommands are not listed."""
     return list(dict.fromkeys(commands.values()))
 
 
@@ -47,25 +47,25 @@ def subcommands(row: Command) -> list[Command]:
 
 @command("COMMAND", ASKING, since="2.8.13", group="server", arity=-1)
 def command_(session: Session) -> list[Any]:
-    """Everything about every command.  O(N) in the commands."""
+    """Describe the arity, flags and keys of every command.  O(N) in the commands."""
     return [described(row) for row in all_commands(session.engine.commands)]
 
 
 @command("COMMAND COUNT", ASKING, since="2.8.13", group="server")
 def command_count(session: Session) -> int:
-    """How many commands there are.  O(1)."""
+    """Count the commands that this server has.  O(1)."""
     return len(all_commands(session.engine.commands))
 
 
 @command("COMMAND INFO [command-name [command-name ...]]", ASKING, since="2.8.13", group="server")
 def command_info(session: Session, *names: bytes) -> list[Any]:
-    """Everything about these commands, or all.  O(N) in the commands."""
+    """Describe the arity, flags and keys of the named commands, or of all.  O(N) in the commands."""
     rows = [named(name, session.engine.commands) for name in names] if names else all_commands(session.engine.commands)
     return [None if row is None else described(row) for row in rows]
 
 
 def described(row: Command) -> list[Any]:
-    """One command as COMMAND INFO shows it."""
+    """Return a command as COMMAND INFO shows it."""
     return [
         row.name,
         row.arity if row.handler is not None else -2,
@@ -79,7 +79,7 @@ def described(row: Command) -> list[Any]:
 
 
 def key_range(row: Command) -> tuple[int, int, int]:
-    """(first, last, step) of the keys, as clients older than key specifications read them."""
+    """Return (first, last, step) of the keys, for clients that do not know key specifications."""
     specs = [spec for spec in key_specs(row) if spec.index is not None and not spec.counted]
     if not specs:
         return 0, 0, 0
@@ -92,7 +92,7 @@ def key_range(row: Command) -> tuple[int, int, int]:
 
 
 def with_statuses(spec: dict[str, Any]) -> dict[str, Any]:
-    """A key specification, its flags as simple strings."""
+    """Return a key specification with its flags as simple strings."""
     return {**spec, "flags": SetReply(map(Status, spec["flags"]))}
 
 
@@ -103,7 +103,7 @@ def with_statuses(spec: dict[str, Any]) -> dict[str, Any]:
     group="server",
 )
 def command_list(session: Session, *words: bytes) -> list[str]:
-    """The names of all commands, or of those in a category or like a pattern.  O(N) in the commands."""
+    """Return the names of all commands, or of those that match a category or a pattern.  O(N) in the commands."""
     everything = [row for parent in all_commands(session.engine.commands) for row in (parent, *subcommands(parent))]
     if not words:
         return [row.name for row in everything]
@@ -122,7 +122,7 @@ def command_list(session: Session, *words: bytes) -> list[str]:
 
 @command("COMMAND DOCS [command-name [command-name ...]]", ASKING, since="7.0.0", group="server")
 def command_docs(session: Session, *names: bytes) -> dict[str, Any]:
-    """What commands are for and how they are called.  O(N) in the commands."""
+    """Explain what commands do and how they are called.  O(N) in the commands."""
     rows = (
         [row for name in names if (row := named(name, session.engine.commands)) is not None]
         if names
@@ -132,7 +132,7 @@ def command_docs(session: Session, *names: bytes) -> dict[str, Any]:
 
 
 def documented(row: Command) -> dict[str, Any]:
-    """One command as COMMAND DOCS shows it."""
+    """Return a command as COMMAND DOCS shows it."""
     summary, complexity = split_docstring(row)
     shown: dict[str, Any] = {
         "summary": summary or f"Commands about {row.name}.",
@@ -155,7 +155,7 @@ def documented(row: Command) -> dict[str, Any]:
 
 
 def with_flag_set(argument: dict[str, Any]) -> dict[str, Any]:
-    """An argument, its flags as a set of simple strings, its parts likewise."""
+    """Turn the flags of an argument and of its parts into sets of simple strings, and return the argument."""
     if "flags" in argument:
         argument["flags"] = SetReply(map(Status, argument["flags"]))
     if "arguments" in argument:
@@ -165,18 +165,21 @@ def with_flag_set(argument: dict[str, Any]) -> dict[str, Any]:
 
 @command("COMMAND GETKEYS command [arg [arg ...]]", ASKING, since="2.8.13", group="server", arity=-4)
 def command_getkeys(session: Session, *request: bytes) -> list[bytes]:
-    """The keys in a request.  O(N) in its words."""
+    """Return the keys in a request.  O(N) in its words."""
     return [key for key, _ in found_keys(request, session.engine.commands)]
 
 
 @command("COMMAND GETKEYSANDFLAGS command [arg [arg ...]]", ASKING, since="7.0.0", group="server", arity=-4)
 def command_getkeysandflags(session: Session, *request: bytes) -> list[Any]:
-    """The keys in a request, and what would be done to each.  O(N) in its words."""
+    """Return the keys in a request, and what would be done to each.  O(N) in its words."""
     return [[key, SetReply(map(Status, flags))] for key, flags in found_keys(request, session.engine.commands)]
 
 
 def found_keys(request: tuple[bytes, ...], commands: CommandTable = COMMANDS) -> list[tuple[bytes, tuple[str, ...]]]:
-    """Raises RedisError where there is no such command, it has no keys, or is given too few words."""
+    """Return the keys in `request`, each with its flags.
+
+    Raises RedisError if the command is unknown, takes no keys, or has wrong arguments.
+    """
     row = find(list(request), commands)
     if row is None or (row.handler is None and len(request) > 1):
         raise RedisError("ERR Invalid command specified")

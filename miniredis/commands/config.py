@@ -1,8 +1,8 @@
-"""CONFIG: what the server was told, shown and changed while it runs.
+"""CONFIG, which shows and changes the settings of a running server.
 
-The table of directives is `options.py`; reading, checking and rewriting is `serving.config`.  A CONFIG SET of several
-is all or nothing: every value is checked before one changes, and when a part of the server cannot take the new values
-over, the old ones are put back.
+`../options.py` has the table of directives, and `serving.config` reads, checks and rewrites them.  CONFIG SET changes
+all the given directives or none: it checks every value before it changes one.  If a part of the server cannot apply the
+new values, the old ones are put back.
 """
 
 from __future__ import annotations
@@ -23,11 +23,11 @@ if TYPE_CHECKING:
 ADMINISTRATION = ADMIN | NOSCRIPT | LOADING | STALE
 
 NOT_WHILE_LOADING = {"appendonly", "dir", "repl-diskless-load"}
-"""What says which files the data is in: a log that begins while half of it is read in would lose the other half."""
+"""The directives that choose the data files.  A log that starts when half of the data is loaded would lose the rest."""
 
 
 def without_secrets(request: Request) -> Request:
-    """CONFIG SET as the slow log may show it."""
+    """Return a CONFIG SET request as the slow log may show it: without secret values."""
     shown = list(request)
     for at in range(2, len(shown) - 1, 2):
         option = OPTIONS.find(shown[at].decode("latin-1"))
@@ -38,7 +38,7 @@ def without_secrets(request: Request) -> Request:
 
 @command("CONFIG GET parameter [parameter ...]", ADMINISTRATION, since="2.0.0", group="server")
 def config_get(session: Session, *patterns: bytes) -> dict[bytes, bytes]:
-    """The values of the directives that match any of these glob patterns.  O(N) in the directives."""
+    """Return the directives that match any of the glob patterns, with their values.  O(N) in the directives."""
     found = session.engine.settings.get(*(pattern.decode("utf-8", "surrogateescape") for pattern in patterns))
     return {name.encode(): text.encode("utf-8", "surrogateescape") for name, text in found}
 
@@ -75,14 +75,14 @@ def config_set(session: Session, *words: bytes) -> Status:
 
 @command("CONFIG RESETSTAT", ADMINISTRATION, since="2.0.0", group="server")
 def config_resetstat(session: Session) -> Status:
-    """Set the counters of INFO back to nothing.  O(1)."""
+    """Set the counters of INFO back to zero.  O(1)."""
     session.engine.reset_statistics()
     return OK
 
 
 @command("CONFIG REWRITE", ADMINISTRATION, since="2.8.0", group="server")
 def config_rewrite(session: Session) -> Status:
-    """Bring the configuration file up to what is true now, comments and order kept.  O(1)."""
+    """Write the current settings into the configuration file, keeping its comments and order.  O(1)."""
     host = session.engine.host
     if not host.facts.config_file:
         raise RedisError("ERR The server is running without a config file")

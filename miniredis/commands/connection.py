@@ -1,7 +1,7 @@
-"""The connection: who the client is, which database, which protocol.
+"""The connection: its user, its database and its protocol version.
 
-Redis has one socket per client and no session cookie: what HELLO, AUTH, SELECT and CLIENT SETNAME say is true for this
-connection until it ends, or until RESET makes it as new.  What one client may do to another stands in `clients.py`.
+Redis has one socket per client and no session cookie.  So HELLO, AUTH, SELECT and CLIENT SETNAME apply until the
+connection ends, or until RESET.  The commands that act on other clients are in `clients.py`.
 
 Source: Redis 7.2 `networking.c`, `acl.c`.
 """
@@ -55,7 +55,7 @@ def select(session: Session, index: bytes) -> Status:
 
 @command("QUIT", NOSCRIPT | LOADING | STALE | FAST | NO_AUTH | ALLOW_BUSY, arity=-1)
 def quit_(session: Session, *ignored: bytes) -> Status:
-    """Close the connection once everything before is answered.  O(1)."""
+    """Close the connection once all earlier requests are answered.  O(1)."""
     session.close("QUIT")
     return OK
 
@@ -67,16 +67,16 @@ def reset(session: Session) -> Status:
     return Status("RESET")
 
 
-# -- who it is ------------------------------------------------------------------------------------------------------
+# -- logging in -----------------------------------------------------------------------------------------------------
 
 
 def without_password(request: Request) -> Request:
-    """AUTH as logs may show it."""
+    """Return an AUTH request as logs may show it: without its arguments."""
     return [request[0], *([b"(redacted)"] * (len(request) - 1))]
 
 
 def without_hello_password(request: Request) -> Request:
-    """HELLO as logs may show it: the two words after AUTH are nobody's business."""
+    """Return a HELLO request as logs may show it: without the name and password after AUTH."""
     shown = list(request)
     at = 2
     while at < len(shown):
@@ -124,6 +124,7 @@ def log_in(session: Session, user: bytes, password: bytes, command_name: bytes =
 )
 def hello(session: Session, *words: bytes) -> dict[bytes, Any]:
     """Agree on a protocol version, log in and take a name, all in one round trip.  O(1)."""
+    # Parse all arguments before anything changes.
     version = None
     if words:
         version = parse_integer(words[0])
@@ -144,6 +145,7 @@ def hello(session: Session, *words: bytes) -> dict[bytes, Any]:
             at += 2
         else:
             raise RedisError(f"ERR Syntax error in HELLO option '{words[at].decode('latin-1')}'")
+    # Log in first, so that a failed login changes neither the name nor the protocol.
     if login is not None:
         log_in(session, *login, b"HELLO")
     if not session.authenticated:
@@ -167,7 +169,7 @@ def hello(session: Session, *words: bytes) -> dict[bytes, Any]:
 
 
 def checked_name(name: bytes, what: str) -> bytes:
-    """`name`, if CLIENT LIST can show it on its line.  Raises RedisError, beginning with `what`."""
+    """Return `name` if CLIENT LIST can show it.  Otherwise raise a RedisError whose text begins with `what`."""
     if any(not ord("!") <= byte <= ord("~") for byte in name):
         raise RedisError(f"ERR {what} cannot contain spaces, newlines or special characters.")
     return name

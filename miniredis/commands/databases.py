@@ -1,4 +1,4 @@
-"""Whole databases: how large, emptied, exchanged.
+"""Commands on whole databases: count their keys, empty them, swap them.
 
 Source: Redis 7.2 `db.c`.
 """
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 @command("DBSIZE", READONLY | FAST, group="server")
 def dbsize(db: Database) -> int:
-    """How many keys this database holds, those among them whose time has come but whom nobody removed.  O(1)."""
+    """Count the keys of this database, including expired keys that have not been removed yet.  O(1)."""
     return len(db)
 
 
@@ -47,16 +47,16 @@ def flushall(db: Database, *how: bytes) -> Status:
 
 
 def _check_how(how: tuple[bytes, ...]) -> None:
-    """ASYNC and SYNC say which thread frees the memory; here the collector does."""
+    """Check the option ASYNC or SYNC.  In Redis it chooses the thread that frees the memory; here it has no effect."""
     if how and (len(how) > 1 or how[0].upper() not in (b"ASYNC", b"SYNC")):
         raise SyntaxFault
 
 
 def _write_down(db: Database, request: tuple[bytes, ...], dirty: int) -> None:
-    """Let the log have `request` in any case: whoever replays it may have keys where there were none here.
+    """Make sure that `request` is logged.  A server that replays the log may have keys even if this one had none.
 
-    The engine writes a command down if it has changed `engine.dirty`, which was `dirty` before.  It may be the same again:
-    nothing was removed, or a snapshot was saved since.
+    The engine logs a command only if it changed `engine.dirty`, which was `dirty` before.  The two may be equal because
+    nothing was removed, or because a snapshot was saved since.
     """
     if db.engine.dirty == dirty:
         db.engine.propagate(db.index, request)

@@ -1,8 +1,8 @@
-"""DEBUG: what test-suites and the curious ask, and nobody else should.
+"""DEBUG: tools for test suites and for study.  Applications should not use them.
 
-Not a container in Redis's sense: one command that looks at its first word itself, refused unless
-`enable-debug-command` allows it.  A subcommand is a function in the table below, with the number of words it takes; what
-brings a server down on purpose (SEGFAULT, PANIC, OOM) is left out.
+DEBUG is not a container in Redis's sense.  It is one command that looks at its first argument itself, and it is refused
+unless `enable-debug-command` allows it.  Each subcommand is a function in the table below.  The subcommands that crash
+a server on purpose (SEGFAULT, PANIC, OOM) are left out.
 
 Source: Redis 7.2 `debug.c`.
 """
@@ -33,14 +33,14 @@ if TYPE_CHECKING:
 
 Subcommand = Callable[..., Any]
 SUBCOMMANDS: dict[bytes, tuple[int, int | None, Subcommand]] = {}
-"""Name -> fewest and most words behind it (None: no limit), and what answers."""
+"""For each name: the fewest arguments, the most arguments (None for no limit), and the handler."""
 
 MEGABYTE, GIGABYTE = 1 << 20, 1 << 30
 
 
 @command("DEBUG subcommand [arg [arg ...]]", ADMIN | NOSCRIPT | LOADING | STALE, group="server")
 def debug(session: Session, subcommand: bytes, *words: bytes) -> Any:
-    """Look behind the curtain.  Depends on subcommand."""
+    """Inspect or change the internals of the server.  Depends on subcommand."""
     fewest, most, answer = SUBCOMMANDS.get(subcommand.upper(), (1, 0, debug))
     if len(words) < fewest or (most is not None and len(words) > most):
         raise wrong_subcommand(subcommand, "DEBUG")
@@ -51,7 +51,7 @@ COMMANDS[b"DEBUG"].fewest, COMMANDS[b"DEBUG"].most = 1, 0
 
 
 def subcommand(name: str, fewest: int = 0, most: int | None = 0) -> Callable[[Subcommand], Subcommand]:
-    """Enter a function into the table; `most` words, at least `fewest` of them."""
+    """Enter the decorated function into SUBCOMMANDS.  The subcommand takes from `fewest` to `most` arguments."""
 
     def enter(function: Subcommand) -> Subcommand:
         SUBCOMMANDS[name.encode()] = (fewest, most if most is None else max(fewest, most), function)
@@ -74,7 +74,7 @@ def debug_help(session: Session) -> list[Status]:
 
 @subcommand("SLEEP", 1)
 def sleep(session: Session, seconds: bytes) -> Any:
-    """Answer nobody for so many seconds."""
+    """Answer no client for the given number of seconds."""
     engine = session.engine
     milliseconds = round((parse_float(seconds) or 0.0) * 1000)
     if milliseconds <= 0 or session.in_exec:
@@ -101,7 +101,7 @@ def set_active_expire(session: Session, switch: bytes) -> Status:
 
 
 def value_at(session: Session, key: bytes) -> Any:
-    """The value at `key`, even if its time has come and nobody has removed it.  Raises NoSuchKey."""
+    """Return the value at `key`, even if it has expired and is not removed yet.  Raises NoSuchKey."""
     value = session.database.values.get(key)
     if value is None:
         raise NoSuchKey
@@ -110,7 +110,7 @@ def value_at(session: Session, key: bytes) -> Any:
 
 @subcommand("OBJECT", 1)
 def debug_object(session: Session, key: bytes) -> Status:
-    """How a value is kept: encoding, size in a snapshot, seconds since its last use."""
+    """Show a value's encoding, its size in a snapshot, and the seconds since its last use."""
     value = value_at(session, key)
     eviction, database = session.engine.eviction, session.database
     name = encoding(value)
@@ -127,7 +127,7 @@ def debug_object(session: Session, key: bytes) -> Status:
 
 @subcommand("SDSLEN", 1)
 def sdslen(session: Session, key: bytes) -> Status:
-    """The lengths of a key and of its string; nothing is allocated in reserve here."""
+    """Show the lengths of a key and of its string.  The spare capacity is always shown as 0."""
     value = value_at(session, key)
     if not isinstance(value, STRING) or encoding(value) == "int":
         raise RedisError("ERR Not an sds encoded string.")
@@ -139,7 +139,7 @@ def sdslen(session: Session, key: bytes) -> Status:
 
 @subcommand("LISTPACK", 1)
 def listpack(session: Session, key: bytes) -> Status:
-    """Whether a value is a listpack."""
+    """Check that a value is a listpack."""
     if encoding(value_at(session, key)) != "listpack":
         raise RedisError("ERR Not a listpack encoded object.")
     return Status("Listpack structure printed on stdout")
@@ -147,7 +147,7 @@ def listpack(session: Session, key: bytes) -> Status:
 
 @subcommand("QUICKLIST", 1, 2)
 def quicklist(session: Session, key: bytes, *full: bytes) -> Status:
-    """Whether a value is a quicklist."""
+    """Check that a value is a quicklist."""
     value = value_at(session, key)
     if type(value) is not List or encoding(value) != "quicklist":
         raise RedisError("ERR Not a quicklist encoded object.")
@@ -156,7 +156,7 @@ def quicklist(session: Session, key: bytes, *full: bytes) -> Status:
 
 @subcommand("QUICKLIST-PACKED-THRESHOLD", 1)
 def quicklist_packed_threshold(session: Session, size: bytes) -> Status:
-    """The size from which an element of a list has a block of its own; 0 sets the usual one."""
+    """Accept the size from which Redis gives a list element its own node (0: default).  It has no effect here."""
     threshold = memory_size(size.decode("latin-1"))
     if threshold is None or not 0 <= threshold <= 4 * GIGABYTE - MEGABYTE:
         raise RedisError("ERR argument must be a memory value bigger than 1 and smaller than 4gb")
@@ -166,7 +166,7 @@ def quicklist_packed_threshold(session: Session, size: bytes) -> Status:
 
 @subcommand("POPULATE", 1, 3)
 def populate(session: Session, count: bytes, prefix: bytes = b"key", size: bytes = b"") -> Status:
-    """Store so many keys, `prefix:0` and on, those that are there left alone; values padded to `size`."""
+    """Create `count` keys from `prefix:0` on, and keep existing ones.  Values are padded or cut to `size`."""
     number, database = integer(count, "ERR value is out of range, must be positive"), session.database
     if not 0 <= number <= INT64_MAX:
         raise RedisError("ERR value is out of range, must be positive")
@@ -184,13 +184,13 @@ def populate(session: Session, count: bytes, prefix: bytes = b"key", size: bytes
 
 @subcommand("DIGEST")
 def debug_digest(session: Session) -> Status:
-    """One number that two servers share when they hold the same."""
+    """Return a digest of all data.  Two servers with the same data have the same digest."""
     return Status(digest.of_databases(session.engine.databases).hex())
 
 
 @subcommand("DIGEST-VALUE", 0, None)
 def digest_value(session: Session, *keys: bytes) -> list[Status]:
-    """The same for the values at single keys, zeros where there is none."""
+    """Return a digest of each key's value, or zeros for a key that does not exist."""
     found = []
     for key in keys:
         value = session.database.values.get(key)
@@ -203,7 +203,7 @@ def digest_value(session: Session, *keys: bytes) -> list[Status]:
 
 @subcommand("HTSTATS", 1, 2)
 def htstats(session: Session, index: bytes, *full: bytes) -> Verbatim:
-    """How many keys a database has, and how many of them expire."""
+    """Show how many keys a database has, and how many of them expire."""
     number = integer(index)
     if not 0 <= number < len(session.engine.databases):
         raise RedisError("ERR Out of range database")
@@ -219,7 +219,7 @@ def htstats(session: Session, index: bytes, *full: bytes) -> Verbatim:
 
 @subcommand("RELOAD", 0, None)
 def reload(session: Session, *options: bytes) -> Status:
-    """Write a snapshot and read it again; NOSAVE and NOFLUSH leave out a step, and MERGE replaces what is there."""
+    """Write a snapshot and load it.  NOSAVE and NOFLUSH each skip a step, and MERGE overwrites existing keys."""
     given = {option.upper() for option in options}
     if given - {b"NOSAVE", b"NOFLUSH", b"MERGE"}:
         raise RedisError("ERR DEBUG RELOAD only supports the MERGE, NOFLUSH and NOSAVE options.")
@@ -250,7 +250,7 @@ def change_repl_id(session: Session) -> Status:
 
 @subcommand("STRINGMATCH-LEN", 2)
 def stringmatch_len(session: Session, length: bytes, pattern: bytes) -> int:
-    """Whether a glob pattern matches so many times the letter a: for patterns that take long."""
+    """Match a glob pattern against the letter a, repeated `length` times.  This tests slow patterns."""
     return int(matches(pattern, b"a" * max(0, integer(length))))
 
 
@@ -262,7 +262,7 @@ def error(session: Session, text: bytes) -> Any:
 
 @subcommand("LOG", 1)
 def log(session: Session, text: bytes) -> Status:
-    """Accepted, as by a server whose log is silent."""
+    """Accept a message, but do not log it."""
     return OK
 
 

@@ -1,6 +1,6 @@
-"""DUMP and RESTORE: one value as bytes, to be put back here or on another server, real ones included.
+"""DUMP and RESTORE: one value as bytes, which can be restored here or on another server, also on a real Redis.
 
-What the bytes are is told in `persistence/dump.py`.
+`persistence/dump.py` describes the format.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ FREQUENCY_MAX = 255
 
 @command("DUMP key", READONLY, since="2.6.0", group="keys")
 def dump(db: Database, key: bytes) -> bytes | None:
-    """The value at `key` as RESTORE reads it, nil when there is none.  O(N) in the value's size."""
+    """Return the value at `key` as a payload for RESTORE, or nil if there is none.  O(N) in the value's size."""
     value = db.find(key)
     return None if value is None else payload_of(value, Encoding.of(db.engine.settings))
 
@@ -36,7 +36,8 @@ def dump(db: Database, key: bytes) -> bytes | None:
     group="keys",
 )
 def restore(db: Database, key: bytes, ttl: bytes, payload: bytes, *options: bytes) -> Status:
-    """Store at `key` what DUMP gave, to live for `ttl` milliseconds, 0 for ever.  O(N) in the value's size."""
+    """Store a payload of DUMP at `key`, to expire in `ttl` milliseconds (0: never).  O(N) in the value's size."""
+    # Parse the options.  IDLETIME and FREQ exclude each other.
     replace = absolute = False
     idle_seconds = frequency = None
     remaining = iter(options)
@@ -56,6 +57,7 @@ def restore(db: Database, key: bytes, ttl: bytes, payload: bytes, *options: byte
                 raise RedisError("ERR Invalid FREQ value, must be >= 0 and <= 255")
         else:
             raise SyntaxFault
+    # Check everything and decode the payload before any data changes.
     if not replace and db.find_to_write(key) is not None:
         raise RedisError("BUSYKEY Target key name already exists.")
     at_ms = integer(ttl)
@@ -67,6 +69,7 @@ def restore(db: Database, key: bytes, ttl: bytes, payload: bytes, *options: byte
         value = load(payload, db.engine.settings)
     except Damaged:
         raise RedisError("ERR Bad data format") from None
+    # Remove the old value.  If the new one has expired already, only the removal is logged.
     deleted = replace and db.delete(key)
     if at_ms and not absolute:
         at_ms += db.now_ms
@@ -78,12 +81,14 @@ def restore(db: Database, key: bytes, ttl: bytes, payload: bytes, *options: byte
             name = b"UNLINK" if db.engine.settings.lazyfree_lazy_server_del else b"DEL"
             db.engine.propagate_instead(db.index, (name, key))
         return OK
+    # Store the value.  The log gets an absolute time, so that a replay does not extend the key's life.
     db.store(key, value)
     if at_ms:
         db.set_expiry(key, at_ms)
         if not absolute:
             request = (b"RESTORE", key, b"%d" % at_ms, payload, *options, b"ABSTTL")
             db.engine.propagate_instead(db.index, request)
+    # Of IDLETIME and FREQ, only the one that the eviction policy uses has an effect.
     eviction = db.engine.eviction
     if eviction.frequency and frequency is not None:
         db.touched[key] = eviction.stamp_of_frequency(frequency)

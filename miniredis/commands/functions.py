@@ -1,6 +1,7 @@
 """FUNCTION, which manages libraries, and FCALL, which calls their functions.  scripting/functions.py explains both.
 
-The commands that change libraries go to the log as they came.  Of FCALL, the log gets the commands that the function has run.
+The commands that change libraries are logged unchanged.  For FCALL, the log gets the commands that the function has
+run.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Geo: places in a sorted set, found by where they are.
+"""Geo: places in a sorted set, searched by their position.
 
-There is no type of its own: a place is a member, its score the geohash of where it is (see `geohash.py`), and ZRANGE,
-ZREM and the rest work on it.  GEOADD is ZADD once the scores are known, and is written down as such.
+There is no geo type.  A place is a member whose score is the geohash of its position (see `geohash.py`), so ZRANGE,
+ZREM and the rest work on it.  GEOADD computes the scores and calls ZADD, and it is logged as ZADD.
 
 GEOSEARCH took the place of the four GEORADIUS commands, which remain.  All six read their options by one function.
 
@@ -32,7 +32,7 @@ UNITS_M = {b"M": 1.0, b"KM": 1000.0, b"FT": 0.3048, b"MI": 1609.34}
 
 
 def _unit(text: bytes) -> float:
-    """Metres of a unit.  Raises RedisError."""
+    """Return the length of a unit in metres.  Raises RedisError."""
     unit = UNITS_M.get(text.upper())
     if unit is None:
         raise RedisError("ERR unsupported unit provided. please use M, KM, FT, MI")
@@ -40,7 +40,7 @@ def _unit(text: bytes) -> float:
 
 
 def _place(longitude: bytes, latitude: bytes) -> tuple[float, float]:
-    """(longitude, latitude) in degrees.  Raises RedisError."""
+    """Parse a position into (longitude, latitude) in degrees.  Raises RedisError."""
     x, y = float_number(longitude), float_number(latitude)
     if not (abs(x) <= geohash.LONGITUDE_MAX and abs(y) <= geohash.LATITUDE_MAX):
         raise RedisError(f"ERR invalid longitude,latitude pair {x:f},{y:f}")
@@ -55,7 +55,7 @@ def _place_of(stored: SortedSet, member: bytes) -> tuple[float, float]:
 
 
 def _printed(metres: float, unit: float) -> bytes:
-    """A distance as it is answered: four decimals, rounded once they are whole numbers (7.0 rounds the text)."""
+    """Format a distance with four decimals.  Like Redis 7.2, scale it and round to an integer; 7.0 rounds the text."""
     return b"%d.%04d" % divmod(round(metres / unit * 10_000), 10_000)
 
 
@@ -81,14 +81,14 @@ def geoadd(db: Database, key: bytes, *arguments: bytes) -> Any:
 
 @command("GEOPOS key [member [member ...]]", READONLY, since="3.2.0")
 def geopos(db: Database, key: bytes, *members: bytes) -> list[Any]:
-    """Longitude and latitude of places, nil for who is not there.  O(1) for each."""
+    """Return each place as a pair of longitude and latitude, or nil if it does not exist.  O(1) for each."""
     scores = _scores(db, key, members)
     return [NULL_ARRAY if score is None else _coordinates(*geohash.decode(score)) for score in scores]
 
 
 @command("GEOHASH key [member [member ...]]", READONLY, since="3.2.0")
 def geohash_(db: Database, key: bytes, *members: bytes) -> list[bytes | None]:
-    """Places as geohash.org writes them.  O(1) for each."""
+    """Return the geohashes of places in the format of geohash.org.  O(1) for each."""
     return [None if score is None else geohash.text(score) for score in _scores(db, key, members)]
 
 
@@ -103,7 +103,7 @@ def _coordinates(longitude: float, latitude: float) -> list[LongDouble]:
 
 @command("GEODIST key member1 member2 [M | KM | FT | MI]", READONLY, since="3.2.0")
 def geodist(db: Database, key: bytes, member1: bytes, member2: bytes, *unit: bytes) -> bytes | None:
-    """How far apart two places are.  O(1)."""
+    """Return how far apart two places are.  O(1)."""
     if len(unit) > 1:
         raise SyntaxFault
     unit_m = _unit(unit[0]) if unit else 1.0
@@ -127,10 +127,10 @@ class Found(NamedTuple):
 
 
 class Search:
-    """What a search is told: around which place, in which shape, what to answer.
+    """The arguments of a search: its centre, its shape, and the form of the reply.
 
-    GEORADIUS and GEORADIUSBYMEMBER have their place and shape before the options.  A place that is a member of a key
-    that does not exist is left open: the search will find nothing, but its other arguments are still checked.
+    GEORADIUS and GEORADIUSBYMEMBER have their centre and shape before the options.  If the centre is a member and the
+    key does not exist, `place` stays None.  The search then finds nothing, but its other arguments are still checked.
     """
 
     def __init__(self, stored: SortedSet | None) -> None:
@@ -164,11 +164,12 @@ class Search:
         self.size, self.unit_m = size, _unit(unit)
 
     def read_options(self, words: Sequence[bytes], *, search: bool, may_store: bool) -> None:
-        """`search`: those of GEOSEARCH; `may_store`: STORE and STOREDIST of GEORADIUS, STOREDIST of GEOSEARCHSTORE."""
+        """Parse the options.  `search` allows those of GEOSEARCH, and `may_store` allows STORE and STOREDIST."""
         at = 0
         while at < len(words):
             word, rest = words[at].upper(), words[at + 1 :]
             at += 1
+            # All six commands have the options that shape the reply.
             if word == b"WITHDIST":
                 self.with_distance = True
             elif word == b"WITHHASH":
@@ -184,11 +185,13 @@ class Search:
                 if self.count <= 0:
                     raise RedisError("ERR COUNT must be > 0")
                 at += 1
+            # For GEORADIUS these options name a key.  GEOSEARCHSTORE has its key already and takes only STOREDIST.
             elif not search and may_store and word in (b"STORE", b"STOREDIST") and rest:
                 self.destination, self.store_distance = rest[0], word == b"STOREDIST"
                 at += 1
             elif search and may_store and word == b"STOREDIST":
                 self.store_distance = True
+            # GEOSEARCH takes one kind of centre and one kind of shape.
             elif search and word == b"FROMMEMBER" and rest and not self.from_place:
                 self.set_member(rest[0])
                 at += 1
@@ -205,7 +208,7 @@ class Search:
                 raise SyntaxFault
 
     def check(self, name: str, *, search: bool) -> None:
-        """Whether the options make sense together.  Raises RedisError."""
+        """Raise RedisError if the options contradict each other, or if a required one is missing."""
         if self.destination is not None and (self.with_distance or self.with_hash or self.with_coordinates):
             who = name if search else "STORE option in GEORADIUS"
             raise RedisError(f"ERR {who} is not compatible with WITHDIST, WITHHASH and WITHCOORD options")
@@ -217,7 +220,7 @@ class Search:
             raise RedisError("ERR the ANY argument requires COUNT argument")
 
     def found(self) -> list[Found]:
-        """What there is, in the order and up to the number asked for."""
+        """Return the places in the shape, sorted and limited as the options say."""
         if self.stored is None:
             return []
         assert self.place is not None and self.size is not None
@@ -244,7 +247,7 @@ class Search:
         return rows
 
     def store(self, db: Database, event: str) -> int:
-        """Keep what was found at `destination`, its scores the geohashes or the distances; how many there are."""
+        """Store the found places at `destination`, scored by geohash or by distance, and return their number."""
         assert self.destination is not None
         scores = {
             place.member: place.distance_m / self.unit_m if self.store_distance else place.score
@@ -254,7 +257,7 @@ class Search:
 
 
 def _within(stored: SortedSet, shape: Shape, limit: int) -> list[Found]:
-    """The places in `shape`, the first `limit` that are met; 0 for all."""
+    """Return the first `limit` places that are found in `shape`, or all of them if `limit` is 0."""
     found: list[Found] = []
     for cell in geohash.cells_around(shape):
         low, high = cell.scores
@@ -278,7 +281,7 @@ SEARCH_USAGE = (
 
 @command(f"GEOSEARCH key {SEARCH_USAGE} [WITHCOORD] [WITHDIST] [WITHHASH]", READONLY, since="6.2.0")
 def geosearch(db: Database, key: bytes, *options: bytes) -> list[Any]:
-    """Places within a circle or a box.  O(N + log M), N places in and around it, M in all."""
+    """Return the places within a circle or a box.  O(N + log M), N places in and around it, M in all."""
     search = Search(db.read(key, SortedSet))
     search.read_options(options, search=True, may_store=False)
     search.check("GEOSEARCH", search=True)
@@ -340,13 +343,13 @@ def _key_and_destination(request: Request) -> list[bytes]:
     keys=_key_and_destination,
 )
 def georadius(db: Database, key: bytes, x: bytes, y: bytes, radius: bytes, unit: bytes, *options: bytes) -> Any:
-    """Places around a point, answered or stored.  O(N + log M), N places in and around it, M in all."""
+    """Return or store the places in a circle around a point.  O(N + log M), N places in and around it, M in all."""
     return _around_place(db, key, x, y, radius, unit, options, may_store=True)
 
 
 @command(f"GEORADIUS_RO key longitude latitude {RADIUS_USAGE}", READONLY, since="3.2.10")
 def georadius_ro(db: Database, key: bytes, x: bytes, y: bytes, radius: bytes, unit: bytes, *options: bytes) -> Any:
-    """GEORADIUS that cannot store.  O(N + log M), N places in and around it, M in all."""
+    """Search like GEORADIUS, but never store.  O(N + log M), N places in and around the circle, M in all."""
     return _around_place(db, key, x, y, radius, unit, options, may_store=False)
 
 
@@ -357,11 +360,11 @@ def georadius_ro(db: Database, key: bytes, x: bytes, y: bytes, radius: bytes, un
     keys=_key_and_destination,
 )
 def georadiusbymember(db: Database, key: bytes, member: bytes, radius: bytes, unit: bytes, *options: bytes) -> Any:
-    """Places around one of them, answered or stored.  O(N + log M), N places in and around it, M in all."""
+    """Return or store the places in a circle around a member.  O(N + log M), N places in and around it, M in all."""
     return _around_member(db, key, member, radius, unit, options, may_store=True)
 
 
 @command(f"GEORADIUSBYMEMBER_RO key member {RADIUS_USAGE}", READONLY, since="3.2.10")
 def georadiusbymember_ro(db: Database, key: bytes, member: bytes, radius: bytes, unit: bytes, *options: bytes) -> Any:
-    """GEORADIUSBYMEMBER that cannot store.  O(N + log M), N places in and around it, M in all."""
+    """Search like GEORADIUSBYMEMBER, but never store.  O(N + log M), N places in and around the circle, M in all."""
     return _around_member(db, key, member, radius, unit, options, may_store=False)

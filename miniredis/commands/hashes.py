@@ -1,6 +1,6 @@
 """Hashes: fields and their values under one key.
 
-HINCRBYFLOAT is written down as the HSET of its result, so that a log replayed on another machine rounds nothing.
+HINCRBYFLOAT is logged as an HSET of its result, so that a replay on another machine cannot round differently.
 
 Source: Redis 7.2 `t_hash.c`.
 """
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 @command("HSET key field value [field value ...]", WRITE | DENYOOM | FAST, since="2.0.0")
 def hset(db: Database, key: bytes, *pairs: bytes) -> int:
-    """Set fields, new or not; how many were new.  O(1) for each."""
+    """Set fields, and return how many of them are new.  O(1) for each."""
     if len(pairs) % 2:
         raise wrong_arity("hset")
     return _set(db, key, pairs)
@@ -36,7 +36,7 @@ def hset(db: Database, key: bytes, *pairs: bytes) -> int:
 
 @command("HMSET key field value [field value ...]", WRITE | DENYOOM | FAST, since="2.0.0")
 def hmset(db: Database, key: bytes, *pairs: bytes) -> Status:
-    """HSET as it was before it took many fields.  O(1) for each."""
+    """Set fields like HSET, but answer OK.  O(1) for each."""
     if len(pairs) % 2:
         raise wrong_arity("hmset")
     _set(db, key, pairs)
@@ -51,7 +51,7 @@ def _set(db: Database, key: bytes, pairs: tuple[bytes, ...]) -> int:
 
 @command("HSETNX key field value", WRITE | DENYOOM | FAST, since="2.0.0")
 def hsetnx(db: Database, key: bytes, field: bytes, value: bytes) -> int:
-    """Set a field that is not there yet; 1 when it was set.  O(1)."""
+    """Set a field unless it exists.  Return 1 if it was set.  O(1)."""
     stored = db.write(key, Hash)
     if stored is not None and field in stored:
         return 0
@@ -60,7 +60,7 @@ def hsetnx(db: Database, key: bytes, field: bytes, value: bytes) -> int:
 
 @command("HDEL key field [field ...]", WRITE | FAST, since="2.0.0")
 def hdel(db: Database, key: bytes, *fields: bytes) -> int:
-    """Remove fields; how many there were.  O(1) for each."""
+    """Remove fields, and return how many existed.  O(1) for each."""
     stored = db.write(key, Hash)
     if stored is None:
         return 0
@@ -73,7 +73,7 @@ def hdel(db: Database, key: bytes, *fields: bytes) -> int:
 
 @command("HINCRBY key field increment", WRITE | DENYOOM | FAST, since="2.0.0")
 def hincrby(db: Database, key: bytes, field: bytes, increment: bytes) -> int:
-    """Add to the integer in a field, 0 when it is new; the new value.  O(1)."""
+    """Add to the integer in a field, and return the sum.  A new field starts at 0.  O(1)."""
     amount = integer(increment)
     stored = db.write(key, Hash)
     old = None if stored is None else stored.get(field)
@@ -87,11 +87,11 @@ def hincrby(db: Database, key: bytes, field: bytes, increment: bytes) -> int:
 
 @command("HINCRBYFLOAT key field increment", WRITE | DENYOOM | FAST, since="2.6.0")
 def hincrbyfloat(db: Database, key: bytes, field: bytes, increment: bytes) -> bytes:
-    """Add a number with a fraction to that in a field, 0 when it is new; the new value as text.  O(1)."""
+    """Add a floating-point number to a field, and return the sum as text.  A new field starts at 0.  O(1)."""
     amount = parse_float(increment)
     if amount is not None and isinf(amount) and b"inf" in increment.lower():
         raise RedisError("ERR value is NaN or Infinity")
-    add_floats(b"0", increment)  # its own faults come before those of the field
+    add_floats(b"0", increment)  # a bad increment is reported before a bad field
     stored = db.write(key, Hash)
     old = None if stored is None else stored.get(field)
     try:
@@ -109,64 +109,63 @@ def hincrbyfloat(db: Database, key: bytes, field: bytes, increment: bytes) -> by
 
 @command("HGET key field", READONLY | FAST, since="2.0.0")
 def hget(db: Database, key: bytes, field: bytes) -> bytes | None:
-    """The value of a field.  O(1)."""
+    """Return one field's value, or nil if the field does not exist.  O(1)."""
     stored = db.read(key, Hash)
     return None if stored is None else stored.get(field)
 
 
 @command("HMGET key field [field ...]", READONLY | FAST, since="2.0.0")
 def hmget(db: Database, key: bytes, *fields: bytes) -> list[bytes | None]:
-    """The values of many fields, nil for what is not there.  O(N) in the fields asked for."""
+    """Return the values of several fields, with nil for each missing one.  O(N) in the fields asked for."""
     stored = db.read(key, Hash)
     return [None] * len(fields) if stored is None else list(map(stored.get, fields))
 
 
 @command("HEXISTS key field", READONLY | FAST, since="2.0.0")
 def hexists(db: Database, key: bytes, field: bytes) -> int:
-    """Whether there is a field.  O(1)."""
+    """Return 1 if the field exists, and otherwise 0.  O(1)."""
     stored = db.read(key, Hash)
     return 0 if stored is None else int(field in stored)
 
 
 @command("HLEN key", READONLY | FAST, since="2.0.0")
 def hlen(db: Database, key: bytes) -> int:
-    """How many fields there are.  O(1)."""
+    """Count the fields.  O(1)."""
     stored = db.read(key, Hash)
     return 0 if stored is None else len(stored)
 
 
 @command("HSTRLEN key field", READONLY | FAST, since="3.2.0")
 def hstrlen(db: Database, key: bytes, field: bytes) -> int:
-    """The length of a field's value in bytes, 0 when there is none.  O(1)."""
+    """Return how many bytes a field's value has, or 0 if the field does not exist.  O(1)."""
     stored = db.read(key, Hash)
     return 0 if stored is None else len(stored.get(field, b""))
 
 
 @command("HKEYS key", READONLY, since="2.0.0")
 def hkeys(db: Database, key: bytes) -> list[bytes]:
-    """All fields.  O(N) in them."""
+    """Return the name of every field.  O(N) in the fields."""
     stored = db.read(key, Hash)
     return [] if stored is None else list(stored)
 
 
 @command("HVALS key", READONLY, since="2.0.0")
 def hvals(db: Database, key: bytes) -> list[bytes]:
-    """All values.  O(N) in them."""
+    """Return the value of every field.  O(N) in the fields."""
     stored = db.read(key, Hash)
     return [] if stored is None else list(stored.values())
 
 
 @command("HGETALL key", READONLY, since="2.0.0")
 def hgetall(db: Database, key: bytes) -> dict[bytes, bytes]:
-    """All fields with their values.  O(N) in them."""
+    """Return every field with its value.  O(N) in the fields."""
     stored = db.read(key, Hash)
     return {} if stored is None else dict(stored)
 
 
 @command("HSCAN key cursor [MATCH pattern] [COUNT count]", READONLY, since="2.8.0")
 def hscan(db: Database, key: bytes, cursor: bytes, *words: bytes) -> list[object]:
-    """Some fields with their values, and the cursor to go on with; 0 when that was all.  O(1) for each call, O(N) for
-    all of them."""
+    """Return the next cursor (0 at the end) and some fields with their values.  O(1) a call, O(N) for a whole scan."""
     start = parse_cursor(cursor)
     stored = db.read(key, Hash)
     if stored is None:
@@ -181,7 +180,7 @@ def hscan(db: Database, key: bytes, cursor: bytes, *words: bytes) -> list[object
 
 @command("HRANDFIELD key [count [WITHVALUES]]", READONLY, since="6.2.0")
 def hrandfield(db: Database, key: bytes, *options: bytes) -> Any:
-    """A random field; `count` different ones, or, where it is negative, one after another.  O(N) in the answer."""
+    """Pick a random field, or `count` different ones.  A negative count allows repeats.  O(N) in the answer."""
     random, seed = db.engine.random, db.engine.bucket_seed
     if not options:
         stored = db.read(key, Hash)

@@ -1,7 +1,7 @@
-"""HyperLogLog: counting different elements without keeping them.  How it works stands in `values/hyperloglog.py`.
+"""HyperLogLog: counting different elements without keeping them.  `values/hyperloglog.py` explains how it works.
 
-PFCOUNT of one key reads, yet changes the value: it notes the count in it, for the next time.  That is written down as
-PFCOUNT itself, so that a replayed log ends in the same bytes.
+PFCOUNT of one key is a read, but it changes the value, because it caches the count there.  The PFCOUNT is then logged,
+so that a replay of the log produces the same bytes.
 
 Source: Redis 7.2 `hyperloglog.c`.
 """
@@ -25,7 +25,7 @@ NOT_ONE = "WRONGTYPE Key is not a valid HyperLogLog string value."
 
 
 def _read(db: Database, key: bytes) -> String | None:
-    """The HyperLogLog at `key`.  Raises WrongType, RedisError."""
+    """Return the HyperLogLog at `key`, or None.  Raises WrongType or RedisError if the key holds something else."""
     value = db.string(key)
     if value is not None and not hyperloglog.is_hyperloglog(value):
         raise RedisError(NOT_ONE)
@@ -33,7 +33,7 @@ def _read(db: Database, key: bytes) -> String | None:
 
 
 def _write(db: Database, key: bytes) -> bytearray | None:
-    """The same, to be changed."""
+    """Return the HyperLogLog at `key` as a bytearray that can be changed in place, or None."""
     value = db.string_to_write(key)
     if value is None:
         return None
@@ -50,7 +50,7 @@ def _create(db: Database, key: bytes) -> bytearray:
 
 @command("PFADD key [element [element ...]]", WRITE | DENYOOM | FAST, since="2.8.9")
 def pfadd(db: Database, key: bytes, *elements: bytes) -> int:
-    """Count elements; 1 when the estimate may have changed.  O(1) for each."""
+    """Add elements to the count.  Return 1 if the estimate may have changed.  O(1) for each."""
     data = _write(db, key)
     updated = 0
     if data is None:
@@ -67,7 +67,7 @@ def pfadd(db: Database, key: bytes, *elements: bytes) -> int:
 
 @command("PFCOUNT key [key ...]", READONLY | MAY_REPLICATE, since="2.8.9")
 def pfcount(db: Database, *keys: bytes) -> int:
-    """About how many different elements were counted, at all of the keys together.  O(1), more for many keys."""
+    """Estimate how many different elements were added to all the keys together.  O(1), more for many keys."""
     if len(keys) > 1:
         registers = bytes(hyperloglog.REGISTERS)
         for key in keys:
@@ -89,14 +89,14 @@ def pfcount(db: Database, *keys: bytes) -> int:
 
 
 def _changed_silently(db: Database, key: bytes) -> None:
-    """The bytes at `key` are others, what they mean is not: no event is published."""
+    """Note that the bytes at `key` changed.  Their meaning is the same, so no keyspace event is published."""
     db.engine.dirty += 1
     db.invalidate(key)
 
 
 @command("PFMERGE destkey [sourcekey ...]", WRITE | DENYOOM, since="2.8.9")
 def pfmerge(db: Database, destination: bytes, *sources: bytes) -> Status:
-    """Let one key have counted what others have.  O(N) in the keys."""
+    """Make the destination also count the elements of the sources.  O(N) in the keys."""
     registers = bytes(hyperloglog.REGISTERS)
     dense = False
     for key in (destination, *sources):
@@ -116,7 +116,7 @@ def pfmerge(db: Database, destination: bytes, *sources: bytes) -> Status:
 
 @command("PFDEBUG subcommand key", WRITE | DENYOOM | ADMIN, since="2.8.9")
 def pfdebug(db: Database, subcommand: bytes, key: bytes) -> list[int] | Status | bytes | int:
-    """GETREG: all registers; DECODE: the runs of a sparse value; ENCODING; TODENSE.  O(1)."""
+    """Show the registers (GETREG), sparse runs (DECODE) or ENCODING of a value, or convert it (TODENSE).  O(1)."""
     data = _write(db, key)
     if data is None:
         raise RedisError("ERR The specified key does not exist")
@@ -144,8 +144,7 @@ STANDARD_ERROR = 1.04 / 128  # 128 is the root of 16384
 
 @command("PFSELFTEST", ADMIN, since="2.8.9")
 def pfselftest(db: Database) -> Status:
-    """Whether registers keep what is put into them, both encodings agree, and estimates err no more than they may.
-    O(N) in the elements of the test."""
+    """Test the packing of registers, the agreement of both encodings, and the error bound.  O(N) in the test data."""
     random = Random(db.engine.random.getrandbits(64))
     registers = bytes(random.randrange(64) for _ in range(hyperloglog.REGISTERS))
     if hyperloglog.unpack(hyperloglog.pack(registers)) != registers:

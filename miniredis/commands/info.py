@@ -1,11 +1,10 @@
 """INFO: everything a server knows about itself, as `name:value` lines in sections.
 
-Monitoring tools read these lines, so names and order are Redis's.  Values are honest: what has no meaning here (an
-allocator's arenas, replicas, clusters) is 0, and what we measure otherwise is said where it is measured: memory in
-`eviction.py`, durations in `stats.py`.
+Monitoring tools read these lines, so names and order are Redis's.  A field that has no meaning here (an allocator's
+arenas, replicas, clusters) is 0.  Some values are measured differently than in Redis: see `eviction.py` for memory and
+`stats.py` for durations.
 
-A section is a function that yields fields; the table at the end says which belong to the default, `all`, and
-`everything`.
+A section is a function that yields fields.  SECTIONS lists all of them, and DEFAULT those that a plain INFO shows.
 
 Source: Redis 7.2 `server.c`, genRedisInfoString.
 """
@@ -30,7 +29,7 @@ Fields = Iterator[tuple[str, Any]]
 
 @command("INFO [section [section ...]]", LOADING | STALE, group="server")
 def info(session: Session, *sections: bytes) -> Verbatim:
-    """Sections of figures: the usual ones, those named, `all` or `everything`.  O(1)."""
+    """Report the server's figures: the default sections, the named ones, `all` or `everything`.  O(1)."""
     wanted = {word.decode("latin-1").lower() for word in sections} or {"default"}
     if "default" in wanted:
         wanted |= DEFAULT
@@ -44,7 +43,7 @@ def info(session: Session, *sections: bytes) -> Verbatim:
 
 
 def human(size: int) -> str:
-    """`size` as people write it: 100B, 1.50K, 2.00M."""
+    """Format a size for people to read: 100B, 1.50K, 2.00M."""
     if size < 1024:
         return f"{size}B"
     power = min((size.bit_length() - 1) // 10, len(HUMAN_UNITS))
@@ -85,7 +84,7 @@ def server(engine: Engine) -> Fields:
 
 
 def listeners(settings: Any) -> Fields:
-    """Where the server accepts connections.  Each way has a number of its own: TCP 0, Unix sockets 1, TLS 2."""
+    """Yield the addresses on which the server listens.  Each kind has a fixed number: TCP 0, Unix socket 1, TLS 2."""
     hosts = "".join(f",bind={host}" for host in settings.bind)
     if settings.port and hosts:
         yield "listener0", f"name=tcp{hosts},port={settings.port}"
@@ -114,6 +113,7 @@ def memory(engine: Engine) -> Fields:
     use = memory_use(engine)
     limit, system = engine.settings.maxmemory, engine.host.facts.system_memory
     scripts = vars(engine).get("scripts")
+    # The size of the data is an estimate.  The size of the process comes from the operating system.
     yield "used_memory", use.data
     yield "used_memory_human", human(use.data)
     yield "used_memory_rss", use.resident
@@ -130,6 +130,7 @@ def memory(engine: Engine) -> Fields:
     yield "allocator_resident", use.resident
     yield "total_system_memory", system
     yield "total_system_memory_human", human(system)
+    # Scripts and functions are counted apart from the data.
     yield "used_memory_lua", use.lua
     yield "used_memory_vm_eval", use.lua
     yield "used_memory_lua_human", human(use.lua)
@@ -146,6 +147,7 @@ def memory(engine: Engine) -> Fields:
     yield "maxmemory", limit
     yield "maxmemory_human", human(limit)
     yield "maxmemory_policy", engine.settings.maxmemory_policy
+    # Python's allocator reports nothing and there are no replicas, so most of the rest is constant.
     yield "allocator_frag_ratio", "1.00"
     yield "allocator_frag_bytes", 0
     yield "allocator_rss_ratio", "1.00"
@@ -174,12 +176,14 @@ def persistence(engine: Engine) -> Fields:
     done, total = (state.child_keys_done, state.child_keys_total) if state.child is not None else (0, 0)
     yield "loading", int(engine.loading)
     yield "async_loading", 0
+    # One child at a time writes a snapshot or rewrites the log, so both share the fields for progress.
     yield "current_cow_peak", 0
     yield "current_cow_size", 0
     yield "current_cow_size_age", 0
     yield "current_fork_perc", f"{100 * done / total if total else 0:.2f}"
     yield "current_save_keys_processed", done
     yield "current_save_keys_total", total
+    # Snapshots.
     yield "rdb_changes_since_last_save", engine.dirty
     yield "rdb_bgsave_in_progress", int(saving)
     yield "rdb_last_save_time", state.last_save_ms // 1000
@@ -190,6 +194,7 @@ def persistence(engine: Engine) -> Fields:
     yield "rdb_last_cow_size", 0
     yield "rdb_last_load_keys_expired", state.keys_expired
     yield "rdb_last_load_keys_loaded", state.keys_loaded
+    # The append-only file.
     yield "aof_enabled", int(engine.settings.appendonly)
     yield "aof_rewrite_in_progress", int(rewriting)
     yield "aof_rewrite_scheduled", int(state.rewrite_scheduled)
@@ -202,6 +207,7 @@ def persistence(engine: Engine) -> Fields:
     yield "aof_last_cow_size", 0
     yield "module_fork_in_progress", 0
     yield "module_fork_last_cow_size", 0
+    # As in Redis, the remaining fields appear only while they apply.
     if engine.settings.appendonly:
         yield "aof_current_size", state.log_size
         yield "aof_base_size", state.log_base_size
@@ -222,6 +228,7 @@ def persistence(engine: Engine) -> Fields:
 
 def stats(engine: Engine) -> Fields:
     counted, pubsub, rates = engine.stats, engine.pubsub, engine.rates
+    # Connections and traffic.  There are no replicas, so their fields are 0.
     yield "total_connections_received", counted.connections_received
     yield "total_commands_processed", counted.calls
     yield "instantaneous_ops_per_sec", round(rates.commands)
@@ -237,6 +244,7 @@ def stats(engine: Engine) -> Fields:
     yield "sync_full", 0
     yield "sync_partial_ok", 0
     yield "sync_partial_err", 0
+    # Expiry, eviction and look-ups.
     yield "expired_keys", engine.expired_keys
     yield "expired_stale_perc", f"{counted.expired_stale_percent:.2f}"
     yield "expired_time_cap_reached_count", counted.expired_time_cap_reached
@@ -247,6 +255,7 @@ def stats(engine: Engine) -> Fields:
     yield "current_eviction_exceeded_time", 0
     yield "keyspace_hits", engine.keyspace_hits
     yield "keyspace_misses", engine.keyspace_misses
+    # Subscriptions, forks and client tracking.
     yield "pubsub_channels", len(pubsub.channels)
     yield "pubsub_patterns", len(pubsub.patterns)
     yield "pubsubshard_channels", len(pubsub.shard_channels)
@@ -257,6 +266,7 @@ def stats(engine: Engine) -> Fields:
     yield "tracking_total_keys", len(engine.tracking.readers)
     yield "tracking_total_items", sum(map(len, engine.tracking.keys_of.values()))
     yield "tracking_total_prefixes", len(engine.tracking.listeners)
+    # Errors, socket calls, the event loop and denied requests.
     yield "unexpected_error_replies", counted.unexpected_errors
     yield "total_error_replies", counted.error_replies
     yield "dump_payload_sanitizations", 0
@@ -278,7 +288,7 @@ NOT_HERE = (
     "migrate_cached_sockets", "slave_expires_tracked_keys", "active_defrag_hits", "active_defrag_misses",
     "active_defrag_key_hits", "active_defrag_key_misses", "total_active_defrag_time", "current_active_defrag_time",
 )  # fmt: skip
-"""Figures of what this server does not do."""
+"""The fields for features that this server lacks.  They are always 0."""
 
 
 def replication(engine: Engine) -> Fields:
@@ -326,7 +336,7 @@ def errorstats(engine: Engine) -> Fields:
 
 
 UNSAFE = str.maketrans("#:\n\r", "____")
-"""A name with these in it would not be read back from its line."""
+"""The characters that would break the parsing of a line if they were in a name."""
 
 
 def latencystats(engine: Engine) -> Fields:
@@ -356,7 +366,7 @@ def keyspace(engine: Engine) -> Fields:
 
 
 def average_ttl_ms(database: Any) -> int:
-    """The mean time left to a few of the keys that have one, as Redis samples it too."""
+    """Estimate the mean time to live from a sample of the keys that expire.  Redis also takes a sample."""
     now_ms, expires = database.engine.now_ms, database.expires
     if not expires:
         return 0

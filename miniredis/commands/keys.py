@@ -1,7 +1,7 @@
-"""Keys: what can be asked of a key and done to it whatever it holds.
+"""Keys: the commands that work on a key of any type.
 
-Times to live are kept as the moment they end, and written down so (EXPIRE becomes PEXPIREAT): a log replayed tomorrow
-must not start every countdown anew.
+A time to live is stored and logged as the moment at which it ends (EXPIRE becomes PEXPIREAT).  Otherwise a replay of
+the log would restart every countdown.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ SHARED_REFERENCES = 2**31 - 1
 
 @command("DEL key [key ...]", WRITE)
 def del_(db: Database, *keys: bytes) -> int:
-    """Remove keys; how many there were.  O(N) in the keys."""
+    """Remove keys, and return how many existed.  O(N) in the keys."""
     removed = 0
     for key in keys:
         if db.peek(key) is not None:
@@ -38,31 +38,31 @@ def del_(db: Database, *keys: bytes) -> int:
 
 @command("UNLINK key [key ...]", WRITE | FAST, since="4.0.0")
 def unlink(db: Database, *keys: bytes) -> int:
-    """Remove keys; where Redis frees large values in another thread, the collector does here.  O(1) for each key."""
+    """Remove keys like DEL.  Redis frees large values in another thread, but this server does not.  O(1) for each key."""
     return del_(db, *keys)
 
 
 @command("EXISTS key [key ...]", READONLY | FAST)
 def exists(db: Database, *keys: bytes) -> int:
-    """How many of the keys exist, one named twice counted twice.  O(N) in the keys."""
+    """Return how many of the keys exist.  A key that is named twice counts twice.  O(N) in the keys."""
     return sum(db.exists(key) for key in keys)
 
 
 @command("TOUCH key [key ...]", READONLY | FAST, since="3.2.1")
 def touch(db: Database, *keys: bytes) -> int:
-    """Mark keys as used now; how many there are.  O(N) in the keys."""
+    """Mark keys as used now, and return how many exist.  O(N) in the keys."""
     return sum(db.find(key) is not None for key in keys)
 
 
 @command("TYPE key", READONLY | FAST)
 def type_(db: Database, key: bytes) -> Status:
-    """The kind of value: string, list, set, zset, hash, stream, or none.  O(1)."""
+    """Return the kind of value: string, list, set, zset, hash, stream, or none.  O(1)."""
     return Status(TYPES[type(db.values[key])] if db.exists(key) else "none")
 
 
 @command("KEYS pattern", READONLY)
 def keys(db: Database, pattern: bytes) -> list[bytes]:
-    """All keys that match a glob pattern.  O(N) in the keys of the database: SCAN is kinder."""
+    """List every key that matches a glob pattern.  Unlike SCAN, this can hold up other clients.  O(N) in all keys."""
     everything = pattern == b"*"
     found = [key for key in list(db.values) if everything or matches(pattern, key)]
     return [key for key in found if not db.peek_expired(key)] if db.expires else found
@@ -70,7 +70,7 @@ def keys(db: Database, pattern: bytes) -> list[bytes]:
 
 @command("SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]", READONLY | TOUCHES_ARBITRARY_KEYS, since="2.8.0")
 def scan(db: Database, cursor: bytes, *words: bytes) -> list[object]:
-    """Some of the keys, and the cursor to go on with.  O(1) for each call, O(N) for all of them."""
+    """Return the next cursor (0 at the end) and some of the keys.  O(1) a call, O(N) for a whole scan."""
     at = scanning.parse_cursor(cursor)
     options = scanning.parse_options(words, with_type=True)
     at, names = scanning.scan_buckets(db.scan, at, options.count)
@@ -84,7 +84,7 @@ def scan(db: Database, cursor: bytes, *words: bytes) -> list[object]:
 
 @command("RANDOMKEY", READONLY | TOUCHES_ARBITRARY_KEYS)
 def randomkey(db: Database) -> bytes | None:
-    """Some key.  O(1)."""
+    """Pick a key at random.  O(1)."""
     while db.values:
         key = db.random_key()
         if db.peek(key) is not None:
@@ -96,14 +96,14 @@ def randomkey(db: Database) -> bytes | None:
 
 @command("RENAME key newkey", WRITE)
 def rename(db: Database, key: bytes, newkey: bytes) -> Status:
-    """Give a key another name, and whatever had that name is gone.  O(1)."""
+    """Give a key another name.  A key that already has this name is removed.  O(1)."""
     _rename(db, key, newkey)
     return OK
 
 
 @command("RENAMENX key newkey", WRITE | FAST)
 def renamenx(db: Database, key: bytes, newkey: bytes) -> int:
-    """Rename where the new name is free; 1 when it was done.  O(1)."""
+    """Rename a key if the new name is free.  Return 1 if it was renamed.  O(1)."""
     return _rename(db, key, newkey, only_if_free=True)
 
 
@@ -129,7 +129,7 @@ def _rename(db: Database, key: bytes, newkey: bytes, *, only_if_free: bool = Fal
 
 @command("COPY source destination [DB destination-db] [REPLACE]", WRITE | DENYOOM, since="6.2.0")
 def copy(db: Database, source: bytes, destination: bytes, *options: bytes) -> int:
-    """Copy a key with its time to live; 1 when it was done.  O(N) in the elements of the value."""
+    """Copy a key with its time to live.  Return 1 if it was copied.  O(N) in the elements of the value."""
     target, replace = db, False
     remaining = iter(options)
     for option in remaining:
@@ -156,7 +156,7 @@ def copy(db: Database, source: bytes, destination: bytes, *options: bytes) -> in
 
 @command("MOVE key db", WRITE | FAST)
 def move(db: Database, key: bytes, index: bytes) -> int:
-    """Put a key into another database, where that name must be free; 1 when it was done.  O(1)."""
+    """Put a key into another database if its name is free there.  Return 1 if it was moved.  O(1)."""
     target = _database(db, integer(index))
     if target is db:
         raise RedisError("ERR source and destination objects are the same")
@@ -185,25 +185,25 @@ def _database(db: Database, index: int) -> Database:
 
 @command("EXPIRE key seconds [NX | XX | GT | LT]", WRITE | FAST)
 def expire(db: Database, key: bytes, seconds: bytes, *options: bytes) -> int:
-    """Let a key live so many seconds; 1 when it was set.  O(1)."""
+    """Make a key expire after a number of seconds.  Return 1 if the time was set.  O(1)."""
     return _expire(db, "expire", key, seconds, 1000, db.now_ms, options)
 
 
 @command("PEXPIRE key milliseconds [NX | XX | GT | LT]", WRITE | FAST, since="2.6.0")
 def pexpire(db: Database, key: bytes, milliseconds: bytes, *options: bytes) -> int:
-    """Let a key live so many milliseconds; 1 when it was set.  O(1)."""
+    """Make a key expire after a number of milliseconds.  Return 1 if the time was set.  O(1)."""
     return _expire(db, "pexpire", key, milliseconds, 1, db.now_ms, options)
 
 
 @command("EXPIREAT key unix-time-seconds [NX | XX | GT | LT]", WRITE | FAST, since="1.2.0")
 def expireat(db: Database, key: bytes, at: bytes, *options: bytes) -> int:
-    """Let a key live until a second since 1970; 1 when it was set.  O(1)."""
+    """Make a key expire at a time given in seconds since 1970.  Return 1 if the time was set.  O(1)."""
     return _expire(db, "expireat", key, at, 1000, 0, options)
 
 
 @command("PEXPIREAT key unix-time-milliseconds [NX | XX | GT | LT]", WRITE | FAST, since="2.6.0")
 def pexpireat(db: Database, key: bytes, at: bytes, *options: bytes) -> int:
-    """Let a key live until a millisecond since 1970; 1 when it was set.  O(1)."""
+    """Make a key expire at a time given in milliseconds since 1970.  Return 1 if the time was set.  O(1)."""
     return _expire(db, "pexpireat", key, at, 1, 0, options)
 
 
@@ -218,6 +218,7 @@ def _expire(
     if db.find_to_write(key) is None:
         return 0
     current = db.expires_at(key)
+    # Do nothing if a condition fails.  For GT and LT, a key without an expiry has an infinite time to live.
     if (
         (b"NX" in conditions and current is not None)
         or (b"XX" in conditions and current is None)
@@ -247,7 +248,7 @@ NO_KEY, NO_EXPIRY = -2, -1
 
 
 def _expiry(db: Database, key: bytes) -> int:
-    """When `key` expires in ms since 1970, or NO_KEY, or NO_EXPIRY."""
+    """Return when `key` expires in ms since 1970, or NO_KEY, or NO_EXPIRY."""
     if not db.exists(key):
         return NO_KEY
     at_ms = db.expires_at(key)
@@ -256,34 +257,34 @@ def _expiry(db: Database, key: bytes) -> int:
 
 @command("TTL key", READONLY | FAST)
 def ttl(db: Database, key: bytes) -> int:
-    """Seconds the key has to live, rounded; -1 for ever, -2 no such key.  O(1)."""
+    """Return the seconds that a key has left, rounded: -1 if it never expires, -2 if it does not exist.  O(1)."""
     at_ms = _expiry(db, key)
     return at_ms if at_ms < 0 else (max(at_ms - db.now_ms, 0) + 500) // 1000
 
 
 @command("PTTL key", READONLY | FAST, since="2.6.0")
 def pttl(db: Database, key: bytes) -> int:
-    """Milliseconds the key has to live; -1 for ever, -2 no such key.  O(1)."""
+    """Return the milliseconds that a key has left: -1 if it never expires, -2 if it does not exist.  O(1)."""
     at_ms = _expiry(db, key)
     return at_ms if at_ms < 0 else max(at_ms - db.now_ms, 0)
 
 
 @command("EXPIRETIME key", READONLY | FAST, since="7.0.0")
 def expiretime(db: Database, key: bytes) -> int:
-    """The second since 1970 at which the key expires, rounded; -1 never, -2 no such key.  O(1)."""
+    """Return when a key expires, in rounded seconds since 1970: -1 if never, -2 if it does not exist.  O(1)."""
     at_ms = _expiry(db, key)
     return at_ms if at_ms < 0 else (at_ms + 500) // 1000
 
 
 @command("PEXPIRETIME key", READONLY | FAST, since="7.0.0")
 def pexpiretime(db: Database, key: bytes) -> int:
-    """The millisecond since 1970 at which the key expires; -1 never, -2 no such key.  O(1)."""
+    """Return when a key expires, in milliseconds since 1970: -1 if never, -2 if it does not exist.  O(1)."""
     return _expiry(db, key)
 
 
 @command("PERSIST key", WRITE | FAST, since="2.2.0")
 def persist(db: Database, key: bytes) -> int:
-    """Let a key live for ever; 1 when it had a time to live.  O(1)."""
+    """Keep a key from expiring.  Return 1 if it had a time to live.  O(1)."""
     if db.find_to_write(key) is None or not db.persist(key):
         return 0
     db.changed(key, "persist")
@@ -295,14 +296,14 @@ def persist(db: Database, key: bytes) -> int:
 
 @command("OBJECT ENCODING key", READONLY, since="2.2.3")
 def object_encoding(db: Database, key: bytes) -> bytes | None:
-    """How Redis would store the value.  O(1)."""
+    """Name the encoding in which Redis would store the value.  O(1)."""
     value = db.inspect(key)
     return None if value is None else encoding(value).encode()
 
 
 @command("OBJECT REFCOUNT key", READONLY, since="2.2.3")
 def object_refcount(db: Database, key: bytes) -> int | None:
-    """How many share the value: Redis shares small integers.  O(1)."""
+    """Return how many references Redis would report for the value.  Redis shares small integers.  O(1)."""
     value = db.inspect(key)
     if value is None:
         return None
@@ -314,7 +315,7 @@ def object_refcount(db: Database, key: bytes) -> int | None:
 
 @command("OBJECT IDLETIME key", READONLY, since="2.2.3")
 def object_idletime(db: Database, key: bytes) -> int | None:
-    """Seconds since the key was last used.  O(1)."""
+    """Return the seconds since the key was last used.  O(1)."""
     if db.inspect(key) is None:
         return None
     if db.engine.eviction.frequency:
@@ -327,7 +328,7 @@ def object_idletime(db: Database, key: bytes) -> int | None:
 
 @command("OBJECT FREQ key", READONLY, since="4.0.0")
 def object_freq(db: Database, key: bytes) -> int | None:
-    """The logarithmic counter of the key's uses, decayed by time.  O(1)."""
+    """Return the counter of the key's uses, which grows logarithmically and decays with time.  O(1)."""
     if db.inspect(key) is None:
         return None
     if not db.engine.eviction.frequency:

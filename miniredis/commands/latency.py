@@ -1,4 +1,4 @@
-"""LATENCY: what made clients wait.  What is kept stands in `miniredis/latency.py` and, per command, `stats.py`.
+"""LATENCY: the events that made clients wait.  `../latency.py` keeps the samples, and `stats.py` the command durations.
 
 Source: Redis 7.2 `latency.c`.
 """
@@ -23,27 +23,27 @@ ADMINISTRATION = ADMIN | NOSCRIPT | LOADING | STALE
 
 @command("LATENCY LATEST", ADMINISTRATION, since="2.8.13", group="server")
 def latency_latest(session: Session) -> list[Any]:
-    """The newest sample of each event: name, second, milliseconds, and the worst there ever was.  O(1)."""
+    """Return each event's name, its newest sample (time, milliseconds), and its worst duration so far.  O(1)."""
     events = session.engine.latency.events
     return [[name, *series.samples[-1], series.worst_ms] for name, series in events.items()]
 
 
 @command("LATENCY HISTORY event", ADMINISTRATION, since="2.8.13", group="server")
 def latency_history(session: Session, event: bytes) -> list[Any]:
-    """The samples of one event, oldest first: second and milliseconds.  O(1)."""
+    """Return the samples of one event, oldest first, as pairs of time and milliseconds.  O(1)."""
     series = session.engine.latency.events.get(event.decode("latin-1"))
     return [] if series is None else [list(sample) for sample in series.samples]
 
 
 @command("LATENCY RESET [event [event ...]]", ADMINISTRATION, since="2.8.13", group="server")
 def latency_reset(session: Session, *events: bytes) -> int:
-    """Forget the samples of these events, or of all; how many events were known.  O(1)."""
+    """Forget the samples of the named events, or of all.  Return how many events had samples.  O(1)."""
     return session.engine.latency.reset([event.decode("latin-1") for event in events])
 
 
 @command("LATENCY GRAPH event", ADMINISTRATION, since="2.8.13", group="server")
 def latency_graph(session: Session, event: bytes) -> Verbatim:
-    """A picture of the samples of one event.  O(1)."""
+    """Draw the samples of one event.  O(1)."""
     name = event.decode("latin-1")
     if name not in session.engine.latency.events:
         raise RedisError(f"ERR No samples available for event '{name}'")
@@ -52,7 +52,7 @@ def latency_graph(session: Session, event: bytes) -> Verbatim:
 
 @command("LATENCY DOCTOR", ADMINISTRATION, since="2.8.13", group="server")
 def latency_doctor(session: Session) -> Verbatim:
-    """What the samples say, in words.  O(1)."""
+    """Explain the samples in words.  O(1)."""
     engine = session.engine
     if not engine.settings.latency_monitor_threshold:
         return Verbatim(
@@ -68,25 +68,24 @@ def latency_doctor(session: Session) -> Verbatim:
         spread = sum(abs(value - mean) for value in values) / len(values)
         lines.append(
             f"{number}. {name}: {len(values)} spikes (average {mean:.0f} ms, mean deviation {spread:.0f} ms, "
-            f"worst of all times {series.worst_ms} ms). {ADVICE.get(name.partition('-')[0], '')}".rstrip()
+            f"worst so far {series.worst_ms} ms). {ADVICE.get(name.partition('-')[0], '')}".rstrip()
         )
     return Verbatim("\n".join(lines) + "\n")
 
 
 ADVICE = {
-    "command": "SLOWLOG GET tells which commands; those that are not O(1) are best sent in smaller portions.",
+    "command": "SLOWLOG GET shows the slow commands. Split those that are not O(1) into smaller requests.",
     "fast": "Even quick commands waited: the machine is busy, or it swaps.",
     "fork": "A fork copies page tables: its time grows with the memory in use.",
     "aof": "The disk is slow for this append-only file; `appendfsync everysec` or `no` asks less of it.",
-    "expire": "Many keys expire in the same moment; a little chance in their times to live spreads them.",
+    "expire": "Many keys expire at the same moment. Add a small random amount to their times to live.",
     "eviction": "Memory is full, and every write has to make room first.",
 }
 
 
 @command("LATENCY HISTOGRAM [command [command ...]]", ADMINISTRATION, since="7.0.0", group="server")
 def latency_histogram(session: Session, *names: bytes) -> dict[bytes, Any]:
-    """For commands that were called: how many calls took at most 1, 2, 4, 8, 16, 33... microseconds.  O(N) in the
-    commands."""
+    """Return how many calls of each command took at most 1, 2, 4, 8, 16, 33... microseconds.  O(N) in the commands."""
     engine = session.engine
     if not engine.settings.latency_tracking:
         return {}
@@ -114,11 +113,11 @@ def _named(commands: CommandTable, names: tuple[bytes, ...]) -> list[Command]:
 
 
 BOUNDS_US = [highest_equivalent_ns(1 << power) // 1000 for power in range(10, 30)] + [(1 << 30) // 1000]
-"""1, 2, 4, 8, 16, 33, 66, 132...: powers of two in nanoseconds, shown in microseconds.  The last bound has no end."""
+"""1, 2, 4, 8, 16, 33, 66, 132...: powers of two in nanoseconds, shown in microseconds.  The last bucket is unbounded."""
 
 
 def cumulative(counters: CommandStats) -> dict[int, int]:
-    """Calls that took up to each of the bounds, where there are any more than up to the one before."""
+    """Return how many calls took at most each bound.  A bound that adds no calls is left out."""
     buckets: dict[int, int] = {}
     total = 0
     for duration in sorted(counters):

@@ -1,7 +1,7 @@
 """Lists: quick at both ends, and the place where clients wait for work.
 
-The blocking commands are the plain ones and a `Wait`: a command that finds nothing says what it waits for, and is run
-again when that appears (blocking.py).  They are written down as the pop that happened: the log must not wait.
+A blocking command is a plain one that returns a `Wait` if it finds nothing.  It is run again when one of its keys
+appears (blocking.py).  It is logged as the pop that happened, because a replay of the log must never block.
 """
 
 from __future__ import annotations
@@ -23,12 +23,12 @@ if TYPE_CHECKING:
 
 LEFT, RIGHT = b"LEFT", b"RIGHT"
 EVENTS = {(LEFT, "push"): "lpush", (RIGHT, "push"): "rpush", (LEFT, "pop"): "lpop", (RIGHT, "pop"): "rpop"}
-LONG = 1 << 15  # elements that no `list-max-listpack-size` lets into one listpack
+LONG = 1 << 15  # this many elements never fit into one listpack, whatever `list-max-listpack-size` is
 MUST_BE_POSITIVE = "ERR value is out of range, must be positive"
 
 
 def side(text: bytes) -> bytes:
-    """LEFT or RIGHT.  Raises SyntaxFault."""
+    """Parse a word into LEFT or RIGHT.  Raises SyntaxFault."""
     word = text.upper()
     if word == LEFT:
         return LEFT
@@ -55,31 +55,31 @@ def _push(db: Database, key: bytes, elements: tuple[bytes, ...], where: bytes) -
 
 @command("LPUSH key element [element ...]", WRITE | DENYOOM | FAST)
 def lpush(db: Database, key: bytes, *elements: bytes) -> int:
-    """Put elements at the head, one after the other; the new length.  O(1) for each."""
+    """Put elements at the head, one after the other, and return the new length.  O(1) for each."""
     return _push(db, key, elements, LEFT)
 
 
 @command("RPUSH key element [element ...]", WRITE | DENYOOM | FAST)
 def rpush(db: Database, key: bytes, *elements: bytes) -> int:
-    """Put elements at the tail; the new length.  O(1) for each."""
+    """Put elements at the tail, and return the new length.  O(1) for each."""
     return _push(db, key, elements, RIGHT)
 
 
 @command("LPUSHX key element [element ...]", WRITE | DENYOOM | FAST, since="2.2.0")
 def lpushx(db: Database, key: bytes, *elements: bytes) -> int:
-    """LPUSH where there is a list already.  O(1) for each."""
+    """Push like LPUSH, but only if the list exists.  O(1) for each."""
     return 0 if db.write(key, List) is None else _push(db, key, elements, LEFT)
 
 
 @command("RPUSHX key element [element ...]", WRITE | DENYOOM | FAST, since="2.2.0")
 def rpushx(db: Database, key: bytes, *elements: bytes) -> int:
-    """RPUSH where there is a list already.  O(1) for each."""
+    """Push like RPUSH, but only if the list exists.  O(1) for each."""
     return 0 if db.write(key, List) is None else _push(db, key, elements, RIGHT)
 
 
 @command("LINSERT key <BEFORE | AFTER> pivot element", WRITE | DENYOOM, since="2.2.0")
 def linsert(db: Database, key: bytes, where: bytes, pivot: bytes, element: bytes) -> int:
-    """Put an element beside the first that equals `pivot`; the new length, -1 without a pivot.  O(N) to find it."""
+    """Put an element beside the first `pivot`.  Return the new length, or -1 if there is no pivot.  O(N) to find it."""
     word = where.upper()
     if word not in (b"BEFORE", b"AFTER"):
         raise SyntaxFault
@@ -100,7 +100,7 @@ def linsert(db: Database, key: bytes, where: bytes, pivot: bytes, element: bytes
 
 
 def take(db: Database, key: bytes, stored: List, where: bytes, count: int) -> list[bytes]:
-    """Pop up to `count` elements, tell so, and remove an empty list."""
+    """Pop and return up to `count` elements.  Report the change, and remove the list if it is now empty."""
     count = min(count, len(stored))
     pop = stored.popleft if where is LEFT else stored.pop
     taken = [pop() for _ in range(count)]
@@ -146,7 +146,7 @@ def rpop(db: Database, key: bytes, *count: bytes) -> Any:
 
 
 def _first_list(db: Database, keys: Sequence[bytes]) -> tuple[bytes, List] | None:
-    """The first of `keys` that holds a list.  Raises WrongType at one that holds something else."""
+    """Return (key, list) for the first of `keys` that exists, or None.  Raises WrongType if it is not a list."""
     for key in keys:
         stored = db.write(key, List)
         if stored is not None:
@@ -167,18 +167,18 @@ def _pop_or_wait(db: Database, arguments: tuple[bytes, ...], where: bytes) -> An
 
 @command("BLPOP key [key ...] timeout", WRITE | BLOCKING, since="2.0.0")
 def blpop(db: Database, *arguments: bytes) -> Any:
-    """Take the head of the first list that is there, or wait for one; [key, element].  O(N) in the keys."""
+    """Take the head of the first list that exists, or wait for one.  Return [key, element].  O(N) in the keys."""
     return _pop_or_wait(db, arguments, LEFT)
 
 
 @command("BRPOP key [key ...] timeout", WRITE | BLOCKING, since="2.0.0")
 def brpop(db: Database, *arguments: bytes) -> Any:
-    """Take the tail of the first list that is there, or wait for one; [key, element].  O(N) in the keys."""
+    """Take the tail of the first list that exists, or wait for one.  Return [key, element].  O(N) in the keys."""
     return _pop_or_wait(db, arguments, RIGHT)
 
 
 def _parse_mpop(words: Sequence[bytes]) -> tuple[Sequence[bytes], bytes, int]:
-    """`numkeys key ... LEFT|RIGHT [COUNT n]`: keys, side, count."""
+    """Parse `numkeys key ... LEFT|RIGHT [COUNT n]` into (keys, side, count)."""
     numkeys = integer_between(words[0], 1, INT64_MAX, "ERR numkeys should be greater than 0")
     if numkeys + 1 >= len(words):
         raise SyntaxFault
@@ -203,7 +203,7 @@ def _mpop(db: Database, keys: Sequence[bytes], where: bytes, count: int) -> Any:
 
 @command("LMPOP numkeys key [key ...] <LEFT | RIGHT> [COUNT count]", WRITE, since="7.0.0", keys=counted_keys(1))
 def lmpop(db: Database, *words: bytes) -> Any:
-    """Take elements from the first list that is there; [key, elements].  O(N+M) in keys and elements."""
+    """Take elements from the first list that exists.  Return [key, elements].  O(N+M) in keys and elements."""
     keys, where, count = _parse_mpop(words)
     reply = _mpop(db, keys, where, count)
     return NULL_ARRAY if reply is None else reply
@@ -216,7 +216,7 @@ def lmpop(db: Database, *words: bytes) -> Any:
     keys=counted_keys(2),
 )
 def blmpop(db: Database, timeout: bytes, *words: bytes) -> Any:
-    """LMPOP that waits where nothing is there.  O(N+M) in keys and elements."""
+    """Take elements like LMPOP, but wait if none of the lists exists.  O(N+M) in keys and elements."""
     until_ms = timeout_ms(timeout, db.now_ms)
     keys, where, count = _parse_mpop(words)
     reply = _mpop(db, keys, where, count)
@@ -250,13 +250,13 @@ def _move(db: Database, source: bytes, destination: bytes, take_from: bytes, put
 
 @command("LMOVE source destination <LEFT | RIGHT> <LEFT | RIGHT>", WRITE | DENYOOM, since="6.2.0")
 def lmove(db: Database, source: bytes, destination: bytes, take_from: bytes, put_to: bytes) -> bytes | None:
-    """Move an element from an end of one list to an end of another; the element.  O(1)."""
+    """Move an element from an end of one list to an end of another, and return it.  O(1)."""
     return _move(db, source, destination, side(take_from), side(put_to))
 
 
 @command("RPOPLPUSH source destination", WRITE | DENYOOM, since="1.2.0")
 def rpoplpush(db: Database, source: bytes, destination: bytes) -> bytes | None:
-    """Move the tail of one list to the head of another; the element.  O(1)."""
+    """Move the tail of one list to the head of another, and return that element.  O(1)."""
     return _move(db, source, destination, RIGHT, LEFT)
 
 
@@ -277,13 +277,13 @@ def _move_or_wait(
     since="6.2.0",
 )
 def blmove(db: Database, source: bytes, destination: bytes, take_from: bytes, put_to: bytes, timeout: bytes) -> Any:
-    """LMOVE that waits for the source.  O(1)."""
+    """Move an element like LMOVE, but wait if the source is empty.  O(1)."""
     return _move_or_wait(db, source, destination, side(take_from), side(put_to), timeout)
 
 
 @command("BRPOPLPUSH source destination timeout", WRITE | DENYOOM | BLOCKING, since="2.2.0")
 def brpoplpush(db: Database, source: bytes, destination: bytes, timeout: bytes) -> Any:
-    """RPOPLPUSH that waits for the source.  O(1)."""
+    """Move an element like RPOPLPUSH, but wait if the source is empty.  O(1)."""
     until_ms = timeout_ms(timeout, db.now_ms)
     element = _move(db, source, destination, RIGHT, LEFT)
     if element is None:
@@ -292,19 +292,19 @@ def brpoplpush(db: Database, source: bytes, destination: bytes, timeout: bytes) 
     return element
 
 
-# -- looking ------------------------------------------------------------------------------------------------------
+# -- reading ------------------------------------------------------------------------------------------------------
 
 
 @command("LLEN key", READONLY | FAST)
 def llen(db: Database, key: bytes) -> int:
-    """The length of a list, 0 when there is none.  O(1)."""
+    """Count the elements.  A list that does not exist has 0.  O(1)."""
     stored = db.read(key, List)
     return 0 if stored is None else len(stored)
 
 
 @command("LINDEX key index", READONLY)
 def lindex(db: Database, key: bytes, index: bytes) -> bytes | None:
-    """The element at a position, negative ones counted from the tail.  O(N/64) to the position."""
+    """Return the element at a position.  Negative positions count from the tail.  O(N/64) to the position."""
     stored = db.read(key, List)
     if stored is None:
         return None
@@ -314,7 +314,7 @@ def lindex(db: Database, key: bytes, index: bytes) -> bytes | None:
 
 @command("LRANGE key start stop", READONLY)
 def lrange(db: Database, key: bytes, start: bytes, stop: bytes) -> list[bytes]:
-    """The elements from `start` to `stop`, both included.  O(S+N): to the start, and in the answer."""
+    """Return the elements from `start` to `stop`, both included.  O(S+N), S elements skipped and N returned."""
     first, last = integer(start), integer(stop)
     stored = db.read(key, List)
     if stored is None:
@@ -333,7 +333,7 @@ def lrange(db: Database, key: bytes, start: bytes, stop: bytes) -> list[bytes]:
 
 @command("LPOS key element [RANK rank] [COUNT num-matches] [MAXLEN len]", READONLY, since="6.0.6")
 def lpos(db: Database, key: bytes, element: bytes, *options: bytes) -> Any:
-    """Where an element stands; with COUNT, all places.  O(N)."""
+    """Return the position of an element, or with COUNT several positions.  O(N)."""
     rank, count, length = 1, None, 0
     for at in range(0, len(options), 2):
         name = options[at].upper()
@@ -359,6 +359,7 @@ def lpos(db: Database, key: bytes, element: bytes, *options: bytes) -> Any:
     if stored is None:
         return [] if count is not None else None
     size = len(stored)
+    # A negative RANK searches from the tail.  For MAXLEN and COUNT, 0 means no limit.
     walk = enumerate(stored) if rank > 0 else ((size - 1 - at, one) for at, one in enumerate(reversed(stored)))
     places = (at for at, one in islice(walk, length or size) if one == element)
     skipped = islice(places, abs(rank) - 1, None)
@@ -389,7 +390,7 @@ def lset(db: Database, key: bytes, index: bytes, element: bytes) -> Status:
 
 @command("LREM key count element", WRITE)
 def lrem(db: Database, key: bytes, count: bytes, element: bytes) -> int:
-    """Remove elements that equal `element`: all, or so many from the head, or (negative) from the tail.  O(N)."""
+    """Remove `count` copies of `element`: from the head if positive, from the tail if negative, all if 0.  O(N)."""
     wanted = integer(count)
     stored = db.write(key, List)
     if stored is None:

@@ -1,7 +1,8 @@
-"""MEMORY: what keys take, and what the whole takes.
+"""MEMORY: the memory use of single keys and of the whole server.
 
-C asks its allocator, and Python's does not answer.  So the data is weighed (`eviction.py`), clients and scripts are added
-up, and the size of the process comes from the operating system.  `memory_use` has all of it, for INFO too.
+Redis asks its allocator, but Python's allocator gives no such figures.  So the size of the data is estimated
+(`eviction.py`), clients and scripts are added up, and the size of the process comes from the operating system.
+`memory_use` collects these figures, also for INFO.
 """
 
 from __future__ import annotations
@@ -27,10 +28,10 @@ SESSION_BYTES = 2_000
 
 @dataclass(frozen=True, slots=True)
 class MemoryUse:
-    """Bytes, all of them.
+    """The memory use of a server.  All figures are in bytes.
 
     data       keys and values, with the tables they are in
-    tables     of `data`, per database: (table of keys, table of expiries)
+    tables     the tables' share of `data`, per database: (table of keys, table of expiries)
     resident   the whole process, the interpreter included
     """
 
@@ -46,7 +47,7 @@ class MemoryUse:
 
     @property
     def overhead(self) -> int:
-        """What is not the users' own: tables, clients, scripts."""
+        """The memory that is not user data: tables, clients, scripts and functions."""
         return self.tables_together + self.clients + self.scripts + self.functions
 
     @property
@@ -64,10 +65,10 @@ class MemoryUse:
 
 
 def memory_use(engine: Engine) -> MemoryUse:
-    """The figures of this moment."""
+    """Measure the current memory use, and update the peak."""
     data = engine.eviction.used()
     engine.peak_memory = max(engine.peak_memory, data)
-    scripts = vars(engine).get("scripts")  # None until the first script comes: nobody opens Lua by asking for its size
+    scripts = vars(engine).get("scripts")  # None before the first script; reading `engine.scripts` would start Lua
     return MemoryUse(
         data=data,
         peak=engine.peak_memory,
@@ -86,12 +87,12 @@ def memory_use(engine: Engine) -> MemoryUse:
 
 
 def bytes_of(session: Session) -> int:
-    """What one client takes: `tot-mem` in CLIENT LIST."""
+    """Return the bytes that one client uses: `tot-mem` in CLIENT LIST."""
     return SESSION_BYTES + sum(session.measure()) + queued_bytes(session)
 
 
 def queued_bytes(session: Session) -> int:
-    """The commands that wait for EXEC: `multi-mem` in CLIENT LIST."""
+    """Return the bytes of the commands that wait for EXEC: `multi-mem` in CLIENT LIST."""
     return sum(len(word) for _, request in session.transaction for word in request)
 
 
@@ -102,8 +103,7 @@ PLAIN = Flag(0)
 
 @command("MEMORY USAGE key [SAMPLES count]", READONLY, since="4.0.0", group="server")
 def memory_usage(db: Database, key: bytes, *words: bytes) -> int | None:
-    """Bytes that a key and its value take; of a collection the elements by so many samples, 0 for all.  O(N) in the
-    samples."""
+    """Estimate the bytes of a key and its value from `count` sample elements (0: all).  O(N) in the samples."""
     samples = SAMPLES
     remaining = iter(words)
     for option in remaining:
@@ -113,7 +113,7 @@ def memory_usage(db: Database, key: bytes, *words: bytes) -> int | None:
         samples = integer(text)
         if samples < 0:
             raise SyntaxFault
-    value = db.values.get(key)  # one whose time has come takes room until it is removed
+    value = db.values.get(key)  # an expired key uses memory until it is removed
     if value is None:
         return None
     return weight_of(key, value, samples) + (EXPIRY_OVERHEAD if db.expires_at(key) is not None else 0)
@@ -121,7 +121,7 @@ def memory_usage(db: Database, key: bytes, *words: bytes) -> int | None:
 
 @command("MEMORY DOCTOR", PLAIN, since="4.0.0", group="server")
 def memory_doctor(session: Session) -> Verbatim:
-    """What the figures of MEMORY STATS say, in words.  O(1)."""
+    """Explain the figures of MEMORY STATS in words.  O(1)."""
     engine = session.engine
     used, resident = engine.eviction.used(), engine.host.use().resident_bytes
     findings = []
@@ -132,25 +132,25 @@ def memory_doctor(session: Session) -> Verbatim:
     if engine.settings.maxmemory and used > engine.settings.maxmemory:
         findings.append("The data is larger than maxmemory; the policy finds nothing to evict.")
     if len(engine.sessions) and sum(session.measure()[1] for session in engine.sessions.values()) > used // 10:
-        findings.append("Clients leave a tenth of the data's size unread: see CLIENT LIST for `omem`.")
+        findings.append("Unsent replies take more than a tenth of the data's size: see `obl` in CLIENT LIST.")
     return Verbatim("\n".join(findings or ["Nothing unusual."]) + "\n")
 
 
 @command("MEMORY PURGE", PLAIN, since="4.0.0", group="server")
 def memory_purge(session: Session) -> Status:
-    """Ask the allocator to give unused pages back, which Python's does by itself.  O(1)."""
+    """Do nothing, because Python's allocator gives unused pages back by itself.  O(1)."""
     return OK
 
 
 @command("MEMORY MALLOC-STATS", PLAIN, since="4.0.0", group="server")
 def memory_malloc_stats(session: Session) -> Verbatim:
-    """The allocator's own figures, which Python's does not show.  O(1)."""
+    """Answer that Python's allocator gives no figures.  O(1)."""
     return Verbatim("Stats not supported for the current allocator")
 
 
 @command("MEMORY STATS", PLAIN, since="4.0.0", group="server")
 def memory_stats(session: Session) -> dict[str, Any]:
-    """Where the memory goes.  O(N) in the databases."""
+    """Report what the memory is used for.  O(N) in the databases."""
     engine = session.engine
     use = memory_use(engine)
     keys = sum(len(database.values) for database in engine.databases)

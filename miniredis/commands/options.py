@@ -1,6 +1,7 @@
-"""Reading the options behind a command's fixed arguments: NX, EX seconds, LIMIT offset count.
+"""Parsing the options after a command's fixed arguments: NX, EX seconds, LIMIT offset count.
 
-Each command still says itself which options exclude each other: the order in which Redis complains is part of it.
+Each command checks by itself which options exclude each other, because it must report errors in the same order as
+Redis.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ def named_options(
 ) -> Iterator[tuple[bytes, bytes]]:
     """Yield each option in `words` in upper case, with its value; the value of one of the `flags` is empty.
 
-    Raises what `unknown` makes of the first word that is no option, or whose value is missing.
+    Raises `unknown(word)` for the first word that is not an option, or whose value is missing.
     """
     remaining = iter(words)
     for word in remaining:
@@ -41,7 +42,7 @@ def named_options(
 
 
 def expiry_at_ms(db: Database, command: str, option: bytes, text: bytes) -> int:
-    """The time that `option text` means, in ms since 1970.
+    """Return the time that an option such as `EX 10` means, in ms since 1970.
 
     Raises NotAnInteger, or `invalid expire time` when it is not positive or does not fit 64 bits.
     """
@@ -62,7 +63,7 @@ def invalid_expire_time(command: str) -> RedisError:
 
 
 def counted_keys(position: int) -> Callable[[Request], Sequence[bytes]]:
-    """A key finder, for `keys=` of a command: at `position` of the request stands how many keys follow there."""
+    """Return a key finder for `keys=` of a command.  The word at `position` says how many keys follow it."""
 
     def find(request: Request) -> Sequence[bytes]:
         count = parse_integer(request[position]) if len(request) > position else None

@@ -1,7 +1,8 @@
-"""Publish and subscribe: messages to whoever listens now.
+"""Publish and subscribe: a message goes to the clients that are listening at that moment.
 
-SUBSCRIBE answers once for each channel, and unasked messages come between replies.  A RESP2 client could not tell one
-from the other, so while it is subscribed it may say little else; RESP3 marks what is pushed, and knows no such limit.
+SUBSCRIBE answers once for each channel, and messages can arrive between replies.  A RESP2 client cannot distinguish a
+message from a reply, so it may send only a few commands while it is subscribed.  RESP3 marks pushed messages and has no
+such limit.
 
 Shard channels (SSUBSCRIBE) are Redis Cluster's: a channel belongs to a slot as a key does, so a message need not go to
 every node.  On one node they are a second set of channels.
@@ -26,7 +27,7 @@ LISTENING = PUBSUB | NOSCRIPT | LOADING | STALE
 ASKING = PUBSUB | LOADING | STALE
 
 KINDS = {"": "channels", "p": "patterns", "s": "shard_channels"}
-"""What stands before `subscribe` -> the table, of the session and of the server."""
+"""For each prefix of `subscribe`, the name of its table.  The session and the server each have such a table."""
 
 
 def _subscribe(session: Session, kind: str, names: tuple[bytes, ...]) -> Any:
@@ -45,7 +46,7 @@ def _subscribe(session: Session, kind: str, names: tuple[bytes, ...]) -> Any:
 def _unsubscribe(session: Session, kind: str, names: tuple[bytes, ...]) -> Any:
     mine, all_ = getattr(session, KINDS[kind]), getattr(session.engine.pubsub, KINDS[kind])
     word = f"{kind}unsubscribe".encode()
-    leaving = names or list(mine) or [None]  # whoever listens to nothing is told about nothing, once
+    leaving = names or list(mine) or [None]  # a client without subscriptions gets one reply, with a nil channel
     for name in leaving:
         if name in mine:
             del mine[name]
@@ -56,7 +57,7 @@ def _unsubscribe(session: Session, kind: str, names: tuple[bytes, ...]) -> Any:
 
 
 def _count(session: Session, kind: str) -> int:
-    """What the client is still subscribed to: channels and patterns together, shard channels apart."""
+    """Count the client's subscriptions.  Channels and patterns count together, and shard channels separately."""
     return len(session.shard_channels) if kind == "s" else len(session.channels) + len(session.patterns)
 
 
@@ -98,25 +99,25 @@ def sunsubscribe(session: Session, *channels: bytes) -> Any:
 
 @command("PUBLISH channel message", PUBSUB | LOADING | STALE | FAST | MAY_REPLICATE, since="2.0.0")
 def publish(session: Session, channel: bytes, message: bytes) -> int:
-    """Send a message to a channel; the reply counts who got it.  O(N+M) in listeners and patterns."""
+    """Send a message to a channel, and return how many listeners got it.  O(N+M) in listeners and patterns."""
     return session.engine.pubsub.publish(channel, message)
 
 
 @command("SPUBLISH shardchannel message", PUBSUB | LOADING | STALE | FAST | MAY_REPLICATE, since="7.0.0")
 def spublish(session: Session, channel: bytes, message: bytes) -> int:
-    """Send a message to a shard channel; the reply counts who got it.  O(N) in the listeners."""
+    """Send a message to a shard channel, and return how many listeners got it.  O(N) in the listeners."""
     return session.engine.pubsub.publish_shard(channel, message)
 
 
 @command("PUBSUB CHANNELS [pattern]", ASKING, since="2.8.0")
 def pubsub_channels(session: Session, *pattern: bytes) -> list[bytes]:
-    """The channels somebody listens to.  O(N) in the channels."""
+    """List the channels that have a listener.  O(N) in the channels."""
     return _matching(session, session.engine.pubsub.channels, pattern)
 
 
 @command("PUBSUB SHARDCHANNELS [pattern]", ASKING, since="7.0.0")
 def pubsub_shardchannels(session: Session, *pattern: bytes) -> list[bytes]:
-    """The shard channels somebody listens to.  O(N) in the channels."""
+    """List the shard channels that have a listener.  O(N) in the channels."""
     return _matching(session, session.engine.pubsub.shard_channels, pattern)
 
 
@@ -128,21 +129,21 @@ def _matching(session: Session, table: dict[bytes, Any], pattern: tuple[bytes, .
 
 @command("PUBSUB NUMSUB [channel [channel ...]]", ASKING, since="2.8.0")
 def pubsub_numsub(session: Session, *channels: bytes) -> list[Any]:
-    """How many listen to each of these channels.  O(N) in the channels named."""
+    """Count the listeners of each named channel.  O(N) in the channels named."""
     table = session.engine.pubsub.channels
     return [item for channel in channels for item in (channel, len(table.get(channel, ())))]
 
 
 @command("PUBSUB SHARDNUMSUB [shardchannel [shardchannel ...]]", ASKING, since="7.0.0")
 def pubsub_shardnumsub(session: Session, *channels: bytes) -> list[Any]:
-    """How many listen to each of these shard channels.  O(N) in the channels named."""
+    """Count the listeners of each named shard channel.  O(N) in the channels named."""
     table = session.engine.pubsub.shard_channels
     return [item for channel in channels for item in (channel, len(table.get(channel, ())))]
 
 
 @command("PUBSUB NUMPAT", ASKING, since="2.8.0")
 def pubsub_numpat(session: Session) -> int:
-    """How many different patterns are listened to.  O(1)."""
+    """Count the different patterns that have a listener.  O(1)."""
     return len(session.engine.pubsub.patterns)
 
 

@@ -1,7 +1,7 @@
 """SCAN, SSCAN, HSCAN, ZSCAN: the cursor and the options that all four share.
 
-Small collections are returned whole with cursor 0, whatever COUNT says, as Redis returns those it keeps packed; large
-ones bucket by bucket (see `buckets.py` for what that promises).
+A small collection is returned whole with cursor 0, whatever COUNT says.  Redis does the same for its packed encodings.
+A large one is returned bucket by bucket; `buckets.py` explains the guarantees.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from miniredis.numbers import integer
 
 COUNT_DEFAULT = 10
 CURSOR_MAX = 2**64 - 1
-EMPTY_BUCKETS_MAX = 10  # per wanted element: how long to go on where most buckets are empty
+EMPTY_BUCKETS_MAX = 10  # buckets visited per requested element; this limits a call when most buckets are empty
 
 
 @dataclass(slots=True)
@@ -31,7 +31,7 @@ class ScanOptions:
 
 
 def parse_cursor(text: bytes) -> int:
-    """A cursor as C's strtoul reads it, nothing being 0.  Raises `invalid cursor`."""
+    """Parse a cursor as C's strtoul does.  An empty text is 0.  Raises `invalid cursor`."""
     if not text:
         return 0
     digits = text[1:] if text[:1] in (b"+", b"-") else text
@@ -41,7 +41,7 @@ def parse_cursor(text: bytes) -> int:
 
 
 def parse_options(words: Sequence[bytes], *, with_type: bool = False) -> ScanOptions:
-    """What stands behind the cursor.  Raises SyntaxFault, NotAnInteger."""
+    """Parse the options after the cursor.  Raises SyntaxFault or NotAnInteger."""
     options = ScanOptions()
     for at in range(0, len(words), 2):
         name = words[at].upper()
@@ -62,7 +62,7 @@ def parse_options(words: Sequence[bytes], *, with_type: bool = False) -> ScanOpt
 
 
 def scan_buckets(scan: Callable[[int], tuple[int, list[bytes]]], cursor: int, count: int) -> tuple[int, list[bytes]]:
-    """About `count` names from `cursor` on, and the cursor to go on with."""
+    """Return the next cursor and about `count` names, starting at `cursor`."""
     found: list[bytes] = []
     for _ in range(count * EMPTY_BUCKETS_MAX):
         cursor, names = scan(cursor)
@@ -73,5 +73,5 @@ def scan_buckets(scan: Callable[[int], tuple[int, list[bytes]]], cursor: int, co
 
 
 def reply(cursor: int, items: list[bytes]) -> list[object]:
-    """[cursor, items]; the cursor is a string, as 64 unsigned bits do not fit an integer reply."""
+    """Return [cursor, items].  The cursor is a string, because 64 unsigned bits do not fit an integer reply."""
     return [b"%d" % cursor, items]

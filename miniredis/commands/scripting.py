@@ -33,7 +33,7 @@ EVAL_RO_FLAGS = NOSCRIPT | SKIP_MONITOR | READONLY | NO_MANDATORY_KEYS | STALE
 
 
 def counted_keys(request: Request) -> Request:
-    """The keys of `EVAL script numkeys key ... argument ...`."""
+    """Return the keys of `EVAL script numkeys key ... argument ...`."""
     count = integer(request[2])
     return request[3 : 3 + count] if count > 0 else ()
 
@@ -96,7 +96,7 @@ def eval_ro(session: Session, script: bytes, *words: bytes) -> Any:
     keys=counted_keys,
 )
 def evalsha_ro(session: Session, sha: bytes, *words: bytes) -> Any:
-    """Run a Lua program loaded before that may not write.  Depends on the program."""
+    """Run a loaded Lua program by its SHA-1, and forbid it to write.  Depends on the program."""
     if len(sha) != SHA_LENGTH:
         raise RedisError(NO_SCRIPT)
     return run_program(session, "evalsha_ro", words, lambda: _kept(session, sha))
@@ -104,13 +104,13 @@ def evalsha_ro(session: Session, sha: bytes, *words: bytes) -> Any:
 
 @command("SCRIPT LOAD script", NOSCRIPT | STALE, since="2.6.0")
 def script_load(session: Session, script: bytes) -> bytes:
-    """Compile a program and keep it; its SHA-1.  O(N) in the program."""
+    """Compile and cache a program, and return its SHA-1.  O(N) in the program."""
     return session.engine.scripts.load(script).sha.encode()
 
 
 @command("SCRIPT EXISTS sha1 [sha1 ...]", NOSCRIPT, since="2.6.0")
 def script_exists(session: Session, *shas: bytes) -> list[int]:
-    """1 for each program that is kept, else 0.  O(N) in the names."""
+    """Return 1 for each program that is cached, and 0 for each other one.  O(N) in the names."""
     kept = session.engine.scripts.scripts
     return [int(sha.decode("latin-1").lower() in kept) for sha in shas]
 

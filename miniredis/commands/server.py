@@ -1,4 +1,4 @@
-"""The server itself: its time, its role, its end; and whoever looks over everyone's shoulder.
+"""Commands about the server itself: its time and role, MONITOR, saving, shutdown, and waiting for copies.
 
 Source: Redis 7.2 `server.c`, `db.c`, `rdb.c`, `replication.c`, `lolwut.c`.
 """
@@ -34,13 +34,13 @@ if TYPE_CHECKING:
 
 @command("TIME", LOADING | STALE | FAST, since="2.6.0")
 def time(session: Session) -> list[bytes]:
-    """The server's clock: seconds since 1970, and microseconds of the second.  O(1)."""
+    """Read the server's clock: seconds since 1970, and microseconds of the second.  O(1)."""
     return [b"%d" % part for part in divmod(session.engine.clock.now_us(), 1_000_000)]
 
 
 @command("ROLE", NOSCRIPT | LOADING | STALE | FAST, since="2.8.12")
 def role(session: Session) -> list[Any]:
-    """What this server is to others: a master, how far its changes go, and which replicas follow.  O(1)."""
+    """Report that this server is a master, with its replication offset and an empty list of replicas.  O(1)."""
     return [b"master", session.engine.replication_offset, []]
 
 
@@ -59,7 +59,7 @@ def monitor(session: Session) -> Any:
 
 @command("LOLWUT [VERSION version]", READONLY | FAST, since="5.0.0")
 def lolwut(session: Session, *words: bytes) -> Verbatim:
-    """A piece of computer art, and the version of the server.  O(1)."""
+    """Show a piece of computer art, and the version of the server.  O(1)."""
     if len(words) >= 2 and words[0].upper() == b"VERSION":
         integer(words[1])
     random = session.engine.random
@@ -93,7 +93,7 @@ def save(session: Session) -> Status:
 
 @command("BGSAVE [SCHEDULE]", ADMIN | NOSCRIPT | NO_ASYNC_LOADING)
 def bgsave(session: Session, *words: bytes) -> Status:
-    """Let a child process write a snapshot.  O(1), but for the fork."""
+    """Let a child process write a snapshot.  O(1), except for the fork."""
     if words and (len(words) > 1 or words[0].upper() != b"SCHEDULE"):
         raise SyntaxFault
     persistence = session.engine.persistence
@@ -115,7 +115,7 @@ def bgsave(session: Session, *words: bytes) -> Status:
 
 @command("BGREWRITEAOF", ADMIN | NOSCRIPT | NO_ASYNC_LOADING)
 def bgrewriteaof(session: Session) -> Status:
-    """Let a child process write the append-only file anew, as short as the data allows.  O(1), but for the fork."""
+    """Let a child process rewrite the append-only file, as short as the data allows.  O(1), except for the fork."""
     persistence = session.engine.persistence
     state = persistence.state
     if state.child == "aof":
@@ -132,13 +132,13 @@ def bgrewriteaof(session: Session) -> Status:
 
 @command("LASTSAVE", LOADING | STALE | FAST)
 def lastsave(session: Session) -> int:
-    """When the last snapshot succeeded, seconds since 1970.  O(1)."""
+    """Return when the last snapshot succeeded, in seconds since 1970.  O(1)."""
     return session.engine.persistence.state.last_save_ms // 1000
 
 
 @command("SHUTDOWN [NOSAVE | SAVE] [NOW] [FORCE] [ABORT]", ADMIN | NOSCRIPT | LOADING | STALE | NO_MULTI | ALLOW_BUSY)
 def shutdown(session: Session, *words: bytes) -> Any:
-    """Save what is to be saved and end the server.  O(N) in all keys when saving, O(1) else."""
+    """Save the data if that is required, and stop the server.  O(N) in all keys when saving, otherwise O(1)."""
     given = {word.upper() for word in words}
     if given - {b"SAVE", b"NOSAVE", b"NOW", b"FORCE", b"ABORT"} or given >= {b"SAVE", b"NOSAVE"}:
         raise SyntaxFault
@@ -160,7 +160,7 @@ def shutdown(session: Session, *words: bytes) -> Any:
 
 @command("WAIT numreplicas timeout", Flag(0), since="3.0.0", group="generic")
 def wait(session: Session, numreplicas: bytes, timeout: bytes) -> Any:
-    """Wait until so many replicas have what this client wrote; how many do.  There are none.  O(1)."""
+    """Wait for replicas to get this client's writes.  There are no replicas, so the count returned is 0.  O(1)."""
     needed = integer(numreplicas)
     timeout_ms = milliseconds(session, timeout)
     if needed <= 0:
@@ -170,7 +170,7 @@ def wait(session: Session, numreplicas: bytes, timeout: bytes) -> Any:
 
 @command("WAITAOF numlocal numreplicas timeout", NOSCRIPT, since="7.2.0", group="generic")
 def waitaof(session: Session, numlocal: bytes, numreplicas: bytes, timeout: bytes) -> Any:
-    """Wait until what was written is on this disk, and on those of so many replicas; both counts.  O(1)."""
+    """Wait until this client's writes are durable here and on `numreplicas` replicas.  Return both counts.  O(1)."""
     local = integer(numlocal)
     if not 0 <= local <= 1:
         raise RedisError("ERR value is out of range, value must between 0 and 1")

@@ -1,6 +1,6 @@
-"""Sets: members without order, each once; and what can be said of several sets together.
+"""Sets of unique members without order, and their union, intersection and difference.
 
-Chance is taken out of what is written down: SPOP becomes the SREM of what it took.
+The log must not depend on chance, so SPOP is logged as an SREM of the members that it took.
 
 Source: Redis 7.2 `t_set.c`.
 """
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from miniredis.database import Database
 
 REMOVED_BATCH = 1024  # members that one SREM in the log takes
-KEEP_SHARE = 5  # SPOP of five times what will be left moves the rest out, instead of each member it takes
+KEEP_SHARE = 5  # if SPOP takes at least five times what it leaves, it builds a new set from the rest
 
 
 # -- members ------------------------------------------------------------------------------------------------------
@@ -31,7 +31,7 @@ KEEP_SHARE = 5  # SPOP of five times what will be left moves the rest out, inste
 
 @command("SADD key member [member ...]", WRITE | DENYOOM | FAST)
 def sadd(db: Database, key: bytes, *members: bytes) -> int:
-    """Add members; how many were new.  O(1) for each."""
+    """Add members, and return how many of them are new.  O(1) for each."""
     stored = db.get_or_create(key, Set)
     if len(members) == 1 and members[0] in stored:
         return 0
@@ -45,7 +45,7 @@ def sadd(db: Database, key: bytes, *members: bytes) -> int:
 
 @command("SREM key member [member ...]", WRITE | FAST)
 def srem(db: Database, key: bytes, *members: bytes) -> int:
-    """Remove members; how many there were.  O(1) for each."""
+    """Remove members, and return how many existed.  O(1) for each."""
     stored = db.write(key, Set)
     if stored is None:
         return 0
@@ -58,8 +58,8 @@ def srem(db: Database, key: bytes, *members: bytes) -> int:
 
 @command("SMOVE source destination member", WRITE | FAST)
 def smove(db: Database, source: bytes, destination: bytes, member: bytes) -> int:
-    """Move a member from one set to another; 1 when it was there.  O(1)."""
-    value, there = db.find_to_write(source), db.find_to_write(destination)  # the time of either may have come
+    """Transfer a member to another set.  Return 1 if the source had it.  O(1)."""
+    value, there = db.find_to_write(source), db.find_to_write(destination)  # either key may have expired
     if value is None:
         return 0
     if type(value) is not Set or type(there) not in (Set, type(None)):
@@ -82,35 +82,35 @@ def smove(db: Database, source: bytes, destination: bytes, member: bytes) -> int
 
 @command("SISMEMBER key member", READONLY | FAST)
 def sismember(db: Database, key: bytes, member: bytes) -> int:
-    """Whether a set has a member.  O(1)."""
+    """Return 1 if the set has the member, and otherwise 0.  O(1)."""
     stored = db.read(key, Set)
     return 0 if stored is None else int(member in stored)
 
 
 @command("SMISMEMBER key member [member ...]", READONLY | FAST, since="6.2.0")
 def smismember(db: Database, key: bytes, *members: bytes) -> list[int]:
-    """Whether a set has each of the members.  O(N) in the members asked for."""
+    """Return 1 for each member that the set has, and 0 for each other one.  O(N) in the members asked for."""
     stored = db.read(key, Set)
     return [0] * len(members) if stored is None else [int(member in stored) for member in members]
 
 
 @command("SCARD key", READONLY | FAST)
 def scard(db: Database, key: bytes) -> int:
-    """How many members there are.  O(1)."""
+    """Count the members.  O(1)."""
     stored = db.read(key, Set)
     return 0 if stored is None else len(stored)
 
 
 @command("SMEMBERS key", READONLY)
 def smembers(db: Database, key: bytes) -> SetReply:
-    """All members.  O(N) in them."""
+    """List every member.  O(N) in the members."""
     stored = db.read(key, Set)
     return SetReply() if stored is None else SetReply(stored.members())
 
 
 @command("SSCAN key cursor [MATCH pattern] [COUNT count]", READONLY, since="2.8.0")
 def sscan(db: Database, key: bytes, cursor: bytes, *words: bytes) -> list[object]:
-    """Some members, and the cursor to go on with; 0 when that was all.  O(1) for each call, O(N) for all of them."""
+    """Return the next cursor (0 at the end) and some members.  O(1) a call, O(N) for a whole scan."""
     start = parse_cursor(cursor)
     stored = db.read(key, Set)
     if stored is None:
@@ -124,7 +124,7 @@ def sscan(db: Database, key: bytes, cursor: bytes, *words: bytes) -> list[object
     return reply(following, [member for member in found if options.fits(member)])
 
 
-# -- chance -------------------------------------------------------------------------------------------------------
+# -- random members -----------------------------------------------------------------------------------------------
 
 
 @command("SPOP key [count]", WRITE | FAST)
@@ -178,7 +178,7 @@ def _take_some(db: Database, stored: Set, count: int) -> Sequence[bytes]:
 
 
 def _take_most(db: Database, key: bytes, stored: Set, count: int) -> Sequence[bytes]:
-    """Choose what stays and make a new set of it, whose encoding may be a smaller one."""
+    """Choose the members that stay, and return the others.  The set is rebuilt, so it may get a smaller encoding."""
     kept = set(stored.sample(db.engine.random, len(stored) - count, db.engine.bucket_seed))
     rest = Set()
     rest.encoding = "intset" if stored.encoding == "intset" else "listpack"
@@ -189,7 +189,7 @@ def _take_most(db: Database, key: bytes, stored: Set, count: int) -> Sequence[by
 
 @command("SRANDMEMBER key [count]", READONLY)
 def srandmember(db: Database, key: bytes, *count: bytes) -> Any:
-    """A random member; `count` different ones, or, where it is negative, one after another.  O(N) in the answer."""
+    """Pick a random member, or `count` different ones.  A negative count allows repeats.  O(N) in the answer."""
     if len(count) > 1:
         raise SyntaxFault
     random, seed = db.engine.random, db.engine.bucket_seed
@@ -206,7 +206,7 @@ def srandmember(db: Database, key: bytes, *count: bytes) -> Any:
 
 
 def random_count(text: bytes) -> int:
-    """The count of SRANDMEMBER and HRANDFIELD, negative for picks that may repeat.  Raises RedisError."""
+    """Parse the count of SRANDMEMBER or HRANDFIELD, which is negative if picks may repeat.  Raises RedisError."""
     number = integer_between(text, -INT64_MAX - 1, INT64_MAX)
     if number < -INT64_MAX:
         raise RedisError(f"ERR value is out of range, value must between {-INT64_MAX} and {INT64_MAX}")
@@ -217,12 +217,12 @@ def random_count(text: bytes) -> int:
 
 
 def _operands(db: Database, keys: Iterable[bytes]) -> list[Set | None]:
-    """The sets at `keys`, None where there is none.  Raises WrongType."""
+    """Return the sets at `keys`, with None for each missing key.  Raises WrongType."""
     return [db.read(key, Set) for key in keys]
 
 
 def _common(sets: Sequence[Set | None]) -> tuple[Set, Iterable[bytes]]:
-    """The smallest of `sets`, and those of its members, in its order, that all of them have."""
+    """Return the smallest of `sets`, and the members that all sets share, in the order of the smallest."""
     present = sorted((one for one in sets if one is not None), key=len)
     if len(present) < len(sets):
         return Set(), ()
@@ -255,7 +255,7 @@ def _difference(db: Database, keys: Iterable[bytes]) -> Set:
 
 
 def _store(db: Database, destination: bytes, result: Set, event: str) -> int:
-    """Put `result` in the place of whatever is at `destination`, or leave nothing there; its size."""
+    """Store `result` at `destination`, and return its size.  An empty result removes the key."""
     if result:
         db.store(destination, result)
         db.changed(destination, event)
@@ -266,14 +266,13 @@ def _store(db: Database, destination: bytes, result: Set, event: str) -> int:
 
 @command("SINTER key [key ...]", READONLY)
 def sinter(db: Database, *keys: bytes) -> SetReply:
-    """The members that all sets have.  O(N*M): the smallest set's size, and the number of sets."""
+    """Return the members that all sets have.  O(N*M), N members in the smallest of M sets."""
     return SetReply(_common(_operands(db, keys))[1])
 
 
 @command("SINTERCARD numkeys key [key ...] [LIMIT limit]", READONLY, since="7.0.0", keys=counted_keys(1))
 def sintercard(db: Database, numkeys: bytes, *words: bytes) -> int:
-    """How many members all sets have, counted up to `limit`.  O(N*M): the smallest set's size, and the number of
-    sets."""
+    """Count the members that all sets have, up to `limit`.  O(N*M), N members in the smallest of M sets."""
     number = integer_between(numkeys, 1, INT64_MAX, "ERR numkeys should be greater than 0")
     if number > len(words):
         raise RedisError("ERR Number of keys can't be greater than number of args")
@@ -288,7 +287,7 @@ def sintercard(db: Database, numkeys: bytes, *words: bytes) -> int:
 
 @command("SINTERSTORE destination key [key ...]", WRITE | DENYOOM)
 def sinterstore(db: Database, destination: bytes, *keys: bytes) -> int:
-    """Store the intersection; its size.  O(N*M): the smallest set's size, and the number of sets."""
+    """Store the intersection, and return its size.  O(N*M), N members in the smallest of M sets."""
     smallest, members = _common(_operands(db, keys))
     result = Set()
     result.encoding = "intset" if smallest.encoding == "intset" else "listpack"
@@ -299,23 +298,23 @@ def sinterstore(db: Database, destination: bytes, *keys: bytes) -> int:
 
 @command("SUNION key [key ...]", READONLY)
 def sunion(db: Database, *keys: bytes) -> SetReply:
-    """The members that any set has.  O(N) in the members of all."""
+    """Return the members that are in any of the sets.  O(N) in the members of all sets."""
     return SetReply(_union(db, keys).members())
 
 
 @command("SUNIONSTORE destination key [key ...]", WRITE | DENYOOM)
 def sunionstore(db: Database, destination: bytes, *keys: bytes) -> int:
-    """Store the union; its size.  O(N) in the members of all."""
+    """Store the union, and return its size.  O(N) in the members of all sets."""
     return _store(db, destination, _union(db, keys), "sunionstore")
 
 
 @command("SDIFF key [key ...]", READONLY)
 def sdiff(db: Database, *keys: bytes) -> SetReply:
-    """The members of the first set that no other has.  O(N) in the members of all."""
+    """Return the members of the first set that no other set has.  O(N) in the members of all sets."""
     return SetReply(_difference(db, keys).members())
 
 
 @command("SDIFFSTORE destination key [key ...]", WRITE | DENYOOM)
 def sdiffstore(db: Database, destination: bytes, *keys: bytes) -> int:
-    """Store the difference; its size.  O(N) in the members of all."""
+    """Store the difference, and return its size.  O(N) in the members of all sets."""
     return _store(db, destination, _difference(db, keys), "sdiffstore")

@@ -1,4 +1,4 @@
-"""SLOWLOG: the commands that took longest of late.  What is kept stands in `miniredis/slowlog.py`."""
+"""SLOWLOG: the latest commands that took longer than a limit.  `miniredis/slowlog.py` keeps the entries."""
 
 from __future__ import annotations
 
@@ -18,8 +18,10 @@ ADMINISTRATION = ADMIN | LOADING | STALE
 
 @command("SLOWLOG GET [count]", ADMINISTRATION, since="2.2.12", group="server")
 def slowlog_get(session: Session, *words: bytes) -> list[Any]:
-    """The newest entries, ten unless told otherwise, -1 for all: number, second, microseconds, arguments, address, name
-    of the client.  O(N) in the entries."""
+    """Return the newest entries: ten by default, or all for -1.
+
+    An entry holds its id, time, microseconds, arguments, client address and client name.  O(N) in the entries.
+    """
     count = 10
     if len(words) > 1:
         raise wrong_subcommand(session.engine.request[1], "SLOWLOG")
@@ -44,13 +46,13 @@ def slowlog_get(session: Session, *words: bytes) -> list[Any]:
 
 @command("SLOWLOG LEN", ADMINISTRATION, since="2.2.12", group="server")
 def slowlog_len(session: Session) -> int:
-    """How many entries there are.  O(1)."""
+    """Count the entries of the slow log.  O(1)."""
     return len(session.engine.slowlog.entries)
 
 
 @command("SLOWLOG RESET", ADMINISTRATION, since="2.2.12", group="server")
 def slowlog_reset(session: Session) -> Status:
-    """Forget them.  O(N) in the entries."""
+    """Empty the slow log.  O(N) in the entries."""
     session.engine.slowlog.entries.clear()
     return OK
 

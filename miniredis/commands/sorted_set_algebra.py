@@ -1,10 +1,10 @@
-"""Sorted sets combined: union, intersection, difference, of sorted sets and of plain ones, whose members count 1.
+"""Union, intersection and difference of sorted sets.  A plain set may take part, and its members have the score 1.
 
-What is combined are also the scores: each multiplied by the weight of its set, then added, or the least or the greatest
-taken.  A sum that is no number (inf and -inf) counts as 0.
+The scores are combined too.  Each is multiplied by the weight of its set, and then the sum, the minimum or the maximum
+is taken.  A sum that is not a number (inf plus -inf) counts as 0.
 
-Sets are taken in order of their size, smallest first, as Redis does: an intersection cannot be larger than the
-smallest, and with floats even the order of an addition can be seen.
+As in Redis, the sets are taken smallest first, because an intersection cannot be larger than the smallest set.  Clients
+can see this order, because a sum of floats depends on it.
 
 Source: Redis 7.2 `t_zset.c`, zunionInterDiffGenericCommand.
 """
@@ -52,7 +52,7 @@ AGGREGATES: dict[bytes, Callable[[float, float], float]] = {b"SUM": _sum, b"MIN"
 
 
 def _operands(db: Database, name: str, arguments: Sequence[bytes]) -> tuple[list[Operand], Sequence[bytes]]:
-    """The sets named by `numkeys key [key ...]`, as member -> score, and the arguments behind them."""
+    """Return the sets named by `numkeys key [key ...]`, and the arguments after them."""
     count = integer(arguments[0])
     if count < 1:
         raise RedisError(f"ERR at least 1 input key is needed for '{name}' command")
@@ -167,7 +167,7 @@ def _store(
 
 
 def make_sorted_set(db: Database, scores: Mapping[bytes, float]) -> SortedSet:
-    """A sorted set that was made whole: its encoding follows from its final size."""
+    """Build a sorted set from `scores`.  Its encoding follows from its final size."""
     settings = db.engine.settings
     small = len(scores) <= settings.zset_max_listpack_entries and (
         max(map(len, scores), default=0) <= settings.zset_max_listpack_value
@@ -186,7 +186,7 @@ OPTIONS = "[WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX>]"
     f"ZUNION numkeys key [key ...] {OPTIONS} [WITHSCORES]", READONLY, since="6.2.0", group=GROUP, keys=counted_keys(1)
 )
 def zunion(db: Database, *arguments: bytes) -> Any:
-    """What is in any of the sets.  O(N + M*log M), N members in all, M in the result."""
+    """Return the members that are in any of the sets.  O(N + M*log M), N members in all, M in the result."""
     return _answer(db, "zunion", union, arguments)
 
 
@@ -194,13 +194,13 @@ def zunion(db: Database, *arguments: bytes) -> Any:
     f"ZINTER numkeys key [key ...] {OPTIONS} [WITHSCORES]", READONLY, since="6.2.0", group=GROUP, keys=counted_keys(1)
 )
 def zinter(db: Database, *arguments: bytes) -> Any:
-    """What is in all of the sets.  O(N*K + M*log M), N members in the smallest of K sets, M in the result."""
+    """Return the members that all sets have.  O(N*K + M*log M), N members in the smallest of K sets, M in the result."""
     return _answer(db, "zinter", intersection, arguments)
 
 
 @command("ZDIFF numkeys key [key ...] [WITHSCORES]", READONLY, since="6.2.0", group=GROUP, keys=counted_keys(1))
 def zdiff(db: Database, *arguments: bytes) -> Any:
-    """What is in the first set and in none of the others.  O(N*K + M*log M), N members in the first of K sets."""
+    """Return the members that only the first set has.  O(N*K + M*log M), N in the first of K sets, M in the result."""
     return _answer(db, "zdiff", difference, arguments, weighing=False)
 
 
@@ -217,7 +217,7 @@ def _destination_and_keys(request: Request) -> Sequence[bytes]:
     keys=_destination_and_keys,
 )
 def zunionstore(db: Database, destination: bytes, *arguments: bytes) -> int:
-    """Store what is in any of the sets; how many members that is.  O(N + M*log M), as ZUNION."""
+    """Store the result of ZUNION, and return its size.  O(N + M*log M), as ZUNION."""
     return _store(db, "zunionstore", union, destination, arguments)
 
 
@@ -229,7 +229,7 @@ def zunionstore(db: Database, destination: bytes, *arguments: bytes) -> int:
     keys=_destination_and_keys,
 )
 def zinterstore(db: Database, destination: bytes, *arguments: bytes) -> int:
-    """Store what is in all of the sets; how many members that is.  O(N*K + M*log M), as ZINTER."""
+    """Store the result of ZINTER, and return its size.  O(N*K + M*log M), as ZINTER."""
     return _store(db, "zinterstore", intersection, destination, arguments)
 
 
@@ -241,13 +241,13 @@ def zinterstore(db: Database, destination: bytes, *arguments: bytes) -> int:
     keys=_destination_and_keys,
 )
 def zdiffstore(db: Database, destination: bytes, *arguments: bytes) -> int:
-    """Store what is in the first set and in none of the others; how many members that is.  O(N*K), as ZDIFF."""
+    """Store the result of ZDIFF, and return its size.  O(N*K + M*log M), as ZDIFF."""
     return _store(db, "zdiffstore", difference, destination, arguments, weighing=False)
 
 
 @command("ZINTERCARD numkeys key [key ...] [LIMIT limit]", READONLY, since="7.0.0", group=GROUP, keys=counted_keys(1))
 def zintercard(db: Database, *arguments: bytes) -> int:
-    """How many members all of the sets share, counted up to `limit`.  O(N*K), N members in the smallest of K sets."""
+    """Count the members that all sets have, up to `limit`.  O(N*K), N members in the smallest of K sets."""
     operands, words = _operands(db, "zintercard", arguments)
     limit = 0
     for at in range(0, len(words), 2):

@@ -1,8 +1,8 @@
-"""Sorted sets, read by the stretch: by rank, by score, by member.
+"""Ranges of a sorted set: by rank, by score or by member.
 
-ZRANGE can do all of it; ZREVRANGE, ZRANGEBYSCORE, ZREVRANGEBYLEX and their like came first and are ZRANGE with some of
-its options fixed.  Whatever the range is of, it is soon two positions in the order, and reading, counting and removing
-go on from there alike.
+ZRANGE can read every kind of range.  The older commands, such as ZREVRANGE and ZRANGEBYSCORE, are ZRANGE with some of
+its options fixed.  Every range is first turned into two positions in the order.  Reading, counting and removing then
+work on these positions.
 
 Source: Redis 7.2 `t_zset.c`, zrangeGenericCommand.
 """
@@ -28,14 +28,14 @@ GROUP = "sorted_sets"
 
 
 def score_range(low: bytes, high: bytes) -> ScoreRange:
-    """`1`, `(1` (without 1 itself), `-inf`.  Raises RedisError."""
+    """Parse two score bounds such as `1`, `-inf` or `(1`, which excludes 1 itself.  Raises RedisError."""
     low_number, low_open = _score_bound(low)
     high_number, high_open = _score_bound(high)
     return ScoreRange(low_number, high_number, low_open, high_open)
 
 
 def _score_bound(text: bytes) -> tuple[float, bool]:
-    """A bound is read by a plain strtod: blanks before it are skipped, a zero byte ends it, nothing at all is 0."""
+    """Parse a bound into (score, excluded).  As in strtod, leading blanks are skipped, a zero byte ends it, "" is 0."""
     opened = text[:1] == b"("
     spelled = text[opened:].partition(b"\0")[0]
     number = parse_float(spelled.lstrip(b" \t\n\v\f\r")) if spelled else 0.0
@@ -45,7 +45,7 @@ def _score_bound(text: bytes) -> tuple[float, bool]:
 
 
 def lex_range(low: bytes, high: bytes) -> LexRange:
-    """`[a` with a, `(a` without it, `-` and `+` without end.  Raises RedisError."""
+    """Parse two member bounds: `[a` includes a, `(a` excludes it, `-` and `+` are unlimited.  Raises RedisError."""
     return LexRange(_lex_bound(low), _lex_bound(high))
 
 
@@ -58,7 +58,7 @@ def _lex_bound(text: bytes) -> LexBound:
 
 
 def rank_slice(start: int, stop: int, size: int) -> tuple[int, int]:
-    """Ranks from `start` to `stop`, both included, negative ones counted from the end, as positions [start, stop)."""
+    """Turn an inclusive range of ranks into the positions [start, stop).  Negative ranks count from the end."""
     start = max(start + size, 0) if start < 0 else start
     stop = stop + size if stop < 0 else stop
     return start, min(stop, size - 1) + 1
@@ -68,7 +68,7 @@ def rank_slice(start: int, stop: int, size: int) -> tuple[int, int]:
 
 
 class Query(NamedTuple):
-    """What ZRANGE or one of its like asks for.  `by` is RANK, BYSCORE or BYLEX."""
+    """The parsed arguments of ZRANGE or a related command.  `by` is RANK, BYSCORE or BYLEX."""
 
     by: bytes
     low: Any
@@ -88,7 +88,7 @@ def _query(
     reverse: bool | None = None,
     storing: bool = False,
 ) -> Query:
-    """Read the arguments behind the key.  What `by` and `reverse` fix can no longer be an option."""
+    """Parse the arguments after the key.  If `by` or `reverse` is given, the option that would set it is refused."""
     scores, offset, limit = False, 0, -1
     remaining = iter(range(len(options)))
     for at in remaining:
@@ -117,8 +117,9 @@ def _query(
 
 
 def _select(stored: SortedSet, query: Query) -> list[Pair]:
-    """The pairs that `query` asks for, in its order."""
+    """Return the pairs that `query` asks for, in the requested order."""
     size = len(stored)
+    # Find the positions in ascending order.  A reverse query counts its ranks, offset and limit from the end.
     if query.by == b"RANK":
         start, stop = rank_slice(query.low, query.high, size)
         if query.reverse:
@@ -160,7 +161,7 @@ def _range(db: Database, key: bytes, query: Query) -> Any:
     group=GROUP,
 )
 def zrange(db: Database, key: bytes, start: bytes, stop: bytes, *options: bytes) -> Any:
-    """The members in a range of ranks, scores or members.  O(log N + M), M of them returned."""
+    """Return the members in a range of ranks, scores or members.  O(log N + M) for M members returned."""
     if not options:
         first, last = integer(start), integer(stop)
         stored = db.read(key, SortedSet)
@@ -173,31 +174,31 @@ def zrange(db: Database, key: bytes, start: bytes, stop: bytes, *options: bytes)
 
 @command("ZREVRANGE key start stop [WITHSCORES]", READONLY, since="1.2.0", group=GROUP)
 def zrevrange(db: Database, key: bytes, start: bytes, stop: bytes, *options: bytes) -> Any:
-    """The members in a range of ranks, highest score first.  O(log N + M), M of them returned."""
+    """Return the members in a range of ranks, highest score first.  O(log N + M) for M members returned."""
     return _range(db, key, _query(start, stop, options, by=b"RANK", reverse=True))
 
 
 @command("ZRANGEBYSCORE key min max [WITHSCORES] [LIMIT offset count]", READONLY, since="1.0.5", group=GROUP)
 def zrangebyscore(db: Database, key: bytes, low: bytes, high: bytes, *options: bytes) -> Any:
-    """The members with scores in a range.  O(log N + M), M of them returned."""
+    """Return the members with scores in a range.  O(log N + M) for M members returned."""
     return _range(db, key, _query(low, high, options, by=b"BYSCORE", reverse=False))
 
 
 @command("ZREVRANGEBYSCORE key max min [WITHSCORES] [LIMIT offset count]", READONLY, since="2.2.0", group=GROUP)
 def zrevrangebyscore(db: Database, key: bytes, high: bytes, low: bytes, *options: bytes) -> Any:
-    """The members with scores in a range, highest first.  O(log N + M), M of them returned."""
+    """Return the members with scores in a range, highest first.  O(log N + M) for M members returned."""
     return _range(db, key, _query(high, low, options, by=b"BYSCORE", reverse=True))
 
 
 @command("ZRANGEBYLEX key min max [LIMIT offset count]", READONLY, since="2.8.9", group=GROUP)
 def zrangebylex(db: Database, key: bytes, low: bytes, high: bytes, *options: bytes) -> Any:
-    """The members between two, where all scores are equal.  O(log N + M), M of them returned."""
+    """Return the members between two strings.  All scores must be equal.  O(log N + M) for M members returned."""
     return _range(db, key, _query(low, high, options, by=b"BYLEX", reverse=False))
 
 
 @command("ZREVRANGEBYLEX key max min [LIMIT offset count]", READONLY, since="2.8.9", group=GROUP)
 def zrevrangebylex(db: Database, key: bytes, high: bytes, low: bytes, *options: bytes) -> Any:
-    """The members between two, last first, where all scores are equal.  O(log N + M), M of them returned."""
+    """Return the members between two strings, last first.  All scores must be equal.  O(log N + M) for M returned."""
     return _range(db, key, _query(high, low, options, by=b"BYLEX", reverse=True))
 
 
@@ -208,7 +209,7 @@ def zrevrangebylex(db: Database, key: bytes, high: bytes, low: bytes, *options: 
     group=GROUP,
 )
 def zrangestore(db: Database, destination: bytes, source: bytes, low: bytes, high: bytes, *options: bytes) -> int:
-    """Store what ZRANGE would answer; how many members that is.  O(log N + M), M of them stored."""
+    """Store the result of ZRANGE, and return its size.  O(log N + M) for M members stored."""
     query = _query(low, high, options, storing=True)
     stored = db.read(source, SortedSet)
     pairs = [] if stored is None else _select(stored, query)
@@ -222,7 +223,7 @@ def zrangestore(db: Database, destination: bytes, source: bytes, low: bytes, hig
 
 
 def store_result(db: Database, destination: bytes, result: SortedSet, event: str, *, changes: int = 1) -> int:
-    """Put `result` in the place of whatever is at `destination`, or leave nothing there; its size."""
+    """Store `result` at `destination`, and return its size.  An empty result removes the key."""
     if result:
         db.store(destination, result)
         db.changed(destination, event, changes)
@@ -236,7 +237,7 @@ def store_result(db: Database, destination: bytes, result: SortedSet, event: str
 
 @command("ZCOUNT key min max", READONLY | FAST, since="2.0.0", group=GROUP)
 def zcount(db: Database, key: bytes, low: bytes, high: bytes) -> int:
-    """How many scores lie in a range.  O(log N)."""
+    """Count the scores that lie in a range.  O(log N)."""
     wanted = score_range(low, high)
     stored = db.read(key, SortedSet)
     if stored is None:
@@ -247,7 +248,7 @@ def zcount(db: Database, key: bytes, low: bytes, high: bytes) -> int:
 
 @command("ZLEXCOUNT key min max", READONLY | FAST, since="2.8.9", group=GROUP)
 def zlexcount(db: Database, key: bytes, low: bytes, high: bytes) -> int:
-    """How many members lie between two, where all scores are equal.  O(log N)."""
+    """Count the members between two strings.  All scores must be equal.  O(log N)."""
     wanted = lex_range(low, high)
     stored = db.read(key, SortedSet)
     if stored is None:
@@ -258,7 +259,7 @@ def zlexcount(db: Database, key: bytes, low: bytes, high: bytes) -> int:
 
 @command("ZREMRANGEBYRANK key start stop", WRITE, since="2.0.0", group=GROUP)
 def zremrangebyrank(db: Database, key: bytes, start: bytes, stop: bytes) -> int:
-    """Remove a range of ranks; how many members went.  O(log N + M)."""
+    """Remove the members in a range of ranks, and return their number.  O(log N + M)."""
     first, last = integer(start), integer(stop)
     stored = db.write(key, SortedSet)
     if stored is None:
@@ -268,7 +269,7 @@ def zremrangebyrank(db: Database, key: bytes, start: bytes, stop: bytes) -> int:
 
 @command("ZREMRANGEBYSCORE key min max", WRITE, since="1.2.0", group=GROUP)
 def zremrangebyscore(db: Database, key: bytes, low: bytes, high: bytes) -> int:
-    """Remove a range of scores; how many members went.  O(log N + M)."""
+    """Remove the members in a range of scores, and return their number.  O(log N + M)."""
     wanted = score_range(low, high)
     stored = db.write(key, SortedSet)
     if stored is None:
@@ -278,7 +279,7 @@ def zremrangebyscore(db: Database, key: bytes, low: bytes, high: bytes) -> int:
 
 @command("ZREMRANGEBYLEX key min max", WRITE, since="2.8.9", group=GROUP)
 def zremrangebylex(db: Database, key: bytes, low: bytes, high: bytes) -> int:
-    """Remove the members between two; how many went.  O(log N + M)."""
+    """Remove the members between two strings, and return their number.  O(log N + M)."""
     wanted = lex_range(low, high)
     stored = db.write(key, SortedSet)
     if stored is None:

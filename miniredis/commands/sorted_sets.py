@@ -1,10 +1,10 @@
 """Sorted sets: members, each with a score, always in order of their scores.
 
-This chapter adds, counts, asks and pops; `sorted_set_ranges.py` reads ranges, `sorted_set_algebra.py` makes unions,
-intersections and differences.
+This module adds, counts, looks up and pops members.  `sorted_set_ranges.py` reads ranges, and `sorted_set_algebra.py`
+computes unions, intersections and differences.
 
-A pop is written down as what it took (ZMPOP and BZPOPMIN become ZPOPMIN of one key): the log must not wait, nor search
-among keys.  Source: Redis 7.2 `t_zset.c`.
+ZMPOP and the blocking pops are logged as a ZPOPMIN or ZPOPMAX of one key, because a replay of the log must neither
+block nor search among keys.  Source: Redis 7.2 `t_zset.c`.
 """
 
 from __future__ import annotations
@@ -69,6 +69,7 @@ def zadd(db: Database, key: bytes, *arguments: bytes) -> Any:
 
 
 def _add_many(db: Database, key: bytes, arguments: tuple[bytes, ...]) -> Any:
+    # Parse and check all arguments first, so that a bad score changes nothing.
     options: set[bytes] = set()
     start = 0
     while start < len(arguments) and (word := arguments[start].upper()) in ADD_OPTIONS:
@@ -86,6 +87,7 @@ def _add_many(db: Database, key: bytes, arguments: tuple[bytes, ...]) -> Any:
     scores = list(map(float_number, arguments[start::2]))
     if b"INCR" in options:
         return _increment(db, key, scores[0], arguments[start + 1], options)
+    # Find or create the set.  Like Redis, choose the encoding as if all members were new.
     stored = db.write(key, SortedSet)
     if stored is None:
         if b"XX" in options:
@@ -94,6 +96,7 @@ def _add_many(db: Database, key: bytes, arguments: tuple[bytes, ...]) -> Any:
         make_room(db, stored, arguments[start + 1])
     if count > db.engine.settings.zset_max_listpack_entries:
         stored.encoding = "skiplist"
+    # Add or move each member, as far as the options allow.
     added = updated = 0
     for score, member in zip(scores, arguments[start + 1 :: 2], strict=True):
         old = stored.scores.get(member)
@@ -115,7 +118,7 @@ def _may_change(old: float, new: float, options: set[bytes]) -> bool:
 
 
 def _increment(db: Database, key: bytes, amount: float, member: bytes, options: set[bytes]) -> float | None:
-    """Add `amount` to the score of `member`; None when `options` forbid it."""
+    """Add `amount` to the score of `member`.  Return the new score, or None if `options` forbid the change."""
     stored = db.write(key, SortedSet)
     old = None if stored is None else stored.scores.get(member)
     if old is None:
@@ -142,15 +145,15 @@ def _increment(db: Database, key: bytes, amount: float, member: bytes, options: 
 
 @command("ZINCRBY key increment member", WRITE | DENYOOM | FAST, since="1.2.0")
 def zincrby(db: Database, key: bytes, increment: bytes, member: bytes) -> float | None:
-    """Add to the score of a member, 0 when it is new; the new score.  O(log N)."""
-    if increment.upper() in ADD_OPTIONS:  # to Redis this is ZADD INCR, whose option would have eaten the increment
+    """Add to the score of a member, and return the sum.  A new member starts at 0.  O(log N)."""
+    if increment.upper() in ADD_OPTIONS:  # Redis runs this as ZADD INCR, which would read the word as an option
         raise SyntaxFault
     return _increment(db, key, float_number(increment), member, set())
 
 
 @command("ZREM key member [member ...]", WRITE | FAST, since="1.2.0")
 def zrem(db: Database, key: bytes, *members: bytes) -> int:
-    """Remove members; how many there were.  O(log N) for each."""
+    """Remove members, and return how many existed.  O(log N) for each."""
     stored = db.write(key, SortedSet)
     if stored is None:
         return 0
@@ -161,39 +164,39 @@ def zrem(db: Database, key: bytes, *members: bytes) -> int:
     return removed
 
 
-# -- asking -----------------------------------------------------------------------------------------------------------
+# -- reading ----------------------------------------------------------------------------------------------------------
 
 
 @command("ZCARD key", READONLY | FAST, since="1.2.0")
 def zcard(db: Database, key: bytes) -> int:
-    """How many members there are.  O(1)."""
+    """Count the members.  O(1)."""
     stored = db.read(key, SortedSet)
     return 0 if stored is None else len(stored.scores)
 
 
 @command("ZSCORE key member", READONLY | FAST, since="1.2.0")
 def zscore(db: Database, key: bytes, member: bytes) -> float | None:
-    """The score of a member.  O(1)."""
+    """Return one member's score, or nil if the member does not exist.  O(1)."""
     stored = db.read(key, SortedSet)
     return None if stored is None else stored.scores.get(member)
 
 
 @command("ZMSCORE key member [member ...]", READONLY | FAST, since="6.2.0")
 def zmscore(db: Database, key: bytes, *members: bytes) -> list[float | None]:
-    """The scores of many members, nil for who is not there.  O(N) in the members asked for."""
+    """Return the scores of several members, with nil for each missing one.  O(N) in the members asked for."""
     stored = db.read(key, SortedSet)
     return [None] * len(members) if stored is None else list(map(stored.scores.get, members))
 
 
 @command("ZRANK key member [WITHSCORE]", READONLY | FAST, since="2.0.0")
 def zrank(db: Database, key: bytes, member: bytes, *options: bytes) -> Any:
-    """How many members stand before this one, lowest score first.  O(log N)."""
+    """Return how many members come before this one, lowest score first.  O(log N)."""
     return _rank(db, "zrank", key, member, options)
 
 
 @command("ZREVRANK key member [WITHSCORE]", READONLY | FAST, since="2.0.0")
 def zrevrank(db: Database, key: bytes, member: bytes, *options: bytes) -> Any:
-    """How many members stand before this one, highest score first.  O(log N)."""
+    """Return how many members come before this one, highest score first.  O(log N)."""
     return _rank(db, "zrevrank", key, member, options)
 
 
@@ -213,9 +216,9 @@ def _rank(db: Database, name: str, key: bytes, member: bytes, options: tuple[byt
 
 @command("ZRANDMEMBER key [count [WITHSCORES]]", READONLY, since="6.2.0")
 def zrandmember(db: Database, key: bytes, *options: bytes) -> Any:
-    """A random member; `count` different ones, or, where it is negative, one after another.  O(N) in the answer.
+    """Pick a random member, or `count` different ones.  A negative count allows repeats.  O(N) in the answer.
 
-    Where Redis draws from its hash table, we draw a position in the order, which is quite uniform.
+    Redis draws from its hash table.  This server draws a position in the order, so every member is equally likely.
     """
     if not options:
         stored = db.read(key, SortedSet)
@@ -243,7 +246,7 @@ def zrandmember(db: Database, key: bytes, *options: bytes) -> Any:
 
 @command("ZSCAN key cursor [MATCH pattern] [COUNT count]", READONLY, since="2.8.0")
 def zscan(db: Database, key: bytes, cursor: bytes, *words: bytes) -> list[object]:
-    """Some members with their scores, and the cursor to go on with; 0 begins and ends.  O(1) a call, O(N) in all."""
+    """Return the next cursor (0 at the end) and some members with their scores.  O(1) a call, O(N) for a whole scan."""
     position = parse_cursor(cursor)
     stored = db.read(key, SortedSet)
     if stored is None:
@@ -259,7 +262,7 @@ def zscan(db: Database, key: bytes, cursor: bytes, *words: bytes) -> list[object
 
 
 def with_scores(pairs: Sequence[Pair]) -> Pairs:
-    """The reply to WITHSCORES: member first."""
+    """Return the reply for WITHSCORES, in which each member comes before its score."""
     return Pairs([(member, score) for score, member in pairs])
 
 
@@ -316,14 +319,14 @@ def zmpop(db: Database, *arguments: bytes) -> Any:
     keys=counted_keys(2),
 )
 def bzmpop(db: Database, timeout: bytes, *arguments: bytes) -> Any:
-    """ZMPOP that waits for a member to come.  O(K) + O(M*log N), K keys, M members popped."""
+    """Pop like ZMPOP, but wait if none of the keys exists.  O(K) + O(M*log N), K keys, M members popped."""
     keys, name, count = _multi_pop_arguments(arguments)
     wait_ms = timeout_ms(timeout, db.now_ms)
     return _multi_pop(db, keys, name, count) or Wait(keys, wait_ms, SortedSet)
 
 
 def _multi_pop_arguments(arguments: tuple[bytes, ...]) -> tuple[tuple[bytes, ...], str, int]:
-    """(keys, zpopmin or zpopmax, count)"""
+    """Parse the arguments of ZMPOP into (keys, "zpopmin" or "zpopmax", count)."""
     number = integer_between(arguments[0], 1, INT64_MAX, "ERR numkeys should be greater than 0")
     if number + 1 >= len(arguments):
         raise SyntaxFault

@@ -1,12 +1,12 @@
-"""SORT: the elements of a list, set or sorted set in order, by themselves or by what other keys say of them.
+"""SORT, which orders the elements of a list, set or sorted set by their own values or by the values of other keys.
 
     SORT team BY weight_* GET name_* GET #        BY weight_*      the string at weight_7, for element 7
                                                   BY player:*->age  the field `age` of the hash at player:7
                                                   GET #             the element itself
                                                   BY nosort         any pattern without a star: leave the order as it is
 
-Numbers are compared as doubles, and where two are equal, the elements as bytes; so the answer does not depend on how the
-elements are stored.  ALPHA compares texts, as C does: up to a zero byte, unless the result is stored.
+Numbers are compared as doubles.  If two are equal, the elements are compared as bytes, so the answer does not depend on
+how they are stored.  ALPHA compares texts as C does: up to a zero byte, unless the result is stored.
 
 Source: Redis 7.2 `sort.c`.
 """
@@ -36,7 +36,7 @@ NOT_A_SCORE = "ERR One or more scores can't be converted into double"
 
 
 class _Options:
-    """What stands behind the key.  Raises SyntaxFault, NotAnInteger."""
+    """The options after the key.  Raises SyntaxFault or NotAnInteger."""
 
     def __init__(self, words: Sequence[bytes], *, may_store: bool) -> None:
         self.descending = self.alpha = False
@@ -71,13 +71,13 @@ class _Options:
                     raise SyntaxFault
 
     def part(self, size: int) -> slice:
-        """LIMIT, of `size` elements: a negative count is no limit."""
+        """Return the slice of `size` elements that LIMIT selects.  A negative count means no limit."""
         start = max(self.offset, 0)
         return slice(start, size if self.count < 0 else start + self.count)
 
 
 def sort_keys(request: Request) -> Sequence[bytes]:
-    """The key, and the last one named by STORE."""
+    """Return the keys of a SORT request: the source, and the last destination that STORE names."""
     arguments = {b"LIMIT": 2, b"GET": 1, b"BY": 1}
     at, stores = 2, []
     while at < len(request):
@@ -97,8 +97,7 @@ def sort_keys(request: Request) -> Sequence[bytes]:
     group=GROUP,
 )
 def sort(session: Session, key: bytes, *words: bytes) -> Any:
-    """Elements in order, or what other keys hold for them; answered, or stored as a list.  O(N*log N + M): the
-    elements there are, and those in the answer."""
+    """Sort elements, and return or store them or the values that GET names.  O(N*log N + M), N sorted, M returned."""
     db, options = session.database, _Options(words, may_store=True)
     _check_patterns(session, options, (b"SORT", key, *words))
     found = _sorted(db, key, options, scripted=session.in_script)
@@ -115,7 +114,7 @@ def sort(session: Session, key: bytes, *words: bytes) -> Any:
     group=GROUP,
 )
 def sort_ro(session: Session, key: bytes, *words: bytes) -> list[bytes | None]:
-    """SORT without STORE, for replicas.  O(N*log N + M): the elements there are, and those in the answer."""
+    """Sort like SORT, but without STORE, so that replicas can run it.  O(N*log N + M), N sorted, M returned."""
     options = _Options(words, may_store=False)
     _check_patterns(session, options, (b"SORT_RO", key, *words))
     return _sorted(session.database, key, options, scripted=session.in_script)
@@ -140,7 +139,7 @@ def _store(db: Database, destination: bytes, elements: list[bytes]) -> int:
 
 
 def _sorted(db: Database, key: bytes, options: _Options, *, scripted: bool) -> list[bytes | None]:
-    """The elements wanted, or what GET makes of them.  Raises WrongType, RedisError."""
+    """Return the selected elements in order, or the values that GET names for them.  Raises WrongType or RedisError."""
     value = db.find(key)
     by, alpha = options.by, options.alpha
     leave_order = by is not None and b"*" not in by
@@ -168,13 +167,13 @@ def _elements(value: Any) -> list[bytes]:
     if type(value) is Set:
         return list(value.members())
     if type(value) is SortedSet:
-        value.encoding = "skiplist"  # Redis converts it for good, to walk it
+        value.encoding = "skiplist"  # Redis converts it permanently in order to iterate over it
         return [member for _, member in value.order]
     raise WrongType
 
 
 class _Numeric:
-    """The sort key of an element: its number, or that of what BY names, 0 where that is not there."""
+    """The numeric sort key: the element, or the value that BY names.  A missing value counts as 0."""
 
     def __init__(self, db: Database, by: bytes | None) -> None:
         self.db, self.by = db, by
@@ -185,7 +184,7 @@ class _Numeric:
 
 
 class _Alphabetic:
-    """The sort key of an element: itself, or what BY names; what is not there comes first."""
+    """The alphabetic sort key: the element, or the value that BY names.  A missing value comes first."""
 
     def __init__(self, db: Database, by: bytes | None, *, binary: bool) -> None:
         self.db, self.by, self.binary = db, by, binary
@@ -198,13 +197,13 @@ class _Alphabetic:
 
 
 def score(text: bytes) -> float:
-    """As strtod reads it: after spaces, up to a zero byte; nothing is 0.  Raises RedisError."""
+    """Parse a number as strtod does: after spaces and up to a zero byte.  An empty text is 0.  Raises RedisError."""
     plain = text.partition(b"\0")[0]
     return float_number(plain.lstrip(SPACE), NOT_A_SCORE) if plain else 0.0
 
 
 def look_up(db: Database, pattern: bytes, element: bytes) -> bytes | None:
-    """What is at the key, or in the field of the hash, that `pattern` makes of `element`; None when there is none."""
+    """Return the string or hash field that `pattern` names for `element`, or None if there is none."""
     if pattern == b"#":
         return element
     before, star, after = pattern.partition(b"*")

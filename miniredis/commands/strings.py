@@ -1,11 +1,11 @@
 """Strings: one value under one key, read, replaced, counted and cut.
 
-The first chapter, and the pattern of the others: look the key up, work on plain Python values, `store` or change in
-place, tell with `changed`, return the reply as a Python value.
+Read this module first, because the others follow its pattern: look the key up, work on plain Python values, `store` or
+change in place, report the change with `changed`, and return the reply as a Python value.
 
-Where a command's effect depends on the clock, on chance or on rounding, it says what is to be written down instead of
-itself (`propagate_instead`): `SET k v EX 10` is logged as `SET k v PXAT 1700000010000`, so that replaying the log a day
-later does not give the key another ten seconds.
+If a command's effect depends on the clock, on chance or on rounding, another command is logged in its place
+(`propagate_instead`).  `SET k v EX 10` is logged as `SET k v PXAT 1700000010000`, so that replaying the log a day later
+does not give the key another ten seconds.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 @command("GET key", READONLY | FAST)
 def get(db: Database, key: bytes) -> bytes | bytearray | None:
-    """The string at `key`.  O(1)."""
+    """Return the string at `key`, or nil if there is none.  O(1)."""
     return db.string(key)
 
 
@@ -41,6 +41,7 @@ def set_(db: Database, key: bytes, value: bytes, *options: bytes) -> Any:
         db.store(key, value)
         db.changed(key, "set")
         return OK
+    # Parse the options.  An option may be repeated, but it may not contradict another.
     condition = expiry = at_text = None
     want_old = keep_ttl = False
     remaining = iter(options)
@@ -61,12 +62,13 @@ def set_(db: Database, key: bytes, value: bytes, *options: bytes) -> Any:
     at_ms = expiry_at_ms(db, "set", expiry, at_text) if expiry and at_text is not None else None
     old = db.string(key) if want_old else None
     exists = db.find_to_write(key) is not None
+    # Store nothing if NX finds the key, or if XX does not.
     if exists if condition == b"NX" else condition == b"XX" and not exists:
         return old
     _put(db, key, value, at_ms, keep_ttl=keep_ttl)
     if not want_old:
         return OK
-    if at_ms is None:  # the log wants to know what is stored, not what was there
+    if at_ms is None:  # the log does not need the GET option
         others = [option for option in options if option.upper() != b"GET"]
         db.engine.propagate_instead(db.index, (b"SET", key, value, *others))
     return old
@@ -87,7 +89,7 @@ def _put(db: Database, key: bytes, value: bytes, at_ms: int | None, *, keep_ttl:
 
 @command("SETNX key value", WRITE | DENYOOM | FAST)
 def setnx(db: Database, key: bytes, value: bytes) -> int:
-    """Store `value` only where there is no key yet; 1 when it was stored.  O(1)."""
+    """Store `value` unless the key exists.  Return 1 if it was stored.  O(1)."""
     if db.find_to_write(key) is not None:
         return 0
     db.store(key, value)
@@ -97,14 +99,14 @@ def setnx(db: Database, key: bytes, value: bytes) -> int:
 
 @command("SETEX key seconds value", WRITE | DENYOOM, since="2.0.0")
 def setex(db: Database, key: bytes, seconds: bytes, value: bytes) -> Status:
-    """Store `value` for so many seconds.  O(1)."""
+    """Store `value`, to expire after a number of seconds.  O(1)."""
     _put(db, key, value, expiry_at_ms(db, "setex", b"EX", seconds))
     return OK
 
 
 @command("PSETEX key milliseconds value", WRITE | DENYOOM, since="2.6.0")
 def psetex(db: Database, key: bytes, milliseconds: bytes, value: bytes) -> Status:
-    """Store `value` for so many milliseconds.  O(1)."""
+    """Store `value`, to expire after a number of milliseconds.  O(1)."""
     _put(db, key, value, expiry_at_ms(db, "psetex", b"PX", milliseconds))
     return OK
 
@@ -131,14 +133,14 @@ def msetnx(db: Database, *pairs: bytes) -> int:
 
 @command("MGET key [key ...]", READONLY | FAST)
 def mget(db: Database, *keys: bytes) -> list[bytes | bytearray | None]:
-    """The strings at many keys, nil where there is none.  O(N) in the keys."""
+    """Return the strings at several keys, with nil for each key that holds no string.  O(N) in the keys."""
     values = map(db.find, keys)
     return [value if isinstance(value, (bytes, bytearray)) else None for value in values]
 
 
 @command("GETSET key value", WRITE | DENYOOM | FAST)
 def getset(db: Database, key: bytes, value: bytes) -> bytes | bytearray | None:
-    """Store `value`, answer what was there before.  O(1)."""
+    """Store `value`, and return the old string.  O(1)."""
     old = db.string(key)
     db.store(key, value)
     db.changed(key, "set")
@@ -148,7 +150,7 @@ def getset(db: Database, key: bytes, value: bytes) -> bytes | bytearray | None:
 
 @command("GETDEL key", WRITE | FAST, since="6.2.0")
 def getdel(db: Database, key: bytes) -> bytes | bytearray | None:
-    """The string at `key`, which is then gone.  O(1)."""
+    """Remove the string at `key`, and return it.  O(1)."""
     value = db.string(key)
     if value is not None:
         db.delete(key)
@@ -163,7 +165,7 @@ def getdel(db: Database, key: bytes) -> bytes | bytearray | None:
     since="6.2.0",
 )
 def getex(db: Database, key: bytes, *options: bytes) -> bytes | bytearray | None:
-    """The string at `key`, whose time to live is set anew or taken away.  O(1)."""
+    """Return the string at `key`, and set or remove its time to live.  O(1)."""
     expiry = at_text = None
     persist = False
     remaining = iter(options)
@@ -191,14 +193,14 @@ def getex(db: Database, key: bytes, *options: bytes) -> bytes | bytearray | None
 
 @command("STRLEN key", READONLY | FAST, since="2.2.0")
 def strlen(db: Database, key: bytes) -> int:
-    """The length of the string at `key` in bytes, 0 when there is none.  O(1)."""
+    """Return how many bytes the string at `key` has, or 0 if there is none.  O(1)."""
     value = db.string(key)
     return 0 if value is None else len(value)
 
 
 @command("APPEND key value", WRITE | DENYOOM | FAST, since="2.0.0")
 def append(db: Database, key: bytes, tail: bytes) -> int:
-    """Add `tail` at the end; the new length.  O(1) amortised."""
+    """Add bytes at the end of a string, and return the new length.  O(1) amortised."""
     value = db.string_to_write(key)
     if value is None:
         db.store(key, tail)
@@ -212,7 +214,7 @@ def append(db: Database, key: bytes, tail: bytes) -> int:
 
 
 def changeable(db: Database, key: bytes, value: bytes | bytearray) -> bytearray:
-    """The string at `key` as one that can be changed in place, stored as such."""
+    """Make sure that the string at `key` is stored as a bytearray, and return that."""
     if type(value) is bytearray:
         return value
     value = bytearray(value)
@@ -227,7 +229,7 @@ def check_length(db: Database, size: int) -> None:
 
 @command("SETRANGE key offset value", WRITE | DENYOOM, since="2.2.0")
 def setrange(db: Database, key: bytes, offset: bytes, patch: bytes) -> int:
-    """Overwrite from `offset` on, padding with zero bytes; the new length.  O(N) in `value`."""
+    """Overwrite from `offset` on, padding with zero bytes, and return the new length.  O(N) in `value`."""
     start = integer(offset)
     if start < 0:
         raise RedisError("ERR offset is out of range")
@@ -245,7 +247,7 @@ def setrange(db: Database, key: bytes, offset: bytes, patch: bytes) -> int:
 
 @command("GETRANGE key start end", READONLY, since="2.4.0")
 def getrange(db: Database, key: bytes, start: bytes, end: bytes) -> bytes:
-    """The bytes from `start` to `end`, both included, negative ones counted from the end.  O(N) in the answer."""
+    """Return the bytes from `start` to `end` inclusive.  Negative positions count from the end.  O(N) in the answer."""
     first, last = integer(start), integer(end)
     value = db.string(key)
     if value is None or (first < 0 and last < 0 and first > last):
@@ -258,7 +260,7 @@ def getrange(db: Database, key: bytes, start: bytes, end: bytes) -> bytes:
 
 @command("SUBSTR key start end", READONLY)
 def substr(db: Database, key: bytes, start: bytes, end: bytes) -> bytes:
-    """GETRANGE by its first name.  O(N) in the answer."""
+    """Return a part of a string.  This is the old name of GETRANGE.  O(N) in the answer."""
     return getrange(db, key, start, end)
 
 
@@ -280,25 +282,25 @@ def _increment(db: Database, key: bytes, amount: int) -> int:
 
 @command("INCR key", WRITE | DENYOOM | FAST)
 def incr(db: Database, key: bytes) -> int:
-    """Add one; the new value.  O(1)."""
+    """Add one, and return the new value.  O(1)."""
     return _increment(db, key, 1)
 
 
 @command("DECR key", WRITE | DENYOOM | FAST)
 def decr(db: Database, key: bytes) -> int:
-    """Take one away; the new value.  O(1)."""
+    """Subtract one, and return the new value.  O(1)."""
     return _increment(db, key, -1)
 
 
 @command("INCRBY key increment", WRITE | DENYOOM | FAST)
 def incrby(db: Database, key: bytes, increment: bytes) -> int:
-    """Add `increment`; the new value.  O(1)."""
+    """Add `increment`, and return the new value.  O(1)."""
     return _increment(db, key, integer(increment))
 
 
 @command("DECRBY key decrement", WRITE | DENYOOM | FAST)
 def decrby(db: Database, key: bytes, decrement: bytes) -> int:
-    """Take `decrement` away; the new value.  O(1)."""
+    """Subtract `decrement`, and return the new value.  O(1)."""
     amount = integer(decrement)
     if amount == INT64_MIN:
         raise RedisError("ERR decrement would overflow")
@@ -307,7 +309,7 @@ def decrby(db: Database, key: bytes, decrement: bytes) -> int:
 
 @command("INCRBYFLOAT key increment", WRITE | DENYOOM | FAST, since="2.6.0")
 def incrbyfloat(db: Database, key: bytes, increment: bytes) -> bytes:
-    """Add a number with a fraction; the new value as text.  O(1)."""
+    """Add a floating-point number, and return the new value as text.  O(1)."""
     value = db.string_to_write(key)
     text = add_floats(b"0" if value is None else bytes(value), increment)
     db.store(key, text, keep_ttl=True)
@@ -317,12 +319,12 @@ def incrbyfloat(db: Database, key: bytes, increment: bytes) -> bytes:
 
 
 LONG_DOUBLE_LIMIT = Fraction(2) ** 16384
-LONG_DOUBLE_LEAST = Fraction(1, 2**16446)  # what is not larger, but not 0, cannot be told from it
+LONG_DOUBLE_LEAST = Fraction(1, 2**16446)  # a number of this size or less underflows to 0
 LONG_DOUBLE_TEXT_MAX = 5 * 1024
 
 
 def add_floats(number: bytes, increment: bytes) -> bytes:
-    """The sum as Redis computes and prints it, also for HINCRBYFLOAT.
+    """Return the sum as Redis computes and prints it for INCRBYFLOAT and HINCRBYFLOAT.
 
     C adds `long double`s of 64 bits mantissa and prints 17 decimals without trailing zeros.  Python has no such type,
     so both numbers are taken as exact fractions and rounded to 64 bits as the hardware would.
@@ -339,7 +341,7 @@ def add_floats(number: bytes, increment: bytes) -> bytes:
 
 
 def _long_double(text: bytes) -> Fraction | None:
-    """The number as C's strtold reads it; None for an infinity.  Raises NotAFloat."""
+    """Parse a number as C's strtold does.  Return None for an infinity.  Raises NotAFloat."""
     approximate = parse_float(text) if len(text) < LONG_DOUBLE_TEXT_MAX else None
     if approximate is None:
         raise NotAFloat
@@ -349,7 +351,7 @@ def _long_double(text: bytes) -> Fraction | None:
     if b"x" in lower:
         return Fraction(approximate)
     exponent = int(lower.partition(b"e")[2] or 0)
-    if abs(exponent) > 2 * LONG_DOUBLE_TEXT_MAX:  # do not compute what cannot be kept
+    if abs(exponent) > 2 * LONG_DOUBLE_TEXT_MAX:  # far out of range, so do not compute the huge power
         if lower.partition(b"e")[0].strip(b"+-0."):
             raise NotAFloat
         return Fraction(0)
@@ -360,7 +362,7 @@ def _long_double(text: bytes) -> Fraction | None:
 
 
 def _round_to_long_double(value: Fraction) -> Fraction:
-    """To the nearest number of 64 significant bits, ties to even."""
+    """Round to the nearest number of 64 significant bits, with ties to even."""
     if not value:
         return value
     shift = 64 - (abs(value.numerator).bit_length() - value.denominator.bit_length())
@@ -373,7 +375,7 @@ def _round_to_long_double(value: Fraction) -> Fraction:
 
 @command("LCS key1 key2 [LEN] [IDX] [MINMATCHLEN min-match-len] [WITHMATCHLEN]", READONLY, since="7.0.0")
 def lcs(db: Database, key1: bytes, key2: bytes, *options: bytes) -> Any:
-    """The longest common subsequence of two strings.  O(N*M)."""
+    """Return the longest common subsequence of two strings.  O(N*M)."""
     first, second = db.find(key1), db.find(key2)
     if any(value is not None and not isinstance(value, (bytes, bytearray)) for value in (first, second)):
         raise RedisError("ERR The specified keys must contain string values")
@@ -395,6 +397,7 @@ def lcs(db: Database, key1: bytes, key2: bytes, *options: bytes) -> Any:
     if want_length and want_index:
         raise RedisError("ERR If you want both the length and indexes, please just use IDX.")
     left, right = bytes(first or b""), bytes(second or b"")
+    # The table alone gives the length.  The text and its positions need a walk back through it.
     table = _lcs_lengths(left, right)
     length = table[-1][-1]
     if want_length:
@@ -411,7 +414,7 @@ def lcs(db: Database, key1: bytes, key2: bytes, *options: bytes) -> Any:
 
 
 def _lcs_lengths(left: bytes, right: bytes) -> list[list[int]]:
-    """table[i][j]: the length of the longest common subsequence of left[:i] and right[:j]."""
+    """Return a table in which [i][j] is the length of the longest common subsequence of left[:i] and right[:j]."""
     table = [[0] * (len(right) + 1)]
     for byte in left:
         above, row = table[-1], [0]
@@ -422,7 +425,7 @@ def _lcs_lengths(left: bytes, right: bytes) -> list[list[int]]:
 
 
 def _lcs_walk(left: bytes, right: bytes, table: list[list[int]]) -> tuple[bytes, list[tuple[int, int, int, int]]]:
-    """The subsequence, and its runs as (start, end, start, end) in both strings, the last run first."""
+    """Return the subsequence, and its runs as (start, end, start, end) in both strings, the last run first."""
     text = bytearray()
     runs: list[tuple[int, int, int, int]] = []
     at, to = len(left), len(right)

@@ -1,14 +1,14 @@
-"""Transactions: commands queued after MULTI, carried out together by EXEC, unless something that was watched changed.
+"""Transactions: MULTI queues commands, and EXEC runs them together unless a watched key has changed.
 
-There is no rollback.  Redis checks what can be checked when a command is queued (its name, its number of arguments, the
-room in memory); what fails while EXEC runs fails alone, and the others take effect.  Since one thread carries out one
-command at a time, "together" costs nothing: EXEC is a command that happens to be long.
+There is no rollback.  When a command is queued, Redis checks its name, its number of arguments and the memory limit.
+If a command fails during EXEC, the others still take effect.  Isolation costs nothing, because one thread runs one
+command at a time, and EXEC is just a long command.
 
-WATCH is optimistic locking: it takes no lock, it notes who wants to hear of a key.  A change marks the session, and
-EXEC answers nil instead of running.  A key that expires between WATCH and EXEC counts as changed even while nobody has
-removed it; one that had expired before WATCH may be removed unnoticed.
+WATCH is optimistic locking: it takes no lock and only notes which sessions watch a key.  A change marks these sessions,
+and their EXEC answers nil instead of running.  A key that expires between WATCH and EXEC counts as changed, even if it
+has not been removed yet.  The removal of a key that had expired before WATCH does not count.
 
-Queueing itself stands in `session.py`, because it happens to every command.
+The queueing is in `session.py`, because it applies to every command.
 
 Source: Redis 7.2 `multi.c`; documentation, "Transactions".
 """
@@ -37,7 +37,7 @@ def multi(session: Session) -> Status:
 
 @command("EXEC", NOSCRIPT | LOADING | STALE | SKIP_SLOWLOG, since="1.2.0")
 def exec_(session: Session) -> Any:
-    """Carry out what was queued; nil when a watched key was touched.  O(what was queued)."""
+    """Run the queued commands, or return nil if a watched key has changed.  O(what was queued)."""
     if not session.in_transaction:
         raise RedisError("ERR EXEC without MULTI")
     queued = session.transaction
@@ -47,7 +47,7 @@ def exec_(session: Session) -> Any:
         raise RedisError("EXECABORT Transaction discarded because of previous errors.")
     if broken:
         return NULL_ARRAY
-    # One by one, as any reply leaves, since SUBSCRIBE answers on its own, and CLIENT REPLY may change things midway.
+    # The replies are queued one by one, because SUBSCRIBE queues its own and CLIENT REPLY may switch them off midway.
     session.reply(Encoded(b"*%d\r\n" % len(queued)))
     session.in_exec = True
     try:
@@ -68,7 +68,7 @@ def exec_(session: Session) -> Any:
 
 @command("DISCARD", NOSCRIPT | LOADING | STALE | FAST | ALLOW_BUSY, since="2.0.0")
 def discard(session: Session) -> Status:
-    """Forget what was queued, and watch nothing any more.  O(N) in the commands queued."""
+    """Forget the queued commands, and stop watching keys.  O(N) in the commands queued."""
     if not session.in_transaction:
         raise RedisError("ERR DISCARD without MULTI")
     session.end_transaction()
@@ -80,7 +80,7 @@ def watch(session: Session, *keys: bytes) -> Status:
     """Let the next EXEC fail if one of these keys changes before it.  O(1) a key."""
     if session.in_transaction:
         raise RedisError("ERR WATCH inside MULTI is not allowed")
-    if not session.transaction_broken:  # it will fail anyway
+    if not session.transaction_broken:  # otherwise EXEC will fail anyway
         for key in keys:
             session.watch(session.database, key)
     return OK
@@ -88,6 +88,6 @@ def watch(session: Session, *keys: bytes) -> Status:
 
 @command("UNWATCH", NOSCRIPT | LOADING | STALE | FAST | ALLOW_BUSY, since="2.2.0")
 def unwatch(session: Session) -> Status:
-    """Watch nothing any more.  O(1)."""
+    """Stop watching all keys.  O(1)."""
     session.unwatch()
     return OK

@@ -19,7 +19,7 @@ def array(*words: str | bytes) -> bytes:
 
 
 def words(reply: bytes) -> list[bytes]:
-    """The bulk strings of a flat array or set, in order; for elements without line ends."""
+    """Return the bulk strings of a flat array or set, in order.  They must not contain line ends."""
     return reply.split(b"\r\n")[2::2]
 
 
@@ -28,7 +28,7 @@ def encoding(redis: Redis, key: str) -> str:
 
 
 def events(redis: Redis) -> list[tuple[str, bytes]]:
-    """The changes that the engine tells of from now on, as (event, key)."""
+    """Return a list that collects the engine's keyspace events from now on, as (event, key)."""
     told: list[tuple[str, bytes]] = []
 
     def notify(event: str, key: bytes, database: int) -> None:
@@ -41,7 +41,7 @@ def events(redis: Redis) -> list[tuple[str, bytes]]:
 
 
 def logged(redis: Redis) -> list[list[bytes]]:
-    """The requests written down since the last look, whatever unit they were in."""
+    """Return the requests logged since the last call, whatever unit they were in."""
     requests = [list(request) for unit in redis.written for _, request in unit]
     redis.written.clear()
     return requests

@@ -1,4 +1,4 @@
-"""Bits and small integers inside strings; large ones against an obvious twin."""
+"""Bits and small integers inside strings.  Large strings are compared with a simple implementation."""
 
 from random import Random
 

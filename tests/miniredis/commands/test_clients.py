@@ -1,4 +1,4 @@
-"""CLIENT: a client about itself, and an administrator about all of them."""
+"""CLIENT: commands about one's own connection, and about all connections."""
 
 from tests.miniredis.engine_fixtures import Redis
 
@@ -97,7 +97,7 @@ def test_a_pause_holds_writes_until_it_is_over_and_then_in_order():
     writer = redis.connect()
     redis("CLIENT", "PAUSE", 100, "WRITE")
     assert redis("SET", "k", "1", client=writer) == b""
-    assert redis("GET", "k", client=writer) == b""  # it stands behind the other
+    assert redis("GET", "k", client=writer) == b""  # it waits behind the paused write
     assert redis("GET", "k") == b"$-1\r\n"
     redis.advance(100)
     assert redis.said(writer) == b"+OK\r\n$1\r\n1\r\n"

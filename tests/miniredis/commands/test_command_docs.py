@@ -1,4 +1,4 @@
-"""COMMAND: what is told of the commands."""
+"""COMMAND: how the commands are described to clients."""
 
 from miniredis.command_facts import INTERNAL
 from miniredis.commands.command_docs import all_commands

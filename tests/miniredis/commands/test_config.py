@@ -65,7 +65,7 @@ def test_rewrite_needs_a_file_and_tells_what_went_wrong():
 
 
 def test_no_log_begins_while_the_data_is_read_in():
-    """It would begin with what has been read so far, and the next start would take it for everything."""
+    """The log would hold only the data loaded so far, and the next start would take that for everything."""
     redis = Redis()
     redis.engine.loading = True
     redis.engine.guards.add("loading")

@@ -1,4 +1,4 @@
-"""DEBUG: who may, and what it answers.  The digests were taken from redis-server 7.0.15."""
+"""DEBUG: when it is allowed, and what it answers.  The digests were taken from redis-server 7.0.15."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Hashes: replies, encodings, numbers in fields, chance, what is told and what is written down."""
+"""Hashes: replies, encodings, numbers in fields, random fields, events and the log."""
 
 import pytest
 
@@ -191,7 +191,7 @@ def test_a_number_can_grow_too_long_for_a_listpack():
     assert encoding(redis, "h") == "hashtable"
 
 
-# -- chance ---------------------------------------------------------------------------------------------------------
+# -- random fields --------------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("size", [10, 1000])

@@ -1,4 +1,4 @@
-"""PFADD, PFCOUNT, PFMERGE: the bytes, the cached count, what is written down."""
+"""PFADD, PFCOUNT, PFMERGE: the bytes, the cached count, and what is logged."""
 
 import pytest
 

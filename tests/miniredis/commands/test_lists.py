@@ -1,4 +1,4 @@
-"""Lists: replies, encodings, waiting, what is told and what is written down."""
+"""Lists: replies, encodings, waiting, events and the log."""
 
 import pytest
 
@@ -171,7 +171,7 @@ def test_another_type_is_refused():
 
 
 def long_list() -> Redis:
-    """A list that the last of its 82 elements made a quicklist.
+    """Return a server with a list that became a quicklist at the last of its 82 elements.
 
     An element of 98 bytes takes 101 in a listpack, whose head and end take 7, so that 81 fill 8188 of 8192 bytes.
     """

@@ -6,7 +6,7 @@ from tests.miniredis.engine_fixtures import Redis
 
 
 def slow(redis, ms):
-    """Let the next commands take so long."""
+    """Let the next commands take `ms` milliseconds."""
     call = redis.engine.databases[0].__class__.string
 
     def slowly(database, key):

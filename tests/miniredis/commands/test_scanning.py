@@ -9,13 +9,13 @@ from tests.miniredis.engine_fixtures import Redis
 
 
 def page(reply: bytes) -> tuple[int, list[bytes]]:
-    """(cursor, names) of a reply to SSCAN."""
+    """Return (cursor, names) of a reply to SSCAN."""
     _, _, cursor, rest = reply.split(b"\r\n", 3)
     return int(cursor), words(rest)
 
 
 def scanned(redis: Redis, *options: object, between=lambda: None) -> list[bytes]:  # type: ignore[no-untyped-def]
-    """Everything that SSCAN of `s` returns from the beginning to the end."""
+    """Return all members from a whole SSCAN of `s`."""
     found: list[bytes] = []
     cursor = 0
     while True:

@@ -105,8 +105,7 @@ def test_one_script_leaves_no_trace_for_the_next(redis):
 
 
 def test_random_numbers_go_on_from_script_to_script(redis):
-    """Tokens and jitter are made of them.  A server with the same random generator gives the same ones: a simulated run can
-    be repeated."""
+    """Scripts use random numbers for tokens and jitter.  The same generator gives the same numbers, for simulations."""
     program = "return tostring(math.random()) .. math.random(10) .. math.random(5, 6)"
     numbers = [redis("EVAL", program, 0) for _ in range(3)]
     assert len(set(numbers)) == 3
@@ -161,7 +160,7 @@ ENDLESS = [
 
 @pytest.mark.parametrize("program", ENDLESS)
 def test_an_endless_script_is_killed_whatever_it_catches(redis, program):
-    """Time runs on by a second at each look; somebody asks for SCRIPT KILL when the script is declared busy."""
+    """Each reading of the clock advances it by a second.  SCRIPT KILL is sent when the script is declared busy."""
     engine, other = redis.engine, redis.connect()
 
     def meanwhile() -> None:

@@ -52,7 +52,7 @@ def test_a_monitor_sees_commands_as_they_were_said():
     monitor = redis.connect()
     assert redis("MONITOR", client=monitor) == b"+OK\r\n"
     redis("SET", "k", b'a"\n\xff')
-    redis("CONFIG", "GET", "port")  # an administrator's
+    redis("CONFIG", "GET", "port")  # an admin command, which MONITOR hides
     redis("NOSUCH")
     assert redis.said(monitor) == b'+1700000000.000000 [0 127.0.0.1:50000] "SET" "k" "a\\"\\n\\xff"\r\n'
 

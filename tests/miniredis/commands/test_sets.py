@@ -1,4 +1,4 @@
-"""Sets: replies, encodings, chance, what is told and what is written down."""
+"""Sets: replies, encodings, random members, events and the log."""
 
 import pytest
 
@@ -148,7 +148,7 @@ def test_what_is_stored_takes_the_smallest_encoding():
     assert [encoding(redis, key) for key in ("common", "all", "rest")] == ["intset", "listpack", "listpack"]
 
 
-# -- chance ---------------------------------------------------------------------------------------------------------
+# -- random members -------------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("size", [5, 100, 300])

@@ -67,7 +67,7 @@ def test_a_wrong_range_says_why_even_where_there_is_no_key(request_words, error)
 
 
 def test_a_bound_of_nothing_is_zero():
-    """zslParseRange leaves it to strtod, which reads nothing as 0."""
+    """zslParseRange uses strtod, which reads an empty text as 0."""
     assert filled(0, "a", 1, "b")("ZRANGEBYSCORE", "z", "", "(1") == bulk("a")
 
 

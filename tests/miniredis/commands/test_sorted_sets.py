@@ -1,4 +1,4 @@
-"""ZADD and its relations: replies, what is told and what is written down, waiting."""
+"""ZADD and related commands: replies, events, the log, and waiting."""
 
 import pytest
 
@@ -21,7 +21,7 @@ def scores(redis: Redis, key: str = "z") -> bytes:
 
 
 def events(redis: Redis) -> list[tuple[str, bytes]]:
-    """The changes that the engine tells of from now on, as (event, key)."""
+    """Return a list that collects the engine's keyspace events from now on, as (event, key)."""
     told: list[tuple[str, bytes]] = []
 
     def notify(event: str, key: bytes, database: int) -> None:

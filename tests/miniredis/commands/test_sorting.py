@@ -1,4 +1,4 @@
-"""SORT: by what, what of it, in which order, and where to."""
+"""SORT and its options: BY, GET, LIMIT, the order, and STORE."""
 
 import pytest
 
@@ -25,7 +25,7 @@ def filled(*elements: object) -> Redis:
 
 @pytest.fixture
 def team() -> Redis:
-    """Three players, with their weights as strings and their ages and names in hashes."""
+    """Return a server with three players.  Their weights are strings, and their ages and names are in hashes."""
     redis = filled(1, 2, 3)
     redis("MSET", "weight_1", 80, "weight_2", 70, "weight_3", 90)
     for number, age, name in ((1, 30, "C"), (2, 40, "A"), (3, 20, "B")):
@@ -147,7 +147,7 @@ def test_a_sorted_set_that_was_sorted_is_a_skiplist():
 
 
 def test_an_unsorted_set_is_sorted_where_others_would_see_another_order():
-    """In scripts and with STORE, nosort means the alphabet: a replica's hash table has an order of its own."""
+    """In scripts and with STORE, nosort sorts alphabetically, because a replica's hash table has its own order."""
     redis = Redis()
     redis("SADD", "s", "b", "c", "a")
     assert redis("SORT", "s", "BY", "nosort") == array("b", "c", "a")

@@ -1,4 +1,4 @@
-"""MULTI, EXEC, WATCH: what is queued, what aborts, what is written down."""
+"""MULTI, EXEC, WATCH: what is queued, what aborts, what is logged."""
 
 from tests.miniredis.engine_fixtures import Redis
 
