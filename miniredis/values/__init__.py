@@ -35,12 +35,12 @@ TYPES = {
 
 
 def encoding(value: Any) -> str:
-    """What OBJECT ENCODING answers."""
+    """Return the name of the value's encoding, for OBJECT ENCODING."""
     return strings.encoding(value) if isinstance(value, strings.STRING) else str(value.encoding)
 
 
 def duplicate(value: Any) -> Any:
-    """A copy that shares nothing that can change."""
+    """Return a copy that shares no mutable part with `value`."""
     if type(value) is bytes:
         return value
     if type(value) is bytearray:

@@ -1,7 +1,8 @@
 """Hashes: a dict of fields.
 
-`encoding` is what Redis would call it, and as in Redis it only ever grows: `listpack` while there are at most
-`hash-max-listpack-entries` fields, and no field or value longer than `hash-max-listpack-value`; `hashtable` after.
+`encoding` is the one that Redis would use, and as in Redis it never changes back.  It is `listpack` while there are at
+most `hash-max-listpack-entries` fields and no field or value is longer than `hash-max-listpack-value`.  After that it
+is `hashtable`.
 
 Source: Redis 7.2 `t_hash.c`, hashTypeTryConversion and hashTypeSet.
 """
@@ -26,7 +27,7 @@ class Hash(IndexedDict[bytes]):
         self.weight = 0
 
     def put(self, words: Sequence[bytes], settings: Any) -> int:
-        """Set fields, new or not: fields and values in turn.  Converts where Redis would; how many fields were new."""
+        """Set fields, and return how many are new.  `words` alternates fields and values.  Converts where Redis would."""
         before = len(self)
         if self.encoding == "listpack":
             self._make_room(words, settings)
@@ -43,7 +44,7 @@ class Hash(IndexedDict[bytes]):
         return len(self) - before
 
     def _make_room(self, words: Sequence[bytes], settings: Any) -> None:
-        """The guess is that all the fields are new, so that a hash that will be large is never packed first."""
+        """Convert as if all the fields were new, so that a hash that will be large is never packed first."""
         longest = settings.hash_max_listpack_value
         if len(words) == 2:
             if len(words[0]) > longest or len(words[1]) > longest:

@@ -1,9 +1,9 @@
-"""HyperLogLog: how many different things were seen, to 0.81%, in 12 KiB, whatever their number.
+"""HyperLogLog, which counts any number of different elements in 12 KiB, with a standard error of 0.81%.
 
-Hash every element.  Hashes that begin with (here: end in) many zeros are rare, so the longest run of zeros seen tells
-how many hashes there were, roughly.  To make it less rough, 14 bits of the hash choose one of 16384 registers, each of
-which keeps the longest run among its own elements; an estimate from all of them together errs by 1.04/√16384.  Adding
-an element twice changes nothing, and the union of two sets is the greater of each pair of registers.
+Hash every element.  Hashes that end in many zeros are rare, so the longest run of zeros shows roughly how many hashes
+there were.  For more precision, 14 bits of the hash choose one of 16384 registers, and each register keeps the longest
+run among its own elements.  The estimate from all registers has an error of 1.04/√16384.  Adding an element twice
+changes nothing, and the union of two sets is the greater of each pair of registers.
 
 The value is an ordinary string, so GET, SET and snapshots work on it; its bytes are those of Redis:
 
@@ -18,8 +18,8 @@ The value is an ordinary string, so GET, SET and snapshots work on it; its bytes
     01nnnnnn nnnnnnnn   XZERO  n+1 registers are 0               (1..16384)
     1vvvvvnn            VAL    n+1 registers (1..4) are v+1      (1..32)
 
-A sparse value is changed in place, exactly as Redis does it, up to where neighbouring runs are joined: two servers that
-are told the same elements in the same order hold the same bytes.  It becomes dense when it grows past
+A sparse value is changed in place exactly as in Redis, including the joining of neighbouring runs.  So two servers that
+get the same elements in the same order hold the same bytes.  The value becomes dense when it grows past
 `hll-sparse-max-bytes`, or a register past 32.
 
 Sources: Flajolet 2007, "HyperLogLog"; Ertl 2017, "New cardinality estimation algorithms for HyperLogLog sketches"
@@ -35,7 +35,7 @@ from miniredis.errors import RedisError
 from miniredis.values.strings import String
 
 REGISTERS = 1 << 14
-RUN_MAX = 64 - 14 + 1  # the longest run of zeros, the 1 that ends it counted
+RUN_MAX = 64 - 14 + 1  # the longest run of zeros, including the 1 that ends it
 ALPHA_INFINITY = 0.721347520444481703680  # 1 / (2 ln 2)
 
 MAGIC = b"HYLL"
@@ -45,10 +45,10 @@ DENSE_SIZE = HEADER + REGISTERS * 6 // 8
 STALE = 0x80  # in byte 15
 
 ZERO_MAX, VALUE_RUN_MAX, VALUE_MAX = 64, 4, 32
-MERGE_REACH = 5  # runs looked at, after a change, for neighbours to join
+MERGE_REACH = 5  # after a change, this many runs are checked for neighbours to join
 
 NEW = MAGIC + bytes((SPARSE, 0, 0, 0)) + bytes(8) + b"\x7f\xff"
-"""Nothing seen yet: one XZERO run of 16384."""
+"""An empty HyperLogLog: one XZERO run of 16384."""
 
 
 class Corrupted(RedisError):
@@ -56,7 +56,7 @@ class Corrupted(RedisError):
 
 
 def is_hyperloglog(value: String) -> bool:
-    """Whether the string looks like one; its runs are checked when they are read."""
+    """Return whether the header and size are those of a HyperLogLog.  The runs are checked when they are read."""
     if len(value) < HEADER or value[:4] != MAGIC or value[4] not in (DENSE, SPARSE):
         return False
     return value[4] == SPARSE or len(value) == DENSE_SIZE
@@ -70,7 +70,7 @@ _WORD = Struct("<Q")
 
 
 def murmur_hash(data: bytes, seed: int = 0xADC83B19) -> int:
-    """MurmurHash64A, 64 bits.  Not proof against someone who seeks collisions, but fast and even."""
+    """Return the MurmurHash64A of `data`.  It is fast and uniform, but an attacker can find collisions."""
     digest = seed ^ (len(data) * _FACTOR & _MASK)
     tail = len(data) & ~7
     for (word,) in _WORD.iter_unpack(data[:tail]):
@@ -84,14 +84,14 @@ def murmur_hash(data: bytes, seed: int = 0xADC83B19) -> int:
 
 
 def place(element: bytes) -> tuple[int, int]:
-    """(register, run): where `element` counts, and the length of its run of zeros, the 1 behind it included."""
+    """Return the register of `element`, and the length of its run of zeros including the 1 that ends it."""
     digest = murmur_hash(element)
     rest = digest >> 14 | 1 << (RUN_MAX - 1)
     return digest & (REGISTERS - 1), (rest & -rest).bit_length()
 
 
 def add(data: bytearray, element: bytes, sparse_max: int) -> bool:
-    """Let `data` have seen `element`; False when that changed no register.  Raises Corrupted."""
+    """Add `element` to `data`, and return whether a register changed.  Raises Corrupted."""
     register, run = place(element)
     if data[4] == DENSE:
         return set_dense(data, register, run)
@@ -102,7 +102,7 @@ def add(data: bytearray, element: bytes, sparse_max: int) -> bool:
 
 
 def cached_count(data: String) -> int | None:
-    """The count in the header, None when it is stale."""
+    """Return the count in the header, or None if it is stale."""
     return None if data[15] & STALE else int.from_bytes(data[8:16], "little")
 
 
@@ -115,7 +115,7 @@ def mark_stale(data: bytearray) -> None:
 
 
 def estimate(registers: bytes) -> int:
-    """How many different elements the registers speak of."""
+    """Estimate the number of different elements from the registers."""
     histogram = _histogram(registers)
     total = float(REGISTERS)
     z = total * _tau((total - histogram[RUN_MAX]) / total)
@@ -127,7 +127,7 @@ def estimate(registers: bytes) -> int:
 
 
 def _histogram(registers: bytes) -> list[int]:
-    """How many registers hold each run.  Each step takes one value out; what is left soon is short."""
+    """Count the registers that hold each run length.  Each step deletes one length, so the rest shrinks quickly."""
     counts = [0] * 64
     for run in range(64):
         rest = registers.translate(None, bytes((run,)))
@@ -166,10 +166,11 @@ _HIGH_BITS = int.from_bytes(b"\x80" * REGISTERS, "little")
 
 
 def union(registers: bytes, others: bytes) -> bytes:
-    """The greater of each two registers.
+    """Return the greater of each pair of registers.
 
-    All at once, in two numbers of 16384 bytes: registers are below 128, so the highest bit of each byte is free to hold
-    the outcome of a subtraction, and spread over its byte it selects one or the other.  60 times as fast as max().
+    All pairs are compared by one subtraction of two numbers of 16384 bytes.  Registers are below 128, so the highest
+    bit of each byte is free to hold the outcome.  That bit is then spread over its byte, as a mask that selects one
+    register or the other.  This is 60 times as fast as max().
     """
     one, other = int.from_bytes(registers, "little"), int.from_bytes(others, "little")
     not_less = ((one | _HIGH_BITS) - other) & _HIGH_BITS
@@ -181,9 +182,9 @@ def union(registers: bytes, others: bytes) -> bytes:
 
 
 def set_dense(data: bytearray, register: int, run: int) -> bool:
-    """Raise a register to `run`; False when it stands as high already."""
+    """Raise a register to `run`.  Return False if it is at least that high already."""
     at, shift = HEADER + register * 6 // 8, register * 6 % 8
-    both = data[at : at + 2]  # of the last register there is one byte only
+    both = data[at : at + 2]  # only one byte for the last register
     word = int.from_bytes(both, "little")
     if word >> shift & 63 >= run:
         return False
@@ -192,8 +193,8 @@ def set_dense(data: bytearray, register: int, run: int) -> bool:
     return True
 
 
-# Four registers stand in three bytes: 00000000 11110000 11112222 33333322 (bit 7 of each byte on its left, from the
-# first byte: 11000000 22221111 33333322).  Tables that pick a part of every byte do it for all registers at once.
+# Four registers (0 to 3) fill three bytes: 11000000 22221111 33333322, with bit 7 of each byte on the left.
+# These translation tables pick a part of every byte, so all registers are converted at once.
 _LOW6 = bytes(byte & 0x3F for byte in range(256))
 _HIGH2 = bytes(byte >> 6 for byte in range(256))
 _LOW4_UP2 = bytes((byte & 0x0F) << 2 for byte in range(256))
@@ -210,7 +211,7 @@ def _either(one: bytes, other: bytes) -> bytes:
 
 
 def unpack(packed: bytes) -> bytes:
-    """Registers of 6 bits, one byte each."""
+    """Unpack registers of 6 bits into one byte each."""
     first, second, third = packed[0::3], packed[1::3], packed[2::3]
     registers = bytearray(len(packed) // 3 * 4)
     registers[0::4] = first.translate(_LOW6)
@@ -221,7 +222,7 @@ def unpack(packed: bytes) -> bytes:
 
 
 def pack(registers: bytes) -> bytes:
-    """Back to 6 bits each."""
+    """Pack registers of one byte into 6 bits each."""
     first, second, third, fourth = (registers[start::4] for start in range(4))
     packed = bytearray(len(registers) // 4 * 3)
     packed[0::3] = _either(first, second.translate(_UP6))
@@ -234,7 +235,7 @@ def pack(registers: bytes) -> bytes:
 
 
 def read_run(data: String, at: int) -> tuple[int, int, int]:
-    """The run at `at`: (registers, value, bytes it takes).  Raises Corrupted where its second byte is missing."""
+    """Return the run at `at` as (registers, value, size in bytes).  Raises Corrupted if its second byte is missing."""
     first = data[at]
     if first & 0x80:
         return (first & 3) + 1, (first >> 2 & 31) + 1, 1
@@ -246,17 +247,17 @@ def read_run(data: String, at: int) -> tuple[int, int, int]:
 
 
 def zeros(count: int) -> bytes:
-    """The run that says `count` registers are 0."""
+    """Encode a run of `count` registers that are 0."""
     return bytes((count - 1,)) if count <= ZERO_MAX else bytes((0x40 | (count - 1) >> 8, (count - 1) & 0xFF))
 
 
 def values(value: int, count: int) -> bytes:
-    """The run that says `count` registers are `value`."""
+    """Encode a run of `count` registers that hold `value`."""
     return bytes((0x80 | (value - 1) << 2 | (count - 1),))
 
 
 def registers_of(data: String) -> bytes:
-    """All registers, one byte each, of either encoding.  Raises Corrupted."""
+    """Return all registers of a dense or sparse value, one byte each.  Raises Corrupted."""
     if data[4] == DENSE:
         return unpack(bytes(data[HEADER:]))
     runs = []
@@ -274,7 +275,7 @@ def registers_of(data: String) -> bytes:
 
 
 def make_dense(data: bytearray) -> bool:
-    """Let a sparse value be dense; False when it was.  Raises Corrupted."""
+    """Convert a sparse value to dense.  Return False if it was dense already.  Raises Corrupted."""
     if data[4] == DENSE:
         return False
     data[HEADER:] = pack(registers_of(data))
@@ -283,12 +284,14 @@ def make_dense(data: bytearray) -> bool:
 
 
 _ONE_BYTE_RUN = bytes(0 if byte >> 6 == 1 else read_run(bytes((byte,)), 0)[0] for byte in range(256))
-"""The length of the run that a byte says, 0 if it takes another to say it: nearly all time of a change goes into finding
-the run to change."""
+"""For each byte, the length of the run that it encodes, or 0 if the run takes two bytes.
+
+The table is worth having because a change spends nearly all its time on finding the run.
+"""
 
 
 class SparseWalk:
-    """Where the last look for a register ended, so that one who sets registers in ascending order walks only once."""
+    """The place where the last search ended.  With it, setting registers in ascending order takes only one pass."""
 
     __slots__ = ("at", "first")
 
@@ -298,9 +301,10 @@ class SparseWalk:
 
 
 def set_sparse(data: bytearray, register: int, run: int, sparse_max: int, walk: SparseWalk) -> bool:
-    """Raise a register to `run`; False when it stands as high already.  May make `data` dense.  Raises Corrupted."""
+    """Raise a register to `run`, and return whether it was lower.  May make `data` dense.  Raises Corrupted."""
     if run > VALUE_MAX:
         return _set_by_promotion(data, register, run)
+    # Find the run that covers the register, and the run before it.
     at, first, before = walk.at, walk.first, None
     size_now = len(data)
     count = value = size = 0
@@ -317,7 +321,7 @@ def set_sparse(data: bytearray, register: int, run: int, sparse_max: int, walk: 
         first += count
     else:
         raise Corrupted
-    if before is None and at != HEADER:  # what stands before was joined to this run: look again, from the beginning
+    if before is None and at != HEADER:  # the previous run was joined to this one, so search again from the start
         walk.at, walk.first = HEADER, 0
         return set_sparse(data, register, run, sparse_max, walk)
     if before is not None:
@@ -325,6 +329,7 @@ def set_sparse(data: bytearray, register: int, run: int, sparse_max: int, walk: 
 
     if value >= run:
         return False
+    # Split the run into up to three: the registers on the left, the changed one, and those on the right.
     left, right = register - first, first + count - 1 - register
     fill = zeros if not value else lambda length: values(value, length)
     replacement = b"".join((fill(left) if left else b"", values(run, 1), fill(right) if right else b""))
@@ -343,7 +348,7 @@ def _set_by_promotion(data: bytearray, register: int, run: int) -> bool:
 
 
 def _join_values(data: bytearray, at: int) -> None:
-    """Join runs of one value that stand next to each other, as far as one run can say it."""
+    """Join neighbouring runs of the same value if their total length fits into one run."""
     for _ in range(MERGE_REACH):
         if at >= len(data):
             return
@@ -372,7 +377,7 @@ def raise_registers(data: bytearray, registers: bytes, sparse_max: int) -> None:
 
 
 def described(data: String) -> str:
-    """The runs of a sparse value: `Z:100 v:3,1 z:20`."""
+    """Describe the runs of a sparse value, such as `Z:100 v:3,1 z:20`."""
     words = []
     at = HEADER
     while at < len(data):

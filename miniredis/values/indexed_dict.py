@@ -1,7 +1,7 @@
 """A dict whose keys can be picked at random and scanned by cursor: what sets and hashes have in common.
 
-While it is small, both are done on a list made for the purpose.  A large one, `hashtable` in Redis's words, gets an index
-of its keys (`buckets.py`) from the first time that it is needed, kept up from then on; most never need it.
+A small dict does both on a temporary list.  A large one (`hashtable` in Redis's words) builds an index of its keys
+(`buckets.py`) on first use, and keeps it up to date from then on.  Most dicts never need the index.
 """
 
 from __future__ import annotations
@@ -14,11 +14,11 @@ from miniredis.buckets import Buckets
 
 V = TypeVar("V")
 
-SAMPLE_SHARE = 3  # asked for more than a third of the keys: shuffling all is cheaper than picking until enough differ
+SAMPLE_SHARE = 3  # for more than a third of the keys, shuffling all is cheaper than picking until enough differ
 
 
 class IndexedDict(dict[bytes, V]):
-    """`encoding`: what Redis would call it; whoever adds a key tells `index`, when there is one."""
+    """A dict with the `encoding` that Redis would use.  Code that adds a key must also add it to `index`, if any."""
 
     __slots__ = ("encoding", "index", "weight")
 
@@ -27,7 +27,7 @@ class IndexedDict(dict[bytes, V]):
     weight: int  # bytes, as last counted
 
     def remove(self, key: bytes) -> bool:
-        """Take `key` out; False when it was not there."""
+        """Remove `key`, and return whether it existed."""
         if key not in self:
             return False
         del self[key]
@@ -36,20 +36,20 @@ class IndexedDict(dict[bytes, V]):
         return True
 
     def pick(self, random: Random, seed: int) -> bytes:
-        """A random key; there must be one.  `seed` is that of the index, `Engine.bucket_seed`."""
+        """Return a random key.  The dict must not be empty.  `seed` is the seed of the index, `Engine.bucket_seed`."""
         if self.encoding != "hashtable":
             return list(self)[random.randrange(len(self))]
         return self.indexed(seed).pick(random)
 
     def picks(self, random: Random, count: int, seed: int) -> list[bytes]:
-        """`count` random keys, one after another, so that one may come twice."""
+        """Return `count` random keys, which may repeat."""
         if self.encoding != "hashtable":
             return random.choices(list(self), k=count)
         index = self.indexed(seed)
         return [index.pick(random) for _ in range(count)]
 
     def sample(self, random: Random, count: int, seed: int) -> Sequence[bytes]:
-        """`count` different keys, fewer than there are."""
+        """Return `count` different random keys.  The dict must have more keys than that."""
         if self.encoding != "hashtable" or count * SAMPLE_SHARE > len(self):
             return random.sample(list(self), count)
         index = self.indexed(seed)
@@ -59,7 +59,7 @@ class IndexedDict(dict[bytes, V]):
         return list(picked)
 
     def indexed(self, seed: int) -> Buckets:
-        """The index of the keys, made the first time it is asked for."""
+        """Return the index of the keys, and build it on first use."""
         if self.index is None:
             self.index = Buckets(seed)
             for key in self:

@@ -1,4 +1,4 @@
-"""Lists: a deque, which is what a quicklist is too: blocks of 64 in a chain, quick at both ends.
+"""Lists, stored in a deque.  Like Redis's quicklist, a deque is a chain of blocks (of 64 elements), fast at both ends.
 
 `encoding` is what Redis would call it: `listpack` while the whole list fits `list-max-listpack-size`, then `quicklist`.  It
 is a `listpack` again when the list has shrunk to half of that setting, so that a list on the border does not flip at every
@@ -33,7 +33,7 @@ class List(deque[bytes]):
 
     @classmethod
     def from_chain(cls, elements: Sequence[bytes], settings: Any) -> List:
-        """A list that Redis builds as a quicklist and then looks at: a listpack where one node took all of it."""
+        """Build a list as Redis builds a quicklist.  The result is a listpack if all elements fit into one node."""
         made = cls(elements)
         bytes_max, count_max = quicklist.limits(settings.list_max_listpack_size)
         size = listpack.EMPTY_SIZE
@@ -47,7 +47,7 @@ class List(deque[bytes]):
         return made
 
     def make_room(self, added: Iterable[bytes], settings: Any) -> None:
-        """Convert where Redis would, before `added` come in."""
+        """Convert where Redis would.  Call this before the elements are added."""
         if self.encoding != "listpack":
             if self.packed_size is not None:
                 self.packed_size += sum(map(listpack.entry_size, added))
@@ -55,7 +55,7 @@ class List(deque[bytes]):
         added = list(added)
         bytes_max, count_max = quicklist.limits(settings.list_max_listpack_size)
         size = self._size()
-        # Redis counts the bytes of what comes, without the headers they will get
+        # Redis counts the bytes of the new elements without their headers.
         too_large = size + sum(map(len, added)) > bytes_max
         if too_large or (count_max is not None and len(self) + len(added) > count_max):
             self.encoding = "quicklist"
@@ -64,7 +64,7 @@ class List(deque[bytes]):
             self.packed_size = size + sum(map(listpack.entry_size, added))
 
     def give_back(self, removed: Iterable[bytes], settings: Any) -> None:
-        """Convert back where Redis would, after `removed` have gone out."""
+        """Convert back where Redis would.  Call this after the elements were removed."""
         if self.packed_size is not None:
             self.packed_size -= sum(map(listpack.entry_size, removed))
         if self.encoding == "listpack":
@@ -78,7 +78,7 @@ class List(deque[bytes]):
             self.encoding = "listpack"
 
     def forget_size(self) -> None:
-        """Elements were changed in the middle: count anew when it matters."""
+        """Forget the packed size after a change of many elements.  It is counted again when it is needed."""
         self.packed_size = None
 
     def _size(self) -> int:

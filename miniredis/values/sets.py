@@ -1,9 +1,9 @@
 """Sets: a dict whose values are all None.
 
-Not Python's own set: a dict keeps the order of insertion, as a listpack does, and iterates alike in every process,
-which a simulation that must replay needs (sets of bytes are ordered by a hash that differs per process).
+Python's own set is not used, because it orders bytes by a hash that differs per process.  A simulation could not be
+replayed with it.  A dict keeps the order of insertion, as a listpack does.
 
-`encoding` is what Redis would call it, and as in Redis it only ever grows:
+`encoding` is the one that Redis would use, and as in Redis it never changes back:
 
     intset       while every member spells an integer, and there are at most `set-max-intset-entries`
     listpack     up to `set-max-listpack-entries` members, none longer than `set-max-listpack-value`
@@ -24,7 +24,7 @@ from miniredis.values.indexed_dict import IndexedDict
 
 
 class Set(IndexedDict[None]):
-    """The members, in the order they came; an intset answers in numeric order, by `members`."""
+    """The members, in the order of insertion.  For an intset, `members` returns them in numeric order."""
 
     __slots__ = ()
 
@@ -53,7 +53,7 @@ class Set(IndexedDict[None]):
             self.encoding = "hashtable"
 
     def add(self, members: Iterable[bytes], settings: Any) -> int:
-        """Add `members`, converting where Redis would; how many were new."""
+        """Add `members`, converting where Redis would, and return how many are new."""
         before = len(self)
         if self.encoding == "hashtable":
             if self.index is None:
@@ -88,12 +88,12 @@ class Set(IndexedDict[None]):
         self.encoding = "listpack" if few and short else "hashtable"
 
     def become_intset(self, settings: Any) -> None:
-        """Take the smallest encoding, where the members allow it: what SINTERSTORE does with a result."""
+        """Convert to an intset if the members allow it.  SINTERSTORE does this with its result."""
         if len(self) <= settings.set_max_intset_entries and all(parse_integer(member) is not None for member in self):
             self.encoding = "intset"
 
     def _unpack_integers(self) -> None:
-        """An intset's members go into a listpack in numeric order."""
+        """Sort the members numerically, because an intset becomes a listpack in that order."""
         members = sorted(self, key=int)
         self.clear()
         self.update(dict.fromkeys(members))
@@ -101,5 +101,5 @@ class Set(IndexedDict[None]):
     # -- reading ------------------------------------------------------------------------------------------------
 
     def members(self) -> Sequence[bytes]:
-        """All members, in the order Redis gives them where it gives one."""
+        """Return all members, in Redis's order if the encoding has a fixed one."""
         return sorted(self, key=int) if self.encoding == "intset" else list(self)

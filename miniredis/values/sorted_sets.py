@@ -1,17 +1,17 @@
 """Sorted sets: a dict from member to score, and the pairs (score, member) in order.
 
 The order is by score, then by the member's bytes: the order of Python's tuples.  Redis keeps a skip list whose links
-count what they jump over, so that a rank is found in O(log n).  Here two structures take turns:
+count what they jump over, so that a rank is found in O(log n).  Here the structure depends on the size:
 
     up to PLAIN_MAX    a plain list; finding a place is a bisection in C, making room moves a few thousand pointers
     beyond             a SortedList: lists of about a thousand, and a tree of their sizes
 
-Both answer a rank and a slice, so everything but adding and removing is written once.  The list is worth it: to add and
-remove one of a hundred takes 0.4 µs against 0.9, and an empty one weighs 56 bytes against 520.
+Both support ranks and slices, so only adding and removing are written twice.  The plain list is worth it: adding and
+removing one of a hundred members takes 0.4 µs instead of 0.9, and an empty list uses 56 bytes instead of 520.
 
-`encoding` is what Redis would call it, and only ever grows: `listpack` while few and short, `skiplist` after.  It says
-nothing about which of the two structures is at work, but two things clients can see follow from it: a listpack writes
-whole scores as integers, which have no minus zero, and it is searched from end to end.
+`encoding` is the one that Redis would use: `listpack` while the members are few and short, and `skiplist` from then on.
+It does not say which of the two structures is in use.  But clients can see two effects of it: a listpack stores whole
+scores as integers, which have no minus zero, and it is searched from end to end.
 
 Source: Pugh 1990, "Skip Lists"; Redis 7.2 `t_zset.c`.
 """
@@ -27,7 +27,7 @@ from sortedcontainers import SortedList
 
 from miniredis.buckets import Buckets
 
-PLAIN_MAX = 2048  # pairs; where moving them begins to cost more than a SortedList's bookkeeping
+PLAIN_MAX = 2048  # with more pairs, moving them costs more than a SortedList's bookkeeping
 
 Pair = tuple[float, bytes]
 """(score, member)"""
@@ -82,7 +82,7 @@ class SortedSet:
         order = sorted((score, member) for member, score in self.scores.items()) if self.scores else []
         self.order: list[Pair] | SortedList = order if len(order) <= PLAIN_MAX else SortedList(order)
         self.encoding = "listpack"
-        self.index: Buckets | None = None  # of the members, from the first ZSCAN that needs a cursor
+        self.index: Buckets | None = None  # built by the first ZSCAN that needs a cursor
         self.weight = 0
 
     def __len__(self) -> int:
@@ -104,7 +104,7 @@ class SortedSet:
             self.index.add(member)
 
     def move(self, member: bytes, old: float, score: float) -> None:
-        """Give `member` another score than `old`, the one it has."""
+        """Change the score of `member` from `old` to `score`."""
         if not score and self.encoding == "listpack":
             score = 0.0
         self.scores[member] = score
@@ -125,7 +125,7 @@ class SortedSet:
             self.move(member, old, score)
 
     def remove(self, member: bytes) -> bool:
-        """Take `member` out; False when it was not there."""
+        """Remove `member`, and return whether it existed."""
         score = self.scores.pop(member, None)
         if score is None:
             return False
@@ -150,7 +150,7 @@ class SortedSet:
         return pairs
 
     def members_index(self, seed: int) -> Buckets:
-        """The members in buckets, for a scan; made at the first, and kept up to date from then on."""
+        """Return the members in buckets, for a scan.  The index is built on first use, and then kept up to date."""
         if self.index is None:
             self.index = Buckets(seed)
             for member in self.scores:
@@ -158,7 +158,7 @@ class SortedSet:
         return self.index
 
     def rank(self, member: bytes) -> int | None:
-        """Position counted from the lowest score, 0 first.  O(log n)."""
+        """Return the position of `member`, or None.  The lowest score has position 0.  O(log n)."""
         score = self.scores.get(member)
         return None if score is None else self._position((score, member))
 
@@ -169,22 +169,22 @@ class SortedSet:
     # -- ranges, as positions (start, stop) in `order`; there is nothing in them when start >= stop ------------------
 
     def slice_by_score(self, wanted: ScoreRange) -> tuple[int, int]:
-        """Where the scores in `wanted` stand.  O(log n)."""
+        """Return the positions (start, stop) of the scores in `wanted`.  O(log n)."""
         low, high, low_open, high_open = wanted
         start = self._after(low) if low_open else self._position((low, b""))
         stop = self._position((high, b"")) if high_open else self._after(high)
         return start, stop
 
     def _after(self, score: float) -> int:
-        """The position behind everything with `score`: before the next number there is."""
+        """Return the position after all members with `score`, which is where the next higher float would begin."""
         return len(self.scores) if score == inf else self._position((nextafter(score, inf), b""))
 
     def slice_by_member(self, wanted: LexRange, *, offset: int = 0, backward: bool = False) -> tuple[int, int]:
-        """Where the members in `wanted` stand, but the first `offset` of them, if all scores are equal.  O(log n).
+        """Return the positions (start, stop) of the members in `wanted`, skipping the first `offset` of them.
 
-        If they are not, members are in no order to bisect, and Redis leaves the answer open.  We give the one that a
-        listpack gives, O(n): from the end where the reading begins, skip what is not yet past the nearer bound; if the
-        next is inside, skip `offset` more, and read to the first that is past the farther bound.
+        If all scores are equal, this takes O(log n).  Otherwise the members cannot be bisected, and Redis leaves the
+        answer undefined.  We answer as a listpack does, in O(n).  In the direction of reading, skip the members before
+        the near bound.  If the next one is in the range, skip `offset` more, and read until one is past the far bound.
         """
         order = self.order
         if wanted.empty or not order:
@@ -217,7 +217,7 @@ class SortedSet:
     def _equal_scores_slice(self, score: float, wanted: LexRange) -> tuple[int, int]:
         low, high = wanted
         start, stop = 0, len(self.scores)
-        if low.place == 0:  # behind a member comes, in the order of bytes, the member with a zero byte added
+        if low.place == 0:  # in byte order, the successor of a member is that member plus a zero byte
             start = self._position((score, low.member + b"\0" if low.open else low.member))
         if high.place == 0:
             stop = self._position((score, high.member if high.open else high.member + b"\0"))

@@ -15,7 +15,7 @@ EMBEDDED_MAX = 44  # bytes; with its headers such a string fills one 64-byte all
 
 
 def encoding(value: bytes | bytearray) -> str:
-    """What OBJECT ENCODING answers: int, embstr or raw."""
+    """Return the name of a string's encoding: int, embstr or raw."""
     if type(value) is bytearray:
         return "raw"
     if parse_integer(value) is not None:

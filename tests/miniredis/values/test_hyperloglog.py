@@ -108,7 +108,7 @@ def test_a_union_takes_the_greater_of_each_two():
 
 @pytest.mark.parametrize("count", [0, 1, 10, 1000, 30_000])
 def test_the_estimate_is_off_by_less_than_three_standard_errors(count):
-    """Flajolet 2007: the standard error is 1.04 by the root of the number of registers."""
+    """Flajolet 2007: the standard error is 1.04 divided by the root of the number of registers."""
     data = bytearray(hyperloglog.NEW)
     for number in range(count):
         hyperloglog.add(data, b"element:%d" % number, 3000)

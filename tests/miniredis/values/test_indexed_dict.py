@@ -16,7 +16,7 @@ CHANGES = st.lists(st.tuples(st.booleans(), st.lists(KEYS, min_size=1, max_size=
 
 
 def indexed_keys(stored: Set | Hash) -> list[bytes]:
-    """All keys that the index of `stored` returns, by its cursor."""
+    """Return all keys from a whole scan of the index of `stored`."""
     index = stored.indexed(7)
     cursor, found = index.scan(0)
     while cursor:

@@ -1,4 +1,4 @@
-"""Order, ranks and ranges, against a plain sorted list; both structures inside."""
+"""Order, ranks and ranges of both internal structures, compared with a plain sorted list."""
 
 from math import inf
 from random import Random
@@ -81,7 +81,7 @@ def test_a_range_of_members_where_scores_are_equal(low, high, found):
 
 
 def test_where_scores_differ_a_range_of_members_is_read_as_a_listpack_is():
-    """Only the farther bound ends the reading; once it has begun, the nearer one is asked no more."""
+    """Only the far bound ends the reading.  Once reading has begun, the near bound is no longer checked."""
     stored = SortedSet([(b"a", 1), (b"d", 2), (b"b", 3)])
     wanted = LexRange(LexBound(0, b"a", False), LexBound(0, b"c", False))
     assert members(stored, stored.slice_by_member(wanted)) == [b"a"]
@@ -104,7 +104,7 @@ def test_the_index_for_scans_follows_every_change():
 
 
 def test_a_listpack_knows_no_minus_zero():
-    """It writes whole numbers as integers."""
+    """A listpack stores whole numbers as integers."""
     stored = SortedSet()
     stored.add(b"a", -0.0)
     assert str(stored.scores[b"a"]) == "0.0"
