@@ -1,4 +1,4 @@
-r"""The append-only file: every change, as the command that makes it again.
+r"""The append-only file, or log: every change, stored as a command that repeats it.
 
     #TS:1628217470\r\n                            annotation: the time, when `aof-timestamp-enabled`
     *2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n             before the first command, and when the database changes
@@ -6,18 +6,18 @@ r"""The append-only file: every change, as the command that makes it again.
     *3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n
     *1\r\n$4\r\nEXEC\r\n
 
-Three offsets follow each byte; they count up through all files of one process:
+Each byte is first queued, then written, then durable.  Three offsets count the bytes through all files of one process:
 
-    written_offset    handed to us
-    flushed_offset    gone through write(): survives the process        once per turn, before replies leave
-    durable_offset    covered by an fsync: survives the power           when `appendfsync` says so
+    written_offset    queued in memory (despite the name)               when a command has run
+    flushed_offset    written: survives the death of the process        once per turn, before replies leave
+    durable_offset    durable: survives a power failure                 when `appendfsync` says so
 
 What `appendfsync` promises for a power failure (a killed process loses nothing acknowledged under any of them):
 
-    always     nothing acknowledged is lost: replies wait for `durable_offset`
-    everysec   an fsync begins at most 1.1 s after the one before began, or when that ends if it takes longer.  Lost is
-               what came after the last fsync *that ended* had begun: about a second, plus the time of one fsync.
-    no         what the kernel has not yet written back, about 30 s
+    always     Nothing acknowledged is lost, because replies wait for `durable_offset`.
+    everysec   An fsync begins at most 1.1 s after the previous one began, or when that one ends if it takes longer.
+               The changes since the start of the last completed fsync are lost: about a second plus one fsync.
+    no         The changes that the kernel has not yet put on the disk are lost, about 30 s of them.
 
 Redis holds back its write() for up to 2 s while an fsync is running, since the two block each other in the kernel.
 Here a write is never held back, as replies leave only after it.
@@ -50,7 +50,7 @@ SLOW_FSYNC_US = 2_000_000
 
 
 def encode(request: Request) -> bytes:
-    """`request` as an array of bulk strings."""
+    """Encode `request` as an array of bulk strings."""
     count = len(request)
     if count == 3:
         name, key, value = request
@@ -66,13 +66,14 @@ def select(database: int) -> bytes:
 
 
 class Log:
-    """Appends units to the newest increment, whichever that is.
+    """Appends units to the newest increment of the log (see aof_manifest.py).
 
-    Errors: a failed write keeps what it should have written and is tried again every second; a failed fsync is final,
-    until a rewrite has begun a new log from what is in memory.  `on_error` hears of both, and of the end of both.
+    After a failed write, the bytes stay queued and the write is retried every second.  A failed fsync is never retried:
+    only a rewrite, which starts a new log from the data in memory, repairs it.  `on_error` is called with either error,
+    and with None when the log works again.
 
-    From a failed fsync, or from the moment that the log is switched on, until a rewrite has ended, the files are
-    `incomplete`: not all that is in memory could be read back from them, so nothing more is called durable.
+    After a failed fsync, or after the log was switched on, the log is `incomplete` until a rewrite has ended.  The
+    files then lack some of the data, so `durable_offset` does not advance.
     """
 
     def __init__(
@@ -88,14 +89,14 @@ class Log:
         self.written_offset = 0
         self.durable_offset = 0
         self.incomplete = False
-        self.delayed_fsyncs = 0  # times that one was due while the one before had been running for over 2 s
+        self.delayed_fsyncs = 0  # how often an fsync was due while the previous one had been running for over 2 s
         self.error: OSError | None = None
         self._on_durable = on_durable
         self._on_error = on_error
         self._appender: Appender | None = None
         self._shift = 0  # offset - position in the current file
         self._buffer: list[bytes] = []
-        self._database = -1  # selected by what was appended last
+        self._database = -1  # the database of the last SELECT in the log
         self._second = 0  # of the last annotation
         self._synced_us = 0  # when the last fsync began
         self._tried_us = 0  # when the last write failed
@@ -113,7 +114,7 @@ class Log:
 
     @property
     def buffered(self) -> int:
-        """Bytes that have not gone through write() yet."""
+        """The number of bytes that are queued but not written yet."""
         return self.written_offset - self.flushed_offset if self._buffer else 0
 
     @property
@@ -123,7 +124,7 @@ class Log:
     # -- commands in ----------------------------------------------------------------------------------------------
 
     def append(self, unit: Unit) -> None:
-        """Take a unit; it is written by the next `flush`."""
+        """Queue a unit.  The next `flush` writes it."""
         pieces: list[bytes] = []
         if self.settings.aof_timestamp_enabled and (second := self.clock.now_ms() // 1000) > self._second:
             self._second = second
@@ -149,7 +150,7 @@ class Log:
     # -- bytes out ------------------------------------------------------------------------------------------------
 
     def flush(self, *, sync: bool) -> None:
-        """Put everything taken through one write(), and start an fsync if `sync`.  Failures go to `on_error`."""
+        """Write all queued bytes with one write(), and start an fsync if `sync`.  Failures go to `on_error`."""
         appender = self._appender
         if appender is None:
             return
@@ -174,7 +175,7 @@ class Log:
         return self.clock.monotonic_us() - self._tried_us >= RETRY_EVERY_US
 
     def every_second(self) -> None:
-        """Called often: starts the fsync of `everysec` when it is due."""
+        """Start the fsync of `everysec` if it is due.  Call this several times a second."""
         appender = self._appender
         if appender is None or appender.durable == appender.written or appender.broken:
             return
@@ -191,7 +192,7 @@ class Log:
         appender.sync()
 
     def flush_now(self) -> None:
-        """Write and fsync everything, blocking: before a rewrite, and for the last breath.  Raises OSError."""
+        """Make all queued bytes durable, and block until they are: before a rewrite or a stop.  Raises OSError."""
         self._tried_us = self.clock.monotonic_us() - RETRY_EVERY_US
         self.flush(sync=False)
         if self.error is not None:
@@ -202,7 +203,7 @@ class Log:
     # -- files ----------------------------------------------------------------------------------------------------
 
     def open(self, file: File) -> None:
-        """Go on in `file`.  The one before must be flushed, unless it is of no use any more."""
+        """Continue the log in `file`.  The previous file must have been flushed, unless it is no longer needed."""
         self.close()
         position = file.size()
         shift = self._shift - position
@@ -217,9 +218,9 @@ class Log:
             self._reached(appender, self.flushed_offset)
 
     def open_incomplete(self, file: File) -> None:
-        """Go on in `file`, which together with a base yet to be written will be the whole log.
+        """Continue in `file`, which will form the whole log together with a base that is not written yet.
 
-        What was taken but not written is in memory, so it will be in that base.
+        The queued bytes are dropped.  Their changes are in the keyspace, so they will be in that base.
         """
         self.close()
         self._shift = self.written_offset
@@ -228,7 +229,7 @@ class Log:
         self.open(file)
 
     def completed(self) -> None:
-        """That base is there."""
+        """Mark the log as complete, now that the base that `open_incomplete` expected is in place."""
         appender = self._appender
         if appender is not None and not appender.broken:
             self.incomplete = False

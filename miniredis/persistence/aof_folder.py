@@ -1,14 +1,14 @@
-"""The folder of the append-only file: the manifest's steps, done to files in an order that survives a power failure.
+"""The folder of the append-only file.  Its files are changed in an order that survives a power failure.
 
-The rule behind every step: *a manifest never names a file whose name is not yet durable*.  So each change goes
+Every change keeps one rule: *a manifest never names a file whose name is not yet durable*.  So it has three steps:
 
-    1  the new file: written, fsynced, under its final name, the folder fsynced
-    2  the manifest, replaced as a whole (replace_file: aside, fsync, rename, fsync the folder)
-    3  what is no longer named is deleted; a crash before leaves it listed as history, and it is deleted at the next start
+    1  The new file is written, synced and given its final name.  Then the folder is synced.
+    2  The manifest is replaced as a whole (replace_file: temporary file, fsync, rename, fsync of the folder).
+    3  The old files are deleted.  After a crash they are still listed as history, and the next start deletes them.
 
-Two kinds of rewrite differ in when the new increment is named.  While the log is in use, at once: if the rewrite
-fails, base and both increments are still the log.  When there is no usable log (it was off, or the disk broke under
-it), only when the base is there: the increment waits under a temporary name, as it means nothing without that base.
+If the log is in use, a rewrite adds its new increment to the manifest at once.  If that rewrite fails, the old base and
+both increments are still the log.  If there is no usable log (it was off, or an fsync failed), the new increment is
+useless without the new base.  So it waits under a temporary name until that base is durable.
 
 If files are there but no manifest, half of a backup may have been restored.  Such files are not a log, so the server starts
 empty.  They may be somebody's only data, so no new file gets the name of one of them.  There is one exception, which Redis
@@ -38,7 +38,7 @@ WAITING_INCREMENT = "temp-{prefix}.incr"
 
 
 class LogFolder:
-    """`appenddirname` within `dir`, and the manifest that stands in it."""
+    """The folder `appenddirname` within `dir`, and its manifest."""
 
     def __init__(self, disk: Disk, directory: str, folder: str, prefix: str) -> None:
         """
@@ -64,7 +64,7 @@ class LogFolder:
         return bool(self.manifest.files)
 
     def size(self) -> int:
-        """Bytes of base and increments together.  Raises OSError when one is missing."""
+        """Return the bytes of the base and the increments together.  Raises OSError if a file is missing."""
         return sum(self.disk.size(self.path_of(file)) for file in self.manifest.files)
 
     # -- at the start ---------------------------------------------------------------------------------------------
@@ -90,8 +90,8 @@ class LogFolder:
     def upgrade(self) -> None:
         """Take over the one-file log of Redis before 7: it becomes the base.  Raises OSError.
 
-        In that order: manifest first, then the move.  A crash between leaves a manifest that names a file which is
-        still outside, and the next start goes on from there.
+        The manifest is written first, and then the file is moved.  A crash in between leaves a manifest that names a
+        file which is still outside the folder.  The next start completes the move.
         """
         old = join(self.directory, self.prefix)
         if not self.disk.exists(old):
@@ -107,7 +107,7 @@ class LogFolder:
         logger.info("took over the append-only file %s of an older version into %s", self.prefix, self.path)
 
     def check(self) -> None:
-        """Whether every file that the manifest names is there.  Raises ManifestError."""
+        """Raise ManifestError if a file that the manifest names is missing."""
         for file in self.manifest.files:
             if not self.disk.exists(self.path_of(file)):
                 raise ManifestError(f"the manifest names {file.name}, which is not there")
@@ -123,7 +123,7 @@ class LogFolder:
     # -- files to append to ---------------------------------------------------------------------------------------
 
     def begin(self, base: Iterable[bytes]) -> File:
-        """A new log of a base with these bytes and an empty increment; returns that, opened.  Raises OSError."""
+        """Create a log whose base holds the given bytes, and return its empty increment, opened.  Raises OSError."""
         self.disk.mkdir(self.path)
         mode = self._look_at_found()
         manifest = self.manifest
@@ -161,9 +161,9 @@ class LogFolder:
         return "w"
 
     def open_last(self) -> File:
-        """The increment to go on with, begun when there is none; all of it is durable.  Raises OSError.
+        """Open the last increment, or create one if there is none, and make it durable.  Raises OSError.
 
-        A killed process leaves bytes and names that only the page cache has.  They have been read in and will be
+        A killed process leaves bytes and names that are written but not durable.  They have been loaded and will be
         shown to clients, so from now on a power failure must not take them back.
         """
         if not self.manifest.increments:
@@ -178,7 +178,7 @@ class LogFolder:
         return file
 
     def open_next(self) -> File:
-        """Another increment, from now on part of the log.  Raises OSError; then the one before is to be gone on with."""
+        """Add an increment to the log, and return it opened.  After an OSError, keep using the previous one."""
         increment = self._next_increment()
         opened = self.disk.open(self.path_of(increment), "w")
         try:
@@ -191,12 +191,12 @@ class LogFolder:
         return opened
 
     def _be_sure(self) -> None:
-        """Nothing may be acknowledged that stands in a file which no manifest names after a power failure."""
+        """Raise DiskError unless the manifest is durable.  Otherwise acknowledged changes in a new file could be lost."""
         if self._unsure:
             raise DiskError(errno.EIO, "it is not sure that the new manifest is durable", self.path)
 
     def open_waiting(self) -> File:
-        """An increment that is no part of the log until its base is written.  Raises OSError."""
+        """Open an increment that does not belong to the log until its base is durable.  Raises OSError."""
         self.disk.mkdir(self.path)
         return self.disk.open(self._waiting_path(), "w")
 
@@ -206,7 +206,7 @@ class LogFolder:
     # -- the end of a rewrite -------------------------------------------------------------------------------------
 
     def commit(self, written: str, *, kept: int = 1, waiting: bool = False) -> None:
-        """The file at `written`, durable already, is the base from now on.  Raises OSError; then the log is as it was.
+        """Make the durable file at `written` the new base.  Raises OSError, and then the log is unchanged.
 
         kept     how many increments at the end come after that base: none while no log is kept
         waiting  the log goes on with the increment of `open_waiting`
@@ -232,7 +232,7 @@ class LogFolder:
         self._delete_history()
 
     def _replace(self, manifest: Manifest) -> None:
-        """Put `manifest` in place.  Raises OSError; the one before stands then."""
+        """Put `manifest` in place.  Raises OSError, and then the previous manifest is still in place."""
         path = join(self.path, self.manifest_name)
         content = manifest.text().encode("utf-8", "surrogateescape")
         try:
@@ -242,11 +242,11 @@ class LogFolder:
             if not (self.disk.exists(path) and self.disk.read(path) == content):
                 raise
             logger.warning("a power failure may bring back the manifest before this one: %s", error)
-            self._unsure = True  # it is in place, only not surely durable: what the one before names must stay
+            self._unsure = True  # the new manifest may not be durable, so the old one's files must stay
         self.manifest = manifest
 
     def _delete_history(self) -> None:
-        """Unlink what is history and say so in the manifest; what fails is left for the next start."""
+        """Delete the history files and remove them from the manifest.  If that fails, the next start tries again."""
         try:
             if self._unsure:
                 self.disk.fsync_dir(self.path)

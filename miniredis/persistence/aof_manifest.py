@@ -1,14 +1,14 @@
 """The manifest: which files, in which order, make up the append-only file.
 
-One file per rewrite would be simple, if it were not written to while being rewritten.  So the log is a *base*, a
-snapshot, and *increments*, the commands since.  A rewrite opens a new increment, writes a new base beside, and then
-exchanges the manifest, which is the one moment that counts: before it the old files are the log, after it the new ones.
+A single file would be simpler, but commands are appended to the log while it is rewritten.  So the log consists of a
+*base*, which is a snapshot, and *increments*, which hold the commands since.  A rewrite opens a new increment, writes a
+new base, and then replaces the manifest.  Before that last step the old files are the log, and after it the new ones.
 
     file appendonly.aof.2.base.rdb seq 2 type b        the base, one at most
     file appendonly.aof.1.incr.aof seq 1 type h        history: part of no log any more, to be deleted
     file appendonly.aof.2.incr.aof seq 2 type i        increments, in order
 
-Pure text here; aof_folder.py does it to files.
+This module handles only the text.  aof_folder.py changes the files.
 
 Source: Redis 7.2 `aof.c`, "AOF Manifest".
 """
@@ -42,7 +42,7 @@ class LogFile(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Manifest:
-    """What a manifest says.  Immutable: a change is a new one, so the old stands until the new is on the disk."""
+    """The content of a manifest.  It is immutable, so the old one stays valid until a new one is on the disk."""
 
     base: LogFile | None = None
     increments: tuple[LogFile, ...] = ()
@@ -50,11 +50,11 @@ class Manifest:
 
     @property
     def files(self) -> tuple[LogFile, ...]:
-        """What is to be loaded, in order."""
+        """The files to load, in order."""
         return (*((self.base,) if self.base else ()), *self.increments)
 
     def text(self) -> str:
-        """As it stands in the file: base, history, increments."""
+        """Return the text of the manifest file: base, history, increments."""
         base = (self.base,) if self.base else ()
         return "".join(
             f"file {as_word(file.name)} seq {file.sequence} type {file.kind}\n"
@@ -64,30 +64,30 @@ class Manifest:
     # -- the steps of a rewrite -----------------------------------------------------------------------------------
 
     def next_base(self, prefix: str, above: int = 0) -> LogFile:
-        """What a rewrite that succeeds now would call its base, numbered above `above`.  prefix: `appendfilename`."""
+        """Return the base for the next rewrite, with a number greater than `above`.  `prefix` is `appendfilename`."""
         sequence = max(self.base.sequence if self.base else 0, above) + 1
         return LogFile(f"{prefix}.{sequence}.base.rdb", sequence, "b")
 
     def next_increment(self, prefix: str, above: int = 0) -> LogFile:
-        """The name is none that history still lists: what is to be deleted must not be what is written to."""
+        """Return the next increment.  It never gets the name of a history file, because that file will be deleted."""
         old = [file for file in self.history if file.name == f"{prefix}.{file.sequence}.incr.aof"]
         sequence = max((file.sequence for file in (*self.increments, *old)), default=0)
         sequence = max(sequence, above) + 1
         return LogFile(f"{prefix}.{sequence}.incr.aof", sequence, "i")
 
     def with_increment(self, file: LogFile) -> Manifest:
-        """Another increment follows: a rewrite begins."""
+        """Return the manifest with one more increment, for the start of a rewrite."""
         return replace(self, increments=(*self.increments, file))
 
     def rewritten(self, base: LogFile, increments: int = 1) -> Manifest:
-        """A rewrite has ended: `base` replaces everything before the last `increments` increments."""
+        """Return the manifest after a rewrite: `base` replaces everything before the last `increments` increments."""
         kept = len(self.increments) - increments
         old = (*self.increments[:kept], *((self.base,) if self.base else ()))
         history = tuple(file._replace(kind="h") for file in old)
         return Manifest(base, self.increments[kept:], (*history, *self.history))
 
     def without_history(self) -> Manifest:
-        """What was no longer needed is deleted."""
+        """Return the manifest without its history files."""
         return replace(self, history=())
 
 
@@ -124,11 +124,14 @@ def parse(text: str) -> Manifest:
 
 
 INVALID = "Invalid AOF manifest file format"
-TOO_LONG = "The AOF manifest file contains too long line"  # also said of one that does not end
+TOO_LONG = "The AOF manifest file contains too long line"  # also used for a last line without a newline
 
 
 def parse_line(line: str) -> LogFile:
-    """`file NAME seq NUMBER type LETTER`, in any order, unknown pairs left for later versions.  Raises ValueError."""
+    """Parse the pairs `file NAME seq NUMBER type LETTER`, in any order.  Raises ValueError.
+
+    Unknown pairs are ignored, so that later versions can add some.
+    """
     data = line.encode("utf-8", "surrogateescape")
     if len(data) >= LINE_MAX:
         raise ValueError(TOO_LONG)
@@ -145,6 +148,6 @@ def parse_line(line: str) -> LogFile:
 
 
 def as_word(name: str) -> str:
-    """`name` with quotes where a reader needs them."""
+    """Return `name`, quoted if the parser needs that."""
     plain = name.isascii() and name.isprintable() and not set(name) & set(" \"'\\")
     return name if plain and name else quoted(name.encode("utf-8", "surrogateescape"))

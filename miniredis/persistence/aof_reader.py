@@ -1,16 +1,16 @@
-r"""Reading an append-only file: bytes in, commands carried out again.
+r"""Reading an append-only file and replaying its commands.
 
-The file may have been cut anywhere by a crash, and only its end can have been: whatever is wrong before the end is
-damage, and a server that loaded past it would serve something that never was.  So there are two kinds of bad news:
+A crash can cut the file off at any byte, but it affects only the end.  A fault before the end is damage, and a server
+that loaded past it would serve a state that never existed.  So there are two kinds of fault:
 
-    cut       The last command or the last MULTI is unfinished.  Nobody was told that it happened under
-              `appendfsync always`; it is cut away and the server starts, if `aof-load-truncated` allows.
-    damage    AofError, with the file, the position and the reason, in the words of redis-check-aof.
+    torn tail   The last command or the last MULTI is unfinished.  Under `appendfsync always` it was never
+                acknowledged.  It is truncated and the server starts, if `aof-load-truncated` allows that.
+    damage      AofError is raised with the file, the position and the reason, in the words of redis-check-aof.
 
 A unit between MULTI and EXEC is carried out at EXEC, so an unfinished one has left no trace.  Before the commands there
 may be a snapshot (`aof-use-rdb-preamble` of Redis 4 to 6, and every base since 7).
 
-Commands are cut from the stream as wire/requests.py does it: split once at CRLF, then prove each length.
+Commands are parsed as in wire/requests.py: split once at CRLF, then check each length.
 
 Source: Redis 7.2 `aof.c`, loadSingleAppendOnlyFile; `redis-check-aof.c`.
 """
@@ -34,8 +34,8 @@ from miniredis.wire.requests import COUNTS, LENGTHS, Request
 logger = logging.getLogger("miniredis")
 
 CHUNK = 256 * 1024  # bytes read at once
-SPLIT_MAX = 4 * CHUNK  # bytes; more is one huge command, and cutting that at each CRLF might take ten times its size
-STEP = 64  # commands between two places to stop
+SPLIT_MAX = 4 * CHUNK  # bytes; more means one huge command, and splitting that might take ten times its size
+STEP = 64  # commands between two pauses
 ERRORS_LOGGED = 5
 NEVER = -1
 SNAPSHOT = b"REDIS"  # how a snapshot begins
@@ -50,7 +50,7 @@ class AofError(Exception):
 
 
 class Damage(Exception):
-    """Bytes that no cut explains: `reason`, at `position` of the file."""
+    """A fault that a torn tail cannot explain: `reason`, at `position` of the file."""
 
     def __init__(self, reason: str, position: int) -> None:
         super().__init__(reason)
@@ -58,10 +58,10 @@ class Damage(Exception):
 
 
 class Replay:
-    """Loads one file into an engine; what it did so far can be looked at between two steps."""
+    """Loads one file into an engine.  Its progress can be read between two steps."""
 
     def __init__(self, engine: Engine, disk: Disk, path: str, *, last: bool) -> None:
-        """`last`: nothing follows this file, so its end may have been cut."""
+        """Prepare the replay.  `last` means that no file follows this one, so it may have a torn tail."""
         self.engine = engine
         self.disk = disk
         self.path = path
@@ -70,11 +70,11 @@ class Replay:
         self.position = 0  # how far it is loaded: the end of a command, or of a unit
         self.commands = 0
         self.keys_loaded = 0  # from the snapshot that it begins with
-        self.errors = 0  # commands that answered with one
+        self.errors = 0  # commands that answered with an error
         self._unit: list[tuple[Command, Request, int]] | None = None  # since MULTI
 
     def steps(self) -> Iterator[None]:
-        """Load; each `next` is a handful of commands.  Raises AofError, RdbError, OSError, what was loaded remaining."""
+        """Load a few commands at each `next`.  Raises AofError, RdbError or OSError, and keeps what was loaded."""
         file = self.disk.open(self.path)
         try:
             size = file.size()
@@ -150,7 +150,7 @@ class Replay:
         if isinstance(reply, RedisError):
             if command.name == "select":
                 raise Damage(reply.text, self._start_of(request, end))
-            self.errors += 1  # not a reason to refuse: it failed, and left no trace, the first time as well
+            self.errors += 1  # not fatal: the command also failed without effect when it first ran
             if self.errors <= ERRORS_LOGGED:
                 logger.warning("%s: %s answered %s", basename(self.path), command.name.upper(), reply.text)
 
@@ -159,7 +159,7 @@ class Replay:
         return end - sum(len(word) + len(b"%d" % len(word)) + 5 for word in request) - len(b"%d" % len(request)) - 3
 
     def _end_is_cut(self, size: int) -> None:
-        """The file goes on behind `position`, but not with a whole unit."""
+        """Truncate the torn tail after `position`.  Raises AofError if the file may not have one."""
         what = "an unfinished command" if self._unit is None else "a MULTI without its EXEC"
         if not self.last:
             raise AofError(self.path, f"it ends with {what}, and is not the last file", self.position)
@@ -186,7 +186,7 @@ class Replay:
 
 
 def ends_whole(disk: Disk, path: str) -> bool:
-    """Whether more commands may be appended to the file: it holds whole commands only, and each MULTI has its EXEC."""
+    """Return whether the file can be appended to: it holds only whole commands, and each MULTI has its EXEC."""
     file = disk.open(path)
     try:
         size, start, held, missing, in_unit = file.size(), 0, b"", CHUNK, False
@@ -205,17 +205,19 @@ def ends_whole(disk: Disk, path: str) -> bool:
 
 
 def cut(data: bytes, start: int, size: int) -> tuple[list[tuple[Request, int]], int, int]:
-    """The whole commands at the beginning of `data`, each with the position in the file where it ends.
+    """Parse the whole commands at the beginning of `data`.  Raises Damage.
 
-    start  position of `data` in the file
-    size   of the file: what reaches beyond it will never come
+    start  the position of `data` in the file
+    size   the size of the file
 
-    Returns them, how many bytes of `data` they and annotations take, and how many bytes more the next one needs at
-    least, or NEVER when the file has not so many.  Raises Damage.
+    Returns (commands, used, missing).  Each command comes with the file position of its end.  `used` counts the bytes
+    parsed, annotations included.  The next command needs at least `missing` more bytes, or NEVER if the file is too
+    short.
     """
     requests: list[tuple[Request, int]] = []
+    # The fast path splits at every CRLF.  It stops at the first command whose lengths do not match the pieces.
     tokens = data.split(b"\r\n") if len(data) <= SPLIT_MAX else [data]
-    sums = list(accumulate(map(len, tokens)))  # so a command's end is one look, not a sum for each
+    sums = list(accumulate(map(len, tokens)))  # so finding a command's end takes one look-up
     whole = len(tokens) - 1
     index = 0
     while index < whole:
@@ -234,6 +236,7 @@ def cut(data: bytes, start: int, size: int) -> tuple[list[tuple[Request, int]], 
             break
         requests.append((request, start + sums[end - 1] + 2 * end))
         index = end
+    # The general path parses the rest, such as arguments that contain CRLF.
     at = sums[index - 1] + 2 * index if index else 0
     while at < len(data):
         found = cut_one(data, at, start, size)
@@ -246,9 +249,9 @@ def cut(data: bytes, start: int, size: int) -> tuple[list[tuple[Request, int]], 
 
 
 def cut_one(data: bytes, at: int, start: int, size: int) -> tuple[Request, int] | int:
-    """The command at `at`, length by length, and where it ends; an annotation is an empty one.
+    """Parse the command at `at`, length by length, and return it with its end.  An annotation is an empty command.
 
-    When it is not whole: how many bytes more are needed at least, or NEVER.  Raises Damage.
+    If the command is incomplete, return how many more bytes it needs at least, or NEVER.  Raises Damage.
     """
     line_end = data.find(b"\r\n", at)
     if data[at : at + 1] == b"#":
@@ -285,7 +288,7 @@ def cut_one(data: bytes, at: int, start: int, size: int) -> tuple[Request, int] 
 
 
 def too_long(data: bytes, at: int, start: int) -> int:
-    """A number whose line has no end yet: more is needed, unless it is longer than any number."""
+    """Return 1, to ask for more bytes of an unfinished number.  Raises Damage if it is already too long for a number."""
     if len(data) - at > 32:
         raise Damage(f"Expected \\r\\n after a number, got: {data[at : at + 32]!r}", start + at)
     return 1

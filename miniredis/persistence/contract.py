@@ -1,8 +1,7 @@
-"""What commands may ask of persistence, and what they may know of it.
+"""The interface between the commands and persistence.
 
-The engine opens no file.  SAVE, BGSAVE, BGREWRITEAOF, WAITAOF, DEBUG RELOAD and INFO speak to this `Persistence`; the
-shell puts one that has a disk and a snapshotter in its place.  The one that stands here from the start keeps nothing,
-so every save fails.
+The engine opens no file.  SAVE, BGSAVE, BGREWRITEAOF, WAITAOF, DEBUG RELOAD and INFO call a `Persistence`.  A new
+engine has `NoPersistence`, with which every save fails.  The server replaces it by the `FilePersistence` of files.py.
 """
 
 from __future__ import annotations
@@ -14,7 +13,7 @@ from typing import Protocol
 
 @dataclass(slots=True)
 class PersistenceState:
-    """What INFO persistence and LASTSAVE tell.  Times in ms since 1970, durations in seconds, sizes in bytes."""
+    """The figures of INFO persistence and LASTSAVE.  Times are in ms since 1970, and sizes in bytes."""
 
     child: str | None = None  # what a child is writing: rdb, aof
     child_started_ms: int = 0
@@ -43,14 +42,14 @@ class PersistenceState:
     log_delayed_fsyncs: int = 0
 
     keys_loaded: int = 0
-    keys_expired: int = 0  # left out while loading: their time had come
+    keys_expired: int = 0  # skipped while loading
     loading_started_ms: int = 0
     loading_total_bytes: int = 0
     loading_done_bytes: int = 0
 
 
 class Persistence(Protocol):
-    """Every method that can fail returns False then, having logged why."""
+    """The operations on an engine's files.  A method that fails logs the reason and returns False."""
 
     state: PersistenceState
 
@@ -58,37 +57,37 @@ class Persistence(Protocol):
         """Write a snapshot now, while everyone waits."""
 
     def begin_save(self) -> bool:
-        """Start a child that writes one."""
+        """Start a child that writes a snapshot."""
 
     def begin_rewrite(self) -> bool:
         """Start a child that rewrites the append-only file."""
 
     def everything_removed(self) -> None:
-        """FLUSHALL: a snapshot under way is pointless; where there are save points, the file becomes empty too."""
+        """Cancel a running snapshot after FLUSHALL.  If there are save points, save an empty snapshot."""
 
     def reload(self, *, save: bool, flush: bool, merge: bool = True) -> bool:
-        """DEBUG RELOAD: read the snapshot again, written before if `save`, into nothing if `flush`.
+        """Load the snapshot again, for DEBUG RELOAD.  Before that, write it if `save`, and remove all data if `flush`.
 
         A key or a library that is there already is replaced if `merge` is set, and is an error otherwise.
         """
 
     def reload_log(self) -> bool:
-        """DEBUG LOADAOF: read the append-only file again."""
+        """Load the append-only file again, for DEBUG LOADAOF."""
 
     @property
     def written_offset(self) -> int:
-        """How far the append-only file goes, what this turn has still to append included."""
+        """The end of the append-only file, including the bytes that are only queued."""
 
     @property
     def durable_offset(self) -> int:
-        """How far it has reached the disk."""
+        """The offset up to which the append-only file is durable."""
 
     def when_durable(self, offset: int, callback: Callable[[], None]) -> None:
         """Call back once `durable_offset` has reached `offset`."""
 
 
 class NoPersistence:
-    """No disk, no files."""
+    """The persistence of an engine that has no disk."""
 
     def __init__(self, now_ms: int) -> None:
         self.state = PersistenceState(last_save_ms=now_ms)

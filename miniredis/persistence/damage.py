@@ -1,14 +1,14 @@
-"""Damage: what every reader in this package raises when bytes are not what they claim to be.
+"""The error for a packed structure whose bytes are invalid.
 
-The packed structures (listpack, ziplist, ...) are read out of a blob and know only their place in it; the RDB reader
-turns their complaint into an RdbError that gives the place in the file.
+The decoders (listpack, ziplist, ...) read from a blob, so they know only the offset in that blob.  The RDB reader turns
+their error into an RdbError, which has the position in the file.
 """
 
 
 class Damaged(Exception):
-    """`reason`, noticed `offset` bytes into the structure."""
+    """A structure is invalid: `reason`, noticed `offset` bytes into it."""
 
     def __init__(self, reason: str, offset: int) -> None:
-        super().__init__(f"{reason} (byte {offset} of it)")
+        super().__init__(f"{reason} (byte {offset} of the structure)")
         self.reason = reason
         self.offset = offset

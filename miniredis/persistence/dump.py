@@ -1,13 +1,13 @@
-"""The payload of DUMP: one value as it would stand in an RDB file, with a version and a checksum behind it.
+"""The payload of DUMP: one value in RDB format, followed by a version and a checksum.
 
     +------+---------+-------------+-----------+
     | type | value   | version u16 | CRC-64    |     numbers little-endian
     +------+---------+-------------+-----------+
 
-FUNCTION DUMP has the same end, and before it the libraries as they would stand in a file.
+The payload of FUNCTION DUMP holds libraries in RDB format, with the same footer.
 
-The checksum guards against accidents, not against malice: anybody can compute it, so what passes is still read with the
-suspicion of `rdb_reader`.
+The checksum guards against accidents, not against attacks, because anybody can compute it.  So a payload still goes
+through all the checks of `rdb_reader`.
 
 Source: Redis `cluster.c` (createDumpPayload, verifyDumpPayload).
 """
@@ -31,7 +31,7 @@ FOOTER = 10  # bytes: version and checksum
 
 
 def dump(value: Any, encoding: Encoding = Encoding()) -> bytes:  # noqa: B008  it cannot change
-    """The payload for `value`."""
+    """Return the payload for `value`."""
     return _with_footer(b"".join([b"%c" % type_of(value, encoding), *body(value, encoding)]), encoding)
 
 
@@ -46,7 +46,7 @@ def _with_footer(content: bytes, encoding: Encoding) -> bytes:
 
 
 def is_intact(payload: bytes) -> bool:
-    """Whether version and checksum are right."""
+    """Return whether the version and the checksum are valid."""
     if len(payload) < FOOTER:
         return False
     version = int.from_bytes(payload[-10:-8], "little")
@@ -54,7 +54,7 @@ def is_intact(payload: bytes) -> bool:
 
 
 def load(payload: bytes, limits: Limits) -> Any:
-    """The value in an intact payload.  Raises Damaged when there is none in it that we can keep."""
+    """Return the value in an intact payload.  Raises Damaged if it is invalid, empty or of an unsupported type."""
     kind = payload[0]
     if kind not in READABLE:
         raise Damaged(f"a value of type {kind}", 0)

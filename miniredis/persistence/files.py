@@ -1,16 +1,17 @@
-"""Persistence with files: when a snapshot is due, when the log is rewritten, and what clients are told when it fails.
+"""Persistence with files: it loads the data, writes the log in every turn, and decides when to save and rewrite.
 
     snapshot   `dbfilename`      all keys at one moment   SAVE, BGSAVE, save points, SHUTDOWN
     log        `appenddirname`   every change since       each turn, rewritten when it has grown
 
-One child at a time, as each may take as much memory again as the data; what is asked for meanwhile is scheduled.  The
-regular work (`tick`, `hz` times a second) starts what is due.
+saving.py writes snapshots, and rewriting.py rewrites the log.  They share one child process (child.py), so a request
+that finds the child busy is scheduled.  `tick` runs `hz` times a second and starts what is due.
 
-Failure has one form for clients: writes are refused with MISCONF until it is over.
+After a failure, writes are refused with MISCONF:
 
-    a snapshot failed      and `stop-writes-on-bgsave-error` with save points: until one succeeds
-    the log, `always`      the process ends: nothing may be acknowledged that is not on the disk
-    the log, otherwise     until an append succeeds; after a failed fsync, until a rewrite has begun a new log
+    a snapshot failed      until one succeeds, if there are save points and `stop-writes-on-bgsave-error` is on
+    the log failed         until a write succeeds; after a failed fsync, until a rewrite has built a new log
+
+If the log fails under `appendfsync always`, the process ends, because only durable changes may be acknowledged.
 
 Source: Redis 7.2 `rdb.c`, `aof.c`, and in `server.c` serverCron, writeCommandsGetDiskErrorMessage, finishShutdown.
 """
@@ -40,10 +41,10 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("miniredis")
 
-SLICE_US = 10_000  # of reading in, between two looks at the sockets
-SLICE_STEPS = 1_000  # the same in simulation, where computing takes no time
+SLICE_US = 10_000  # how long loading runs before clients are served again
+SLICE_STEPS = 1_000  # the limit of a slice in the simulator, where computing takes no time
 RETRY_MS = 5_000  # after a failed snapshot, or the failed rewrite of a log that is broken
-REWRITE_FAILURES = 3  # in a row, after which rewrites are put off
+REWRITE_FAILURES = 3  # after this many failures in a row, rewrites are delayed
 REWRITE_DELAY_MAX_MS = 60 * 60_000
 
 SNAPSHOT_FAILED = (
@@ -55,14 +56,14 @@ SNAPSHOT_FAILED = (
 
 
 class LoadFailed(Exception):
-    """The data cannot be read in, so the server cannot start."""
+    """The data cannot be loaded, so the server cannot start."""
 
 
 class FilePersistence:
-    """The snapshot file and the append-only file of one engine; what commands ask of it is in contract.py.
+    """The snapshot file and the append-only file of one engine.  contract.py describes the methods that commands call.
 
-    on_durable  more of the log is on the disk: replies that waited for it may leave
-    on_fatal    nothing may be acknowledged any more
+    on_durable  called when more of the log is durable, so that waiting replies may leave
+    on_fatal    called when nothing may be acknowledged any more
     """
 
     def __init__(
@@ -104,13 +105,13 @@ class FilePersistence:
         return join(str(settings.dir), str(settings.dbfilename))
 
     def _aside(self, name: str) -> str:
-        """`name` with the process in it, so that two servers in one folder do not meet."""
+        """Return `name` with the process id filled in, so that two servers in one folder use different files."""
         return name.format(self.engine.host.facts.process_id)
 
     # -- the start ------------------------------------------------------------------------------------------------
 
     async def start(self) -> None:
-        """Read the data in, then keep it.  Clients are answered -LOADING meanwhile.  Raises LoadFailed.
+        """Load the data, and open the log if it is on.  Clients get -LOADING until then.  Raises LoadFailed.
 
         If reading fails or is cancelled, `engine.loading` stays true until the process has ended.  So no client is told OK,
         and a stop does not save the part that was read over the file that holds all of it.
@@ -140,7 +141,7 @@ class FilePersistence:
         self.state.last_save_ms = engine.clock.now_ms()
 
     def _slice(self, steps: Iterator[None]) -> bool:
-        """Read in for a moment; False at the end."""
+        """Run one slice of the loading.  Return False when the loading is complete."""
         clock = self.engine.clock
         self.engine.refresh_time()
         until_us = clock.monotonic_us() + SLICE_US
@@ -164,7 +165,7 @@ class FilePersistence:
         self._measure(self.disk.size(self.folder.path_of(base)) if base else 0)
 
     def _measure(self, base_size: int) -> None:
-        """Look how large the log is; from here on it is reckoned."""
+        """Read the size of the log from the disk.  From now on, `_reckon` computes it from the offsets."""
         self._outside = self.folder.size() - self.log.flushed_offset
         self.state.log_base_size = base_size
         self._reckon()
@@ -198,7 +199,7 @@ class FilePersistence:
         return self.log.durable_offset
 
     def flush(self) -> None:
-        """The end of a turn: one write() for all that was changed in it; under `always` an fsync is begun."""
+        """Write all changes of this turn with one write().  Under `always`, also start an fsync."""
         log = self.log
         if log.buffered:
             with self.engine.latency.timed("aof-write"):
@@ -206,7 +207,7 @@ class FilePersistence:
             self._reckon()
 
     def keep_now(self) -> None:
-        """Write all that was changed, and under `always` wait for the fsync, while the event loop stands still."""
+        """Write all queued changes.  Under `always`, also block the event loop until they are durable."""
         log = self.log
         if not log.is_open:
             return
@@ -229,14 +230,14 @@ class FilePersistence:
         self._on_durable()
 
     def _log_failed(self, error: OSError | None) -> None:
-        """An append or an fsync of the log failed, or (None) it goes again."""
+        """Handle a failed write or fsync of the log.  None means that the log works again."""
         self.state.last_write_ok = error is None
         if error is not None and self.settings.appendfsync == "always":
             self._on_fatal(f"cannot write the append-only file, and appendfsync is always ({error})")
         self._judge_writes()
 
     def _judge_writes(self) -> None:
-        """Refuse writes while they could not be kept."""
+        """Refuse writes while a failure keeps them from being saved, and allow them again afterwards."""
         engine, settings = self.engine, self.settings
         error = None
         if settings.save and settings.stop_writes_on_bgsave_error and not self.state.last_save_ok:
@@ -252,7 +253,7 @@ class FilePersistence:
     # -- the regular work -----------------------------------------------------------------------------------------
 
     def tick(self) -> None:
-        """Called `hz` times a second: start what is due."""
+        """Start the fsync, snapshot or rewrite that is due.  Called `hz` times a second."""
         state = self.state
         if self.log.is_open:
             self._tick_log()
@@ -269,7 +270,7 @@ class FilePersistence:
         if policy == "everysec" and self._may_sync:
             log.every_second()
         if log.incomplete and self._child is None:
-            self.state.rewrite_scheduled = True  # the one cure for a broken log, and the end of switching one on
+            self.state.rewrite_scheduled = True  # only a rewrite completes a log that broke or was just switched on
         self.state.log_pending_fsyncs = int(log.syncing)
         self.state.log_delayed_fsyncs = log.delayed_fsyncs
         self._reckon()
@@ -293,7 +294,7 @@ class FilePersistence:
             self.begin_save()
 
     def _has_grown(self) -> bool:
-        """Whether the log is due for a rewrite: `auto-aof-rewrite-percentage` above what the last one left."""
+        """Return whether the log has grown by `auto-aof-rewrite-percentage` since the last rewrite."""
         state, percentage = self.state, self.settings.auto_aof_rewrite_percentage
         if not percentage or state.log_size <= self.settings.auto_aof_rewrite_min_size:
             return False
@@ -397,11 +398,11 @@ class FilePersistence:
         state.child, state.child_started_ms = kind, engine.clock.now_ms()
         state.child_keys_done, state.child_keys_total = 0, sum(map(len, engine.databases))
         self._child_path = path
-        logger.info("a child writes %s", "a snapshot" if kind == "rdb" else "the append-only file anew")
+        logger.info("a child is %s", "writing a snapshot" if kind == "rdb" else "rewriting the append-only file")
         return True
 
     def _child_ended(self) -> int:
-        """Forget the child; how many seconds it took."""
+        """Forget the child, and return how many seconds it ran."""
         state = self.state
         self._child = None
         state.child = None
@@ -472,7 +473,7 @@ class FilePersistence:
             self._rewrite_after_ms = self.engine.clock.now_ms() + delay_ms
 
     def _switch_log(self, settings: Any) -> None:
-        """CONFIG SET appendonly.  Raises ValueError with what the client is told."""
+        """Apply CONFIG SET appendonly.  Raises ValueError with the text for the client."""
         if settings.appendonly == self.log.is_open:
             return
         if not settings.appendonly:
@@ -495,7 +496,7 @@ class FilePersistence:
             raise ValueError("Unable to turn on AOF. Check server logs.")
 
     def _close_log(self) -> None:
-        """CONFIG SET appendonly no: what was written stands; nobody waits for more."""
+        """Make the queued changes durable, and stop logging.  The files stay on the disk."""
         try:
             self.log.flush_now()
         except OSError as error:
@@ -541,7 +542,7 @@ class FilePersistence:
     # -- the end --------------------------------------------------------------------------------------------------
 
     def prepare_stop(self, wish: ShutdownWish) -> bool:
-        """Keep what is to be kept; False when that failed, and the server should not end.  May be called again."""
+        """Sync the log, and save if required.  Return False if the server should not stop.  May be called again."""
         self._cancel_child("rdb")
         if self.log.is_open:
             if self.log.incomplete and self._child is not None and not wish.force:
@@ -558,7 +559,7 @@ class FilePersistence:
         return True
 
     async def stop(self) -> None:
-        """Let go of all files; the data stays as the last `prepare_stop` left it."""
+        """Cancel the child, and make the rest of the log durable.  Unlike `prepare_stop`, this saves no snapshot."""
         if self._child is not None:
             self._cancel_child(self.state.child or "")
         if self.log.is_open:

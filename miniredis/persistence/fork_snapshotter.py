@@ -1,11 +1,11 @@
 """Snapshots by fork: the child's memory is the copy.
 
 fork() gives the child the parent's memory as it is at that moment; pages are copied only when one of the two writes.
-So the child has all the time it needs and the parent pays with the fork itself (about 10 ms per gigabyte of page
-tables) and with memory for what changes meanwhile.  In Python every look at an object writes its reference count, so
-nearly everything that is looked at is copied, in the child: expect up to twice the memory during a snapshot.
+So the child can take its time.  The parent pays for the fork itself, which copies page tables (about 10 ms per
+gigabyte), and for the pages that change.  In Python, reading an object writes its reference count, so the child copies
+nearly every page that it reads.  Expect up to twice the memory during a snapshot.
 
-A child of a server must not act like one.  In this order it
+The child must not act like a server.  In this order it
 
     1  dies with its parent      PR_SET_PDEATHSIG; and at once if the parent is dead already
     2  forgets all signals       the parent's handlers wake the parent's loop
@@ -32,8 +32,9 @@ from durable.real_disk import RealDisk
 from miniredis.persistence.snapshotter import Chunks, Copying, Done, Progress
 
 PR_SET_PDEATHSIG = 1
-REPORT_EVERY = 4 * 1024 * 1024  # bytes written between two lines of progress, and two fsyncs: with a single one at
-# the end the disk would be busy with the whole file at once, and the append-only file's fsync would wait behind it
+# The bytes written between two lines of progress, and between two fsyncs.  A single fsync at the end would keep the disk
+# busy with the whole file, and the fsync of the append-only file would wait behind it.
+REPORT_EVERY = 4 * 1024 * 1024
 
 _prctl = ctypes.CDLL(None, use_errno=True).prctl
 
@@ -42,14 +43,14 @@ class ForkSnapshotter:
     """Forks a child for every copy.  Needs the running asyncio loop, in the main thread."""
 
     def __init__(self, disk: Disk | None = None) -> None:
-        """disk: what the child writes to; for tests"""
+        """Create a snapshotter.  Tests may pass the `disk` that the child writes to."""
         self.disk = disk
 
     def begin(self, path: str, chunks: Chunks, done: Done) -> Copying:
         loop = asyncio.get_running_loop()
         reading, writing = os.pipe()
         parent = os.getpid()
-        # A signal in the child's first instants would run a handler of the parent's.
+        # Block signals, or the child could run one of the parent's handlers before it has reset them.
         mask = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
         try:
             child = os.fork()
@@ -82,8 +83,7 @@ class ForkSnapshotter:
 
 
 def forget_signals() -> None:
-    """Every signal means again what it means to a new process, but Ctrl-C, which reaches parent and child alike: the
-    parent decides what it means."""
+    """Reset all signal handlers to their defaults, but ignore Ctrl-C.  It also reaches the parent, which handles it."""
     signal.set_wakeup_fd(-1)
     for number in signal.valid_signals():
         if callable(signal.getsignal(number)):
@@ -99,7 +99,7 @@ def close_all_but(kept: int) -> None:
 
 
 def write_copy(disk: Disk, path: str, chunks: Chunks, report: int) -> None:
-    """In the child: write, fsync, and tell how it goes.  Raises OSError."""
+    """Write and sync the file in the child, and send the progress to the pipe `report`.  Raises OSError."""
     progress = Progress()
     reported = 0
     os.set_blocking(report, False)
@@ -111,7 +111,7 @@ def write_copy(disk: Disk, path: str, chunks: Chunks, report: int) -> None:
         if progress.bytes - reported >= REPORT_EVERY:
             reported = progress.bytes
             file.fsync_now()
-            with suppress(BlockingIOError):  # the parent does not read: then it need not know either
+            with suppress(BlockingIOError):  # if the pipe is full, the parent can do without this line
                 os.write(report, b"progress %d %d\n" % (progress.keys, progress.bytes))
     file.fsync_now()
     file.close()
@@ -164,7 +164,7 @@ class ForkedCopy:
         self._finished = kind == b"done"
 
     def _collect(self) -> int:
-        """Close the pipe and wait for the child, which is ending; its exit code, negative for a signal."""
+        """Close the pipe, wait for the ending child, and return its exit code, which is negative for a signal."""
         self._loop.remove_reader(self._pipe)
         os.close(self._pipe)
         try:

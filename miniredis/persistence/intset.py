@@ -1,4 +1,4 @@
-"""Intsets: a set of integers as a sorted array, searched by halving.
+"""Intsets: a set of integers as a sorted array, for binary search.
 
      0            4             8
     +------------+-------------+--------------------------------------+
@@ -20,7 +20,7 @@ _CODES = {2: "h", 4: "i", 8: "q"}
 
 
 def encode(members: Iterable[int]) -> bytes:
-    """An intset of `members`, which need no order."""
+    """Return an intset of `members`, which may come in any order."""
     ordered = sorted(members)
     low, high = (ordered[0], ordered[-1]) if ordered else (0, 0)
     width = 2
@@ -30,7 +30,7 @@ def encode(members: Iterable[int]) -> bytes:
 
 
 def decode(data: bytes) -> tuple[int, ...]:
-    """The members, ascending.  Raises Damaged."""
+    """Return the members of an intset in ascending order.  Raises Damaged."""
     if len(data) < 8:
         raise Damaged("an intset without a header", 0)
     width, count = struct.unpack_from("<II", data)

@@ -7,7 +7,7 @@
 
 Small lists, hashes, sets and sorted sets live in one: no pointers, no headers per element.  Strings that spell an
 integer are kept as one.  Each entry ends in its own length, written so that it can be read backwards, which is how a
-list is walked from its tail.  A ziplist (see there) kept the length of the *previous* entry instead, so that one
+list is walked from its tail.  A ziplist (ziplist.py) kept the length of the *previous* entry instead, so that one
 insertion could make every later entry grow; the listpack was invented to end that.
 
     first byte   holds                        bytes in all
@@ -42,19 +42,19 @@ _WIDTHS = [(1 << 8 * width - 1, bytes([kind]), width) for kind, width in _WIDE.i
 
 
 def encode(values: Iterable[bytes | bytearray]) -> bytes:
-    """A listpack of `values`, in order."""
+    """Return a listpack of `values`, in order."""
     return join([encode_entry(value) for value in values])
 
 
 def join(entries: list[bytes]) -> bytes:
-    """A listpack of entries that `encode_entry` made."""
+    """Return a listpack of entries that come from `encode_entry`."""
     body = b"".join(entries)
     total = (EMPTY_SIZE + len(body)).to_bytes(4, "little")
     return total + min(len(entries), COUNT_UNKNOWN).to_bytes(2, "little") + body + END
 
 
 def encode_entry(value: bytes | bytearray) -> bytes:
-    """One entry: as an integer when `value` spells one."""
+    """Return the entry for `value`, which is encoded as an integer if it spells one."""
     if value and value[0] < 0x3A and (number := parse_integer(value)) is not None:
         return encode_integer(number)
     size = len(value)
@@ -80,7 +80,7 @@ def encode_integer(number: int) -> bytes:
 
 
 def _back_length(size: int) -> bytes:
-    """`size` in groups of seven bits, the highest first; all but the first carry a mark, as it is read backwards."""
+    """Encode `size` for reading backwards: seven bits a byte, highest first.  All bytes but the first have bit 7 set."""
     groups = bytearray([size & 127])
     while size > 127:
         size >>= 7
@@ -90,7 +90,7 @@ def _back_length(size: int) -> bytes:
 
 
 def entry_size(value: bytes | bytearray) -> int:
-    """The bytes that `value` takes in a listpack, back length included: exactly `len(encode_entry(value))`."""
+    """Return the bytes that `value` takes in a listpack, back length included: exactly `len(encode_entry(value))`."""
     size = len(value)
     if size and value[0] < 0x3A and (number := parse_integer(value)) is not None:
         return integer_size(number)
@@ -114,7 +114,7 @@ def integer_size(number: int) -> int:
 
 
 def size_of(values: Iterable[bytes | bytearray]) -> int:
-    """The bytes of a whole listpack of `values`."""
+    """Return the size in bytes of a whole listpack of `values`."""
     return EMPTY_SIZE + sum(map(entry_size, values))
 
 
@@ -122,7 +122,7 @@ def size_of(values: Iterable[bytes | bytearray]) -> int:
 
 
 def decode(data: bytes) -> list[bytes]:
-    """The elements of a listpack.  Raises Damaged; every length in it is checked, both ways."""
+    """Return the elements of a listpack.  Every length and back length is checked.  Raises Damaged."""
     end = len(data) - 1
     if end < HEADER or int.from_bytes(data[:4], "little") != end + 1:
         raise Damaged("a listpack whose size is not the size it states", 0)
@@ -132,6 +132,7 @@ def decode(data: bytes) -> list[bytes]:
     append = values.append
     at = HEADER
     while at < end:
+        # Decode the entry by its first byte (see the table at the top).
         kind = data[at]
         if kind < 0x80:
             append(_SMALL[kind])
@@ -154,6 +155,7 @@ def decode(data: bytes) -> list[bytes]:
             append(b"%d" % int.from_bytes(data[at + 1 : after], "little", signed=True))
         else:
             raise Damaged(f"a listpack entry of unknown kind {kind:#04x}", at)
+        # Check the back length.  This also catches an entry that reaches past the end.
         size = after - at
         if size < 128:
             if after >= end or data[after] != size:
@@ -164,6 +166,7 @@ def decode(data: bytes) -> list[bytes]:
             if after + len(back) > end or data[after : after + len(back)] != back:
                 raise Damaged("a listpack entry that does not end in its length", at)
             at = after + len(back)
+    # The count in the header must match, unless it is COUNT_UNKNOWN.
     stated = int.from_bytes(data[4:6], "little")
     if stated not in (COUNT_UNKNOWN, len(values)):
         raise Damaged(f"a listpack of {len(values)} elements that states {stated}", 4)

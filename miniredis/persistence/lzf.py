@@ -1,15 +1,15 @@
-"""LZF: the compression that Redis applies to long strings.  It trades size for speed: no entropy coding, one guess.
+"""LZF, the compression that Redis applies to long strings.  It prefers speed to size, and has no entropy coding.
 
     000LLLLL  literal...           copy the next L+1 bytes as they are (1-32)
     LLLooooo  oooooooo             copy L+2 bytes (3-8) from o+1 bytes back in the output
     111ooooo  LLLLLLLL  oooooooo   the same for L+9 bytes (9-264)
 
-The compressor remembers in a table of 65,536 slots where it last saw each three bytes (by a hash, so that a slot can
-lie), looks there, and takes what it finds: no search for the longest match.  We use the same hash and the same order of
-events as liblzf, so the output is the same byte for byte, and so are DUMP payloads.
+The compressor remembers where it last saw each three bytes, in a hash table of 65,536 slots.  Hashes can collide, so it
+checks that place.  It takes the match that it finds there, and does not search for a longer one.  We use the same hash
+and the same order of steps as liblzf, so the output is the same byte for byte, and so are DUMP payloads.
 
-What costs here is Python: about 3 MB/s on text.  So before a large value is compressed, a few samples are tried with
-zlib, which runs in C: where that finds nothing to save (images, ciphertext), neither would we.
+In Python this is slow: about 3 MB/s on text.  So before a large value is compressed, a few samples are tried with zlib,
+which runs in C.  If zlib saves nothing (images, ciphertext), LZF would save nothing either.
 
 Source: liblzf 3.6 (Marc Lehmann), `lzf_c.c` and `lzf_d.c`, with the settings of Redis (HLOG 16, VERY_FAST).
 """
@@ -24,12 +24,12 @@ MATCH_MAX = 264  # bytes in one back reference
 WINDOW = 8192  # how far back a reference reaches
 MARGIN = 4  # bytes that must be saved, or the string is stored as it is
 EXPANSION_MAX = 88  # three bytes can stand for 264
-SAMPLED_FROM = 64 * 1024  # bytes; from here on a look at some samples comes first
+SAMPLED_FROM = 64 * 1024  # bytes; a string of this size or more is sampled first
 SAMPLE = 2048
 
 
 def compress(data: bytes | bytearray) -> bytes | None:
-    """`data` compressed, or None when that would save less than four bytes."""
+    """Return `data` compressed, or None if that would save less than four bytes."""
     size = len(data)
     if size <= MARGIN or (size >= SAMPLED_FROM and _looks_random(data)):
         return None
@@ -39,13 +39,14 @@ def compress(data: bytes | bytearray) -> bytes | None:
     out = bytearray()
     limit = size - MARGIN
     last = size - 2  # no three bytes begin here
-    start = 0  # what follows is not yet written; up to here `out` stands for it
+    start = 0  # `out` encodes the data up to here
     for begin in range(0, last, BLOCK):
         for at, slot in enumerate(_slots(data[begin : begin + BLOCK + 2]), begin):
             if at < start:
                 if at >= start - 2:  # of what a match covers, only its last two places are remembered
                     seen[slot] = at
                 continue
+            # Look for an earlier occurrence of these three bytes within the window.
             reference = get(slot)
             seen[slot] = at
             if (
@@ -54,6 +55,7 @@ def compress(data: bytes | bytearray) -> bytes | None:
                 or data[reference : reference + 3] != data[at : at + 3]
             ):
                 continue
+            # There is a match.  Output the literals before it, and then the back reference.
             if start < at:
                 _append_literals(out, data, start, at)
             if len(out) + 4 >= limit:
@@ -65,6 +67,7 @@ def compress(data: bytes | bytearray) -> bytes | None:
             else:
                 out += bytes((0xE0 | distance >> 8, length - 9, distance & 0xFF))
             start = at + length
+    # The rest goes out as literals, if the result is still short enough.
     literals = max(last - start, 0)
     reckoned = len(out) + 1 + literals + literals // LITERAL_MAX  # as liblzf does before it writes the last bytes
     if reckoned + 3 > limit:
@@ -74,7 +77,7 @@ def compress(data: bytes | bytearray) -> bytes | None:
 
 
 def _slots(data: bytes) -> list[int]:
-    """The slot for each three neighbouring bytes.
+    """Return the slot for each three neighbouring bytes.
 
     liblzf's hash is ((h >> 8) - 5 h) mod 2**16, where h is the three bytes as one number; multiplied out, 256 a -
     1279 b - 5 c.  All are computed at once: each byte gets a lane of 32 bits in one huge integer, which Python
@@ -105,10 +108,10 @@ def _append_literals(out: bytearray, data: bytes, start: int, end: int) -> None:
 
 
 def _match_length(data: bytes, reference: int, at: int, longest: int) -> int:
-    """How many bytes are the same from both places on; at least 3, known to be.
+    """Return how many bytes are equal from `reference` and `at` on.  The first 3 are known to be equal.
 
-    At most `longest`, with liblzf's way of counting: it looks at the next sixteen in one go whenever there is room for
-    them, and can overshoot `longest` by two bytes there.
+    The limit is `longest`, but liblzf compares the next sixteen bytes at once whenever there is room for them.  So the
+    result can exceed the limit by two bytes, here as well.
     """
     length = 3
     if longest > 16 and data[reference + 3 : reference + 19] == data[at + 3 : at + 19]:
@@ -123,30 +126,32 @@ def _match_length(data: bytes, reference: int, at: int, longest: int) -> int:
 
 
 def _looks_random(data: bytes | bytearray) -> bool:
-    """Whether zlib saves less than a fiftieth on samples from the beginning, the middle and the end."""
+    """Return whether zlib saves less than 2% on samples from the beginning, the middle and the end."""
     middle = len(data) // 2
     sample = bytes(data[:SAMPLE] + data[middle : middle + SAMPLE] + data[-SAMPLE:])
     return len(zlib.compress(sample, 1)) > len(sample) * 0.98
 
 
 def decompress(data: bytes, size: int) -> bytes:
-    """The `size` bytes that `data` stands for.  Raises Damaged when it stands for anything else.
+    """Decompress `data`.  Raises Damaged unless the result has exactly `size` bytes.
 
-    `size` comes from the same file and is not to be trusted: nothing is allocated by it.
+    `size` comes from the same file and cannot be trusted, so no memory is allocated in advance.
     """
     if size > len(data) * EXPANSION_MAX:
-        raise Damaged(f"{len(data)} compressed bytes cannot stand for {size}", 0)
+        raise Damaged(f"{len(data)} compressed bytes cannot expand to {size}", 0)
     out = bytearray()
     at, end = 0, len(data)
     while at < end:
         control = data[at]
         if control < 32:
+            # A literal run is copied from the input.
             after = at + control + 2
             if after > end:
                 raise Damaged("a literal run goes past the end of the compressed string", at)
             out += data[at + 1 : after]
             at = after
         else:
+            # A back reference is copied from the output.  Its long form has an extra byte of length.
             length = (control >> 5) + 2
             low = at + 1
             if length == 9:
@@ -165,8 +170,9 @@ def decompress(data: bytes, size: int) -> bytes:
                 pattern = out[begin:]
                 out += (pattern * (length // distance + 1))[:length]
             at = low + 1
+        # Check after each step, so that damaged input cannot fill the memory.
         if len(out) > size:
             raise Damaged(f"the compressed string is longer than the {size} bytes announced", at)
     if len(out) != size:
-        raise Damaged(f"the compressed string has {len(out)} bytes, announced were {size}", at)
+        raise Damaged(f"the compressed string has {len(out)} bytes, but should have {size}", at)
     return bytes(out)

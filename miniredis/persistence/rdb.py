@@ -1,11 +1,11 @@
 """Snapshots: the whole keyspace into an RDB file, and an RDB file into the keyspace.
 
-What the file looks like is told in `rdb_format.py`.  Here is what a server adds to it: which keys are worth loading,
+`rdb_format.py` describes the file.  This module adds the server's part: which keys are worth loading,
 how recently each was used, and what to do with one that comes twice.
 
-Both ways are generators, so that whoever drives them decides about pace, files and failures: a forked child writes the
-chunks as fast as the disk takes them; a server that starts loads for some milliseconds, answers its clients `-LOADING`,
-and goes on.
+Both directions are generators, so the caller decides about pace, files and failures.  A forked child writes the chunks
+as fast as the disk takes them.  A starting server loads for some milliseconds, answers its clients `-LOADING`, and goes
+on.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ __all__ = ["Aux", "Encoding", "Loading", "Notice", "RdbError", "RdbReader", "Tab
 def snapshot(
     engine: Engine, *, version: int = 10, aof_base: bool = False, progress: Progress | None = None
 ) -> Iterator[bytes]:
-    """The bytes of an RDB file of all that `engine` holds, in chunks of about 64 KiB.
+    """Yield an RDB file of all data in `engine`, in chunks of about 64 KiB.
 
     The keyspace must not change until the last chunk is taken: take all at once, or in a forked child.
 
@@ -51,7 +51,7 @@ def snapshot(
 
 
 def _keyspace(database: Database, progress: Progress) -> Keyspace:
-    """`database`, with idle times or frequencies when eviction goes by them."""
+    """Describe `database` for the writer, with idle times or frequencies if the eviction policy uses them."""
     eviction, policy = database.engine.eviction, database.engine.settings.maxmemory_policy
     return Keyspace(
         database.index,
@@ -70,7 +70,7 @@ def _counted(database: Database, progress: Progress) -> Iterator[tuple[bytes, An
 
 
 class Loading:
-    """Loads one file into an engine; what it did so far can be looked at between two steps."""
+    """Loads one file into an engine.  Its progress can be read between two steps."""
 
     def __init__(
         self,
@@ -80,9 +80,10 @@ class Loading:
         keep_expired: bool = False,
         replace: bool = False,
     ) -> None:
-        """
-        keep_expired  for the base of an append-only file: the log that follows may still speak of such keys
-        replace       keys that stand already are replaced; else they are an error, in the file or before it
+        """Prepare the loading.
+
+        keep_expired  load expired keys too, because the commands after the base of a log may still use them
+        replace       overwrite a key that exists already; otherwise such a key is an error
         """
         self.engine = engine
         self.reader = reader
@@ -90,7 +91,7 @@ class Loading:
         self.keep_expired = keep_expired
         self.replace = replace
         self.keys_loaded = 0
-        self.keys_expired = 0  # left out, as their time had come
+        self.keys_expired = 0  # skipped because they had expired
         self.notices: list[str] = []  # lines for the log
 
     @property
@@ -99,7 +100,7 @@ class Loading:
         return self.reader.position
 
     def steps(self) -> Iterator[None]:
-        """Load; each `next` is a key or a part of a large one.  Raises RdbError, what was loaded remaining."""
+        """Load one key, or a part of a large one, at each `next`.  Raises RdbError, and keeps what was loaded."""
         databases, now_ms = self.engine.databases, self.engine.now_ms
         for event in self.reader.events():
             if type(event) is Entry:

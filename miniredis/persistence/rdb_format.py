@@ -1,4 +1,4 @@
-"""The RDB format: a snapshot of all databases in one file.  Here is the alphabet; reader and writer spell with it.
+"""The RDB format: a snapshot of all databases in one file.  The reader and the writer share these constants.
 
     "REDIS" "0010"                       magic, version in four digits
     FA name value                        aux fields: who wrote this, when
@@ -63,7 +63,7 @@ REFUSED = {
     MODULE_OLD: "a module's value",
     MODULE: "a module's value",
 }
-"""Values that are real Redis but not ours: a file that holds one is refused, not read without it."""
+"""Types that Redis has and this server lacks.  A file with such a value is refused, so that the value is not lost."""
 
 # -- opcodes -----------------------------------------------------------------------------------
 
@@ -94,7 +94,7 @@ MODULE_NAME_ALPHABET = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123
 
 
 def module_name(number: int) -> str:
-    """The name packed into a module's 64-bit number: nine characters of six bits, then ten bits of version."""
+    """Return the name in a module's 64-bit number: nine characters of six bits, then ten bits of version."""
     return "".join(MODULE_NAME_ALPHABET[number >> shift & 63] for shift in range(58, 9, -6))
 
 

@@ -1,15 +1,15 @@
 """Reading an RDB file: bytes in, keys out, one at a time.
 
-The reader pulls: it is handed a function that reads the next bytes of the file.  What it gives is a generator, so the
-caller decides how much to do at once and can answer clients in between (`-LOADING`): every key is a place to stop, and
-a large collection has more of them inside.
+The reader gets a function that returns the next bytes of the file.  It is a generator, so the caller decides how much
+to do at once and can answer clients in between (`-LOADING`).  It pauses after every key, and also within a large
+collection.
 
-Nothing in the file is believed before it is checked.  A length that the rest of the file cannot fill is an error at
-once; a number of elements only bounds a loop; whatever is damaged ends in an RdbError with place and reason.  Memory is
-bounded by what is really there.
+Nothing in the file is trusted before it is checked.  A length that exceeds the rest of the file is an error at once,
+and a number of elements only bounds a loop.  So memory is bounded by the real content.  Any damage raises an RdbError
+with its position and reason.
 
-It stops exactly behind the file's end, since an append-only file of Redis 4 to 6 goes on there with commands:
-`position` is where.
+The reader stops exactly at the end of the snapshot, because an append-only file of Redis 4 to 6 continues there with
+commands.  `position` is then that end.
 """
 
 from __future__ import annotations
@@ -30,13 +30,13 @@ from miniredis.persistence.rdb_source import Source
 from miniredis.persistence.rdb_streams import read_stream
 from miniredis.persistence.rdb_values import make_hash, make_list, make_set, make_sorted_set
 
-STEP = 1024  # elements of one collection between two places to stop
+STEP = 1024  # elements of one collection between two pauses
 
 _DOUBLE = struct.Struct("<d")
 
 
 class Entry(NamedTuple):
-    """One key.  Whether one that has expired is wanted is for the caller to say."""
+    """One key.  The caller decides whether to keep it if it has expired."""
 
     database: int
     key: bytes
@@ -74,7 +74,7 @@ class TableSizes(NamedTuple):
 
 
 Event = Entry | Aux | LibraryCode | Notice | TableSizes | None
-"""None: nothing to tell, but a place to stop."""
+"""What the reader yields.  None is only a pause."""
 
 Steps = Generator[None, None, Any]
 
@@ -92,10 +92,11 @@ class RdbReader:
         databases: int | None = None,
         verify: bool = True,
     ) -> None:
-        """
-        read       the next bytes of the file, at most so many; b"" at the end
+        """Prepare the reading.
+
+        read       returns at most the given number of bytes, and b"" at the end
         limits     the settings that decide each collection's encoding
-        size       the file's, if known: damaged lengths are seen sooner
+        size       the size of the file, if known; damaged lengths are then noticed sooner
         position   where in the file reading begins, for messages
         databases  how many there are to load into
         verify     rdbchecksum: whether the checksum is compared
@@ -110,7 +111,7 @@ class RdbReader:
     def of_file(
         cls, file: File, limits: Limits, *, position: int = 0, databases: int | None = None, verify: bool = True
     ) -> RdbReader:
-        """A reader of an open file, from `position` on."""
+        """Return a reader of an open file, from `position` on."""
         at = position
 
         def read(count: int) -> bytes:
@@ -123,21 +124,23 @@ class RdbReader:
 
     @property
     def position(self) -> int:
-        """How far the file is read; behind the checksum once `events` has ended."""
+        """How far the file has been read.  Once `events` has ended, this is the end of the checksum."""
         return self._source.position
 
     def events(self) -> Iterator[Event]:
-        """What the file holds, in order.  Raises RdbError, or RdbRefused for what is sound but not supported."""
+        """Yield the contents of the file in order.  Raises RdbError, or RdbRefused for valid but unsupported content."""
         source, limits = self._source, self._limits
         self._read_header()
         database = 0
         expires_at_ms = idle_seconds = frequency = None
         while True:
             kind = source.byte()
+            # Strings are the most common values, so they take a fast path.
             if kind == rdb.STRING:
                 key, value = source.string(), source.string()
                 yield Entry(database, key, value, expires_at_ms, idle_seconds, frequency)
                 expires_at_ms = idle_seconds = frequency = None
+            # These four opcodes describe the next key.
             elif kind == rdb.EXPIRES_MS:
                 expires_at_ms = int.from_bytes(source.take(8), "little", signed=True)
             elif kind == rdb.EXPIRES_SECONDS:
@@ -146,6 +149,7 @@ class RdbReader:
                 idle_seconds = source.length()
             elif kind == rdb.FREQUENCY:
                 frequency = source.byte()
+            # The other opcodes concern a database or the whole file.
             elif kind == rdb.SELECT:
                 database = self._read_database()
             elif kind == rdb.TABLE_SIZES:
@@ -155,7 +159,7 @@ class RdbReader:
             elif kind == rdb.MODULE_AUX:
                 position = source.position - 1
                 module = rdb.module_name(source.length() & (1 << 64) - 1)
-                raise RdbRefused(f"what the module {module} keeps beside the keys, which is not supported", position)
+                raise RdbRefused(f"data that the module {module} keeps beside the keys, which is not supported", position)
             elif kind == rdb.FUNCTION:
                 yield LibraryCode(source.string())
             elif kind == rdb.FUNCTION_OLD:
@@ -165,6 +169,7 @@ class RdbReader:
             elif kind == rdb.END:
                 break
             else:
+                # Any other byte is the type of a value, and the key and the value follow.
                 position = source.position - 1
                 if kind not in rdb.REFUSED and kind not in READABLE:
                     raise RdbError(f"a value or opcode of unknown type {kind}", position)
@@ -184,7 +189,7 @@ class RdbReader:
         header = self._source.take(len(rdb.MAGIC) + 4)
         digits = header[len(rdb.MAGIC) :]
         if not header.startswith(rdb.MAGIC) or not digits.isdigit():
-            raise RdbError("no RDB file: it does not begin with REDIS and a version", self.position - len(header))
+            raise RdbError("not an RDB file: it does not begin with REDIS and a version", self.position - len(header))
         self.version = int(digits)
         if not rdb.VERSION_OLDEST <= self.version <= rdb.VERSION_NEWEST:
             raise RdbError(f"RDB version {self.version} is unknown", self.position - len(digits))
@@ -205,18 +210,18 @@ class RdbReader:
         if not self._verify:
             return
         if stated == 0:
-            yield Notice("the file was saved without a checksum: none compared")
+            yield Notice("the file was saved without a checksum, so it was not verified")
         elif stated != computed:
-            raise RdbError(f"wrong checksum: the file says {stated:016x}, it is {computed:016x}", position)
+            raise RdbError(f"wrong checksum: the file says {stated:016x}, but the content gives {computed:016x}", position)
 
 
 # -- values -----------------------------------------------------------------------------------
 
 
 def read_value(kind: int, source: Source, limits: Limits) -> Steps:
-    """The value of type `kind` that comes next; stops on the way when it is large.  An empty collection is possible.
+    """Read the next value, of type `kind`, with pauses if it is large.  The result may be an empty collection.
 
-    `kind` must stand in READABLE.  Raises RdbError.
+    `kind` must be in READABLE.  Raises RdbError.
     """
     if kind == rdb.STRING:
         return source.string()
@@ -287,7 +292,7 @@ def _quicklist(source: Source, limits: Limits) -> Steps:
             elements += listpack.decode(node)
         elif container == quicklist.PLAIN and node:
             elements.append(node)
-            count += 1  # a plain node is never taken for a whole listpack
+            count += 1  # a list with a plain node stays a quicklist, even if that is its only node
         else:
             raise RdbError(f"a quicklist node of {len(node)} bytes, container {container}", source.position)
         yield
@@ -312,7 +317,7 @@ SERIES: dict[int, Callable[[Source, Limits], Steps]] = {
     rdb.LIST_QUICKLIST: _quicklist,
     rdb.LIST_QUICKLIST_ZIPLISTS: _quicklist_of_ziplists,
 }
-"""Types that stand in the file element by element."""
+"""Types that are stored element by element."""
 
 
 def _integers(data: bytes) -> list[bytes]:
@@ -328,7 +333,7 @@ def _scores(items: list[bytes]) -> list[tuple[bytes, float]]:
 def _score_of(text: bytes) -> float:
     score = parse_float(text)
     if score is None:
-        raise Damaged(f"a score that is no number: {text[:40]!r}", 0)
+        raise Damaged(f"a score that is not a number: {text[:40]!r}", 0)
     return score
 
 
@@ -342,7 +347,7 @@ BLOCKS: dict[int, Callable[[bytes, Limits], Any]] = {
     rdb.ZSET_ZIPLIST: lambda data, limits: make_sorted_set(_scores(ziplist.decode(data)), limits, packed=True),
     rdb.ZSET_LISTPACK: lambda data, limits: make_sorted_set(_scores(listpack.decode(data)), limits, packed=True),
 }
-"""Types that stand in the file as one string, a structure within."""
+"""Types that are stored as one string, which holds a packed structure."""
 
 STREAMS = (rdb.STREAM, rdb.STREAM_2, rdb.STREAM_3)
 

@@ -1,7 +1,7 @@
-"""The bytes of an RDB file in order: taken by number, as lengths, as strings.
+"""Reading bytes, lengths and strings from an RDB file, in order.
 
-Here is where lengths meet what is really there, so here is where a damaged one ends.  What is known of the file's size
-is asked first; where nothing is known (a socket), bytes are gathered as they come and nothing is allocated ahead.
+Damaged lengths are caught here.  If the size of the file is known, each length is checked against it first.  If it is
+not known (a socket), bytes are gathered as they come and nothing is allocated in advance.
 """
 
 from __future__ import annotations
@@ -21,10 +21,11 @@ class Source:
     """The bytes of a file in order, their position and checksum."""
 
     def __init__(self, read: Callable[[int], bytes], size: int | None = None, position: int = 0) -> None:
-        """
-        read      gives at most so many bytes, b"" at the end
-        size      of the whole file, when known
-        position  in the file, of the first byte that `read` gives
+        """Prepare the reading.
+
+        read      returns at most the given number of bytes, and b"" at the end
+        size      the size of the whole file, if known
+        position  the file position of the first byte that `read` returns
         """
         self._read = read
         self._size = size
@@ -39,13 +40,13 @@ class Source:
         return self._base + self._at
 
     def checksum(self) -> int:
-        """The CRC-64 of everything taken so far."""
+        """Return the CRC-64 of everything taken so far."""
         self._sum = crc64(self._data[self._summed : self._at], self._sum)
         self._summed = self._at
         return self._sum
 
     def take(self, count: int) -> bytes:
-        """The next `count` bytes.  Raises RdbError when the file has fewer."""
+        """Return the next `count` bytes.  Raises RdbError if the file has fewer."""
         end = self._at + count
         if end <= len(self._data):
             taken = self._data[self._at : end]
@@ -77,7 +78,7 @@ class Source:
         return self.take(1)[0]
 
     def length(self) -> int:
-        """A length.  Raises RdbError when an encoded string stands there."""
+        """Read a length.  Raises RdbError if something else comes next, such as an encoded string."""
         first = self.byte()
         if first < 0x40:
             return first
@@ -87,10 +88,10 @@ class Source:
             return int.from_bytes(self.take(4), "big")
         if first == rdb.LENGTH64:
             return int.from_bytes(self.take(8), "big")
-        raise RdbError(f"{first:#04x} is no length", self.position - 1)
+        raise RdbError(f"{first:#04x} is not a length", self.position - 1)
 
     def string(self) -> bytes:
-        """A string in any of its encodings.  Raises RdbError."""
+        """Read a string in any of its encodings.  Raises RdbError."""
         first = self.byte()
         if first < 0x40:
             return self.take(first)

@@ -130,7 +130,7 @@ def _read_block(id_bytes: bytes, data: bytes, previous_id: StreamId) -> Block:
         return value
 
     def texts(count: int) -> tuple[bytes, ...]:
-        """Take `count` elements.  If fewer are left, the number that must follow them is missed."""
+        """Take `count` elements.  If fewer are left, the next call of `number` raises Damaged."""
         _require(0 <= count <= len(data), "with an impossible number of fields")
         return tuple(islice(elements, count))
 

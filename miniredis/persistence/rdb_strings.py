@@ -4,14 +4,14 @@ from miniredis.numbers import parse_integer
 from miniredis.persistence import lzf
 from miniredis.persistence import rdb_format as rdb
 
-COMPRESSED_FROM = 21  # bytes; LZF cannot shorten less
+COMPRESSED_FROM = 21  # bytes; as in Redis, shorter strings are not worth compressing
 INTEGER_LONGEST = 11  # "-2147483648"
 
 _INTEGERS = ((rdb.INT8, 1), (rdb.INT16, 2), (rdb.INT32, 4))
 
 
 def length(number: int) -> bytes:
-    """`number` in as few bytes as the format allows."""
+    """Encode `number` in as few bytes as the format allows."""
     if number < 1 << 6:
         return b"%c" % number
     if number < 1 << 14:
@@ -22,7 +22,7 @@ def length(number: int) -> bytes:
 
 
 def string(text: bytes | bytearray, compress: bool = True) -> bytes:
-    """`text` as the shortest of: an integer, compressed, as it is."""
+    """Encode `text` in its shortest form: as an integer, compressed, or unchanged."""
     size = len(text)
     if size <= INTEGER_LONGEST:
         if size and text[0] < 0x3A and (number := parse_integer(text)) is not None:

@@ -1,9 +1,8 @@
-"""From elements that were read to values that are kept: duplicates refused, the encoding chosen.
+"""Building values from the elements in a file.  Duplicates are refused, and the encoding is chosen.
 
-A file may come from a server with other settings, so the encoding is not taken from the file but decided anew, by the
-limits of this server, as it would be had the elements been added one by one.  The exceptions are Redis's own: what
-comes packed is not unpacked because an element is long, only because there are too many; and what comes as a chain of
-nodes stays one.
+A file may come from a server with other settings.  So the encoding follows from the limits of this server, as if the
+elements were added one by one.  As in Redis, there are two exceptions.  A packed value is unpacked only if it has too
+many elements, not if one is too long.  And a list of several nodes stays a quicklist.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ from miniredis.values.sorted_sets import SortedSet
 
 
 def make_list(elements: list[bytes], limits: Limits, *, chained: bool = False) -> List:
-    """`chained`: they come from more than one node, and stay a quicklist however few they are."""
+    """Build a list.  If it is `chained` (read from several nodes), it stays a quicklist however short it is."""
     value = List(elements)
     bytes_max, count_max = quicklist.limits(limits.list_max_listpack_size)
     small = (
@@ -35,7 +34,7 @@ def make_list(elements: list[bytes], limits: Limits, *, chained: bool = False) -
 
 
 def make_set(members: list[bytes], limits: Limits, *, packed: bool = False) -> Set:
-    """`packed`: they come from one block, and only their number can end that."""
+    """Build a set.  If it is `packed` (read from a listpack), it stays so unless it has too many members."""
     value = Set(members)
     if len(value) != len(members):
         raise Damaged("a set with the same member twice", 0)
@@ -55,7 +54,7 @@ def _set_encoding(members: list[bytes], limits: Limits, packed: bool) -> str:
 
 
 def make_hash(items: list[bytes], limits: Limits, *, packed: bool = False) -> Hash:
-    """`items`: fields and values in turn."""
+    """Build a hash from `items`, which alternates fields and values."""
     if len(items) % 2:
         raise Damaged("a hash whose last field has no value", 0)
     value = Hash(zip(items[::2], items[1::2], strict=True))
@@ -74,7 +73,7 @@ def make_sorted_set(pairs: list[tuple[bytes, float]], limits: Limits, *, packed:
     small = len(pairs) <= limits.zset_max_listpack_entries and (
         packed or _longest([member for member, _ in pairs]) <= limits.zset_max_listpack_value
     )
-    if small and not packed:  # a listpack is made, which keeps whole scores as integers: -0 becomes 0
+    if small and not packed:  # a new listpack keeps whole scores as integers, so -0 becomes 0
         pairs = [(member, score + 0.0) for member, score in pairs]
     value = SortedSet(pairs)
     if len(value) != len(pairs):

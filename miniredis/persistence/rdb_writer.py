@@ -56,12 +56,12 @@ class Encoding(NamedTuple):
 
     @classmethod
     def of(cls, settings: Any) -> Encoding:
-        """As the server's settings ask."""
+        """Return the encoding that the server's settings ask for."""
         return cls(compress=settings.rdbcompression, list_fill=settings.list_max_listpack_size)
 
 
 def aux_fields(redis_version: str, now_ms: int, used_memory: int, *, aof_base: bool = False) -> dict[str, str | int]:
-    """What Redis says about itself at the beginning of a file, in its order."""
+    """Return the fields in which Redis describes itself at the beginning of a file, in Redis's order."""
     return {
         "redis-ver": redis_version,
         "redis-bits": 64,
@@ -79,9 +79,9 @@ def write(
     checksum: bool = True,
     libraries: Iterable[bytes] = (),
 ) -> Iterator[bytes]:
-    """The bytes of an RDB file, in chunks of about CHUNK.
+    """Yield the bytes of an RDB file, in chunks of about CHUNK.
 
-    databases  those that have keys; `entries` is walked while the chunks are taken, so it must not change meanwhile
+    databases  the databases that have keys; their `entries` must not change until the last chunk is taken
     aux        see `aux_fields`
     checksum   rdbchecksum: 0 is written in its place when it is off
     libraries  the texts of the libraries of functions
@@ -153,7 +153,7 @@ _TYPES = {
 
 
 def type_of(value: Any, encoding: Encoding) -> int:
-    """The type byte for `value`, as `body` will write it."""
+    """Return the type byte for `value`, as `body` will write it."""
     if isinstance(value, STRING):
         return rdb.STRING
     if type(value) is Stream:
@@ -163,7 +163,7 @@ def type_of(value: Any, encoding: Encoding) -> int:
 
 
 def body(value: Any, encoding: Encoding) -> Iterator[bytes]:
-    """`value` without its type, in pieces: one for what Redis keeps in a block, else one per element."""
+    """Yield `value` without its type: one piece for what Redis keeps in a block, otherwise one per element."""
     if isinstance(value, STRING):
         yield string(value, encoding.compress)
     elif type(value) is Stream:
@@ -214,7 +214,7 @@ def _packed_sorted_set(value: SortedSet, encoding: Encoding) -> Iterator[bytes]:
 
 
 def _sorted_set(value: SortedSet, encoding: Encoding) -> Iterator[bytes]:
-    """From the highest score down: a skip list is built quickest when each element goes to its front."""
+    """Yield the highest score first, because a skip list is built fastest when each element goes to its front."""
     compress = encoding.compress
     yield length(len(value))
     for score, member in reversed(value.order):
@@ -234,7 +234,7 @@ _BODIES: dict[int, Callable[[Any, Encoding], Iterator[bytes]]] = {
 
 
 def packed_score(score: float) -> bytes:
-    """A score as it stands in a listpack: an integer where it is one (-0 is 0 then), else the shortest text."""
+    """Format a score for a listpack: as an integer if it is whole (-0 becomes 0), otherwise as the shortest text."""
     if score.is_integer() and abs(score) <= INT64_MAX // 2:
         return b"%d" % int(score)
     return format_float(score)

@@ -1,11 +1,11 @@
-"""Reading the data in: from the append-only file when that is on, from the snapshot else, never from both.
+"""Loading the data: from the append-only file if that is on, otherwise from the snapshot, and never from both.
 
 The log is the more complete of the two, and a server that mixed them would bring back what was deleted.  So with
-`appendonly yes` and no log the server starts empty, even beside a good snapshot, as Redis does: whoever wants to switch
-starts with the snapshot and says CONFIG SET appendonly yes.
+`appendonly yes` and no log the server starts empty, even beside a good snapshot, as Redis does.  To switch to the log,
+start from the snapshot and send CONFIG SET appendonly yes.
 
-Reading is a generator; each `next` takes well under a millisecond, so the server answers -LOADING in between.  Whatever
-is wrong ends it, and the start of the server: serving half of the data would be worse than serving none.
+Loading is a generator.  Each `next` takes well under a millisecond, so the server answers -LOADING in between.  Any
+error stops the server from starting, because serving half of the data would be worse than serving none.
 
 Source: Redis 7.2 `server.c`, loadDataFromDisk; `aof.c`, loadAppendOnlyFiles.
 """
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 logger = logging.getLogger("miniredis")
 
 UNREADABLE = (rdb.RdbError, AofError, ManifestError, OSError)
-"""What reading in may raise: a file that is damaged, missing, or holds what is not supported."""
+"""The errors of loading: a file is damaged or missing, or it holds something that is not supported."""
 
 
 class Restore:
@@ -40,7 +40,7 @@ class Restore:
         self.disk = disk
         self.state = state
         self.found = False  # whether there was anything to read
-        self.reading = ""  # the file in hand, for whoever reports damage
+        self.reading = ""  # the path of the current file, for error messages
 
     def from_log(self, folder: LogFolder) -> Iterator[None]:
         """Read base and increments.  Raises UNREADABLE."""
@@ -61,7 +61,7 @@ class Restore:
         self.state.loading_done_bytes = before
 
     def from_snapshot(self, path: str, *, replace: bool = False) -> Iterator[None]:
-        """Read an RDB file, if there is one.  `replace`: over what is there already.  Raises UNREADABLE."""
+        """Read an RDB file, if there is one.  `replace` overwrites existing keys.  Raises UNREADABLE."""
         if not self.disk.exists(path):
             return
         self.found, self.reading = True, path

@@ -1,13 +1,13 @@
 """Snapshotters: how a copy of the keyspace, as it is at this moment, gets into a file while the server goes on.
 
-Two ways, one contract.  `begin` is handed a function that yields the bytes, and takes the copy before it returns, as
-far as anyone can tell:
+There are two implementations.  `begin` gets a function that yields the bytes.  The file holds the data as it was during
+the call of `begin`, and no later change.
 
     ForkSnapshotter   production: a forked child owns a frozen copy of all memory, and writes from that
-    StepSnapshotter   simulation: the bytes are made at once, and written over many ticks, like a child would
+    StepSnapshotter   simulation: the bytes are computed at once and written over many ticks, as a child would
 
-The file at `path` is whole and durable when `done` is called without an error.  What it means to have one (renaming it
-into its place, exchanging a manifest) is the caller's.
+The file at `path` is whole and durable when `done` is called without an error.  The caller then puts it to use, by
+renaming it or by replacing a manifest.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ class Copying(Protocol):
     progress: Progress
 
     def cancel(self) -> None:
-        """Stop it, and remove what it has written."""
+        """Stop the copy, and remove its file."""
 
 
 class Snapshotter(Protocol):
@@ -52,10 +52,10 @@ class Snapshotter(Protocol):
 
 
 class StepSnapshotter:
-    """Copies a chunk a tick; the copy itself is made at once, so it is consistent and takes memory for all of it."""
+    """Writes one chunk per tick.  All chunks are computed at once, so they are consistent but must fit in memory."""
 
     def __init__(self, disk: Disk, call_later: Callable[[float, Callable[[], None]], object], tick: float = 0.001):
-        """tick: seconds from one chunk to the next"""
+        """Create a snapshotter that waits `tick` seconds between two chunks."""
         self.disk = disk
         self.call_later = call_later
         self.tick = tick
@@ -74,7 +74,7 @@ class SteppedCopy:
 
     def __init__(self, owner: StepSnapshotter, path: str, done: Done) -> None:
         self.progress = Progress()
-        self.counted = Progress()  # when all was made; `progress` follows as it is written
+        self.counted = Progress()  # the final count of keys, which `progress` gets at the end
         self._owner = owner
         self._path = path
         self._done: Done | None = done

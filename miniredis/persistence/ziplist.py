@@ -6,7 +6,7 @@
     +------------+-----------+---------+---------------------------+-----+------+
 
 `tail` is where the last entry begins.  `previous` is the size of the entry before: one byte below 254, else 0xFE and
-four.  There lies the flaw that listpacks mend: an entry that grows past 253 bytes makes its successor's `previous` grow
+four.  This is the flaw that listpacks avoid: an entry that grows past 253 bytes makes its successor's `previous` grow
 by four bytes, which may push that one past 253, and so on to the end of the list ("cascading update").
 
     first byte   holds                                first byte   holds
@@ -28,7 +28,7 @@ _INTEGER_WIDTHS = {0xC0: 2, 0xD0: 4, 0xE0: 8, 0xF0: 3, 0xFE: 1}
 
 
 def decode(data: bytes) -> list[bytes]:
-    """The elements of a ziplist.  Raises Damaged."""
+    """Return the elements of a ziplist.  Raises Damaged."""
     end = len(data) - 1
     if end < HEADER or int.from_bytes(data[:4], "little") != end + 1:
         raise Damaged("a ziplist whose size is not the size it states", 0)
@@ -38,12 +38,14 @@ def decode(data: bytes) -> list[bytes]:
     at = tail = HEADER
     previous = 0  # bytes in the entry before
     while at < end:
+        # Each entry must begin with the size of the previous one.
         tail = at
         stated, after = data[at], at + 1
         if stated == 0xFE:
             stated, after = int.from_bytes(data[at + 1 : at + 5], "little"), at + 5
         if stated != previous or after >= end:
             raise Damaged(f"a ziplist entry that states {stated} bytes before it, not {previous}", at)
+        # Decode the value by its first byte (see the table at the top).
         kind = data[after]
         width = _INTEGER_WIDTHS.get(kind)
         if kind < 0xC0:
@@ -67,6 +69,7 @@ def decode(data: bytes) -> list[bytes]:
             raise Damaged("a ziplist entry that goes past the end", tail)
         values.append(value)
         previous = at - tail
+    # The header must agree with the entries that were found.
     if int.from_bytes(data[4:8], "little") != tail:
         raise Damaged("a ziplist whose tail is not where it states", 4)
     count = int.from_bytes(data[8:10], "little")

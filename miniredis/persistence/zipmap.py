@@ -18,7 +18,7 @@ BIG = 0xFE
 
 
 def decode(data: bytes) -> list[bytes]:
-    """Fields and values in turn.  Raises Damaged."""
+    """Return the fields and values of a zipmap, alternating.  Raises Damaged."""
     end = len(data) - 1
     if end < 1 or data[end] != END:
         raise Damaged("a zipmap without its end mark", max(end, 0))
@@ -42,10 +42,10 @@ def decode(data: bytes) -> list[bytes]:
 
 
 def _size(data: bytes, at: int) -> tuple[int, int]:
-    """(a size, where what it measures begins)"""
+    """Return the size that is encoded at `at`, and the position after it."""
     first = data[at]
     if first < BIG:
         return first, at + 1
     if first == BIG:
         return int.from_bytes(data[at + 1 : at + 5], "little"), at + 5
-    raise Damaged("a zipmap that ends before its end", at)
+    raise Damaged("a zipmap whose end mark comes too early", at)

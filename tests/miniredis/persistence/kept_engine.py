@@ -33,7 +33,7 @@ class Server(Redis):
         self.life = disk.life
 
     def alive(self, work):
-        """A child dies with its server."""
+        """Run `work` unless the server has crashed, because a child dies with its server."""
         if self.disk.life is self.life:
             work()
 

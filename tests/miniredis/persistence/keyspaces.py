@@ -1,4 +1,4 @@
-"""A keyspace with one of everything, and the short way from values to a file and back."""
+"""A keyspace with every kind of value, and helpers that save and load it."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ Entries = list[tuple[bytes, Any, int | None]]
 
 
 def everything() -> dict[int, Entries]:
-    """Every type in each of its encodings, over three databases; binary keys, expiries, long strings."""
+    """Return three databases with every type in each encoding, binary keys, expiries and long strings."""
     big = [b"element:%d" % number for number in range(4_000)]
     return {
         0: [
@@ -69,7 +69,7 @@ def saved(databases: dict[int, Entries], encoding: Encoding = Encoding(), **opti
 
 
 def events(data: bytes, piece: int = 1 << 20, **options: Any) -> list[Event]:
-    """All that a reader of `data` tells, fed `piece` bytes at once; places to stop left out."""
+    """Return the events of a reader that gets `data` in parts of `piece` bytes.  Pauses are left out."""
     return [event for event in reader(data, piece, **options).events() if event is not None]
 
 
@@ -90,7 +90,7 @@ def entries_of(found: Iterable[Event]) -> list[Entry]:
 
 
 def shape(value: Any) -> Any:
-    """A value with its kind, encoding and order, comparable with ==."""
+    """Return a value with its kind, encoding and order, comparable with ==."""
     if isinstance(value, bytes | bytearray):
         return bytes(value)
     if hasattr(value, "scores"):

@@ -1,6 +1,6 @@
 """Builders of what only older servers wrote: ziplists, zipmaps, files of any version.
 
-They are proved by loading their work in a real redis-server (test_rdb_reader.py).
+test_rdb_reader.py checks the builders by loading their output into a real redis-server.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from miniredis.persistence.rdb_writer import length
 
 
 def ziplist(values: Iterable[bytes]) -> bytes:
-    """As Redis 2.8 to 6.2 packed them."""
+    """Build a ziplist as Redis 2.8 to 6.2 did."""
     body, tail, previous, count = b"", 10, 0, 0
     for value in values:
         tail = 10 + len(body)
@@ -44,7 +44,7 @@ def _ziplist_content(value: bytes) -> bytes:
 
 
 def zipmap(pairs: dict[bytes, bytes], free: int = 0) -> bytes:
-    """As Redis 2.4 packed them; `free` unused bytes behind each value."""
+    """Build a zipmap as Redis 2.4 did, with `free` unused bytes after each value."""
 
     def size(text: bytes) -> bytes:
         return bytes([len(text)]) if len(text) < 254 else b"\xfe" + struct.pack("<I", len(text))
@@ -56,12 +56,12 @@ def zipmap(pairs: dict[bytes, bytes], free: int = 0) -> bytes:
 
 
 def raw(text: bytes) -> bytes:
-    """A string as it is: length and bytes."""
+    """Encode a string as its length and its bytes."""
     return length(len(text)) + text
 
 
 def file(version: int, *pieces: bytes, checksum: bytes | None = None) -> bytes:
-    """A whole file of `version`: header, `pieces`, end and checksum."""
+    """Build a whole file of `version`: header, `pieces`, end and checksum."""
     data = b"REDIS%04d" % version + b"".join(pieces) + b"\xff"
     if version < 5:
         return data

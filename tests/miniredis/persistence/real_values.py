@@ -24,7 +24,7 @@ def bulk(reply: bytes) -> bytes:
 
 
 def contents(client: RawClient, databases: int = 16) -> dict[tuple[int, bytes], tuple[Any, int]]:
-    """(database, key) -> (value, expires at in ms or -1) of everything there."""
+    """Return all data of the server as (database, key) -> (value, expires at in ms or -1)."""
     found = {}
     for database in range(databases):
         client.call(b"SELECT", b"%d" % database)
@@ -35,7 +35,7 @@ def contents(client: RawClient, databases: int = 16) -> dict[tuple[int, bytes], 
 
 
 def value_at(client: RawClient, key: bytes) -> Any:
-    """bytes, list, set, dict or a dict of scores."""
+    """Return the value at `key` as bytes, a list, a set, a dict or a dict of scores."""
     kind = client.call(b"TYPE", key)
     if kind == b"+string\r\n":
         return bulk(client.call(b"GET", key))
@@ -51,12 +51,12 @@ def value_at(client: RawClient, key: bytes) -> Any:
 
 
 def plain(value: Any) -> Any:
-    """One of our values in the same shapes."""
+    """Convert one of our values into the form that `value_at` returns."""
     shapes = {"List": list, "Set": set, "Hash": dict, "SortedSet": lambda scored: dict(scored.scores)}
     return shapes.get(type(value).__name__, bytes)(value)
 
 
 def check_rdb(path: Path) -> str:
-    """What redis-check-rdb says of a file; raises CalledProcessError when it finds a fault."""
+    """Return the output of redis-check-rdb for a file.  Raises CalledProcessError if it finds a fault."""
     checker = binary(path.parent).resolve().with_name("redis-check-rdb")
     return subprocess.run([checker, path], check=True, capture_output=True, text=True).stdout

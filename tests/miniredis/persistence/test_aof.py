@@ -10,7 +10,7 @@ from tests.miniredis.engine_fixtures import ManualClock, make_settings
 
 
 class Told:
-    """A log on a file that fails when told to, and what was heard of it."""
+    """A log on a file that fails on request, with a record of the log's callbacks."""
 
     def __init__(self, file=None, **settings):
         self.clock = ManualClock()
@@ -99,7 +99,7 @@ async def test_offsets_count_on_in_the_next_file():
     next_file = BrokenFile()
     told.log.open(next_file)
     told.append((0, b"SET k v"))
-    assert bytes(next_file.content) == bytes(told.file.content)  # SELECT again: each file stands for itself
+    assert bytes(next_file.content) == bytes(told.file.content)  # each file begins with its own SELECT
     assert (told.log.written_offset, told.log.durable_offset) == (100, 50)
     told.log.flush_now()
     assert told.log.durable_offset == 100

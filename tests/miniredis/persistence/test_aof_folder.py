@@ -1,4 +1,4 @@
-"""The steps of the log's folder: what stands after each, and after a power failure in the middle of any."""
+"""The log's folder: its files after each step, and after a power failure in the middle of a step."""
 
 from contextlib import suppress
 from random import Random
@@ -30,7 +30,7 @@ def append(file, data):
 
 
 def content(folder):
-    """The log as a start would read it: the bytes of base and increments, in order."""
+    """Return the log as a start would read it: the bytes of base and increments, in order."""
     folder.check()
     return b"".join(folder.disk.read(folder.path_of(file)) for file in folder.manifest.files)
 
@@ -139,7 +139,7 @@ def test_an_increment_is_not_used_whose_manifest_may_be_lost(seed):
 
 
 def fail_at_last_fsync_of_folder(simulated):
-    """Of the two that an exchange of the manifest needs, let the one after the rename fail."""
+    """Fail the folder's fsync after the rename, which is the second of two that replacing the manifest needs."""
     rename = simulated.rename
 
     def then_fail(old, new):
@@ -157,7 +157,7 @@ class PowerFailure(Exception):
 
 
 class FailingDisk:
-    """Hands on to a simulated disk and cuts its power before a change of number `last`."""
+    """Forwards calls to a simulated disk, and cuts its power before change number `last`."""
 
     CHANGES = ("open", "rename", "unlink", "mkdir", "fsync_dir")
 
@@ -218,7 +218,7 @@ STORIES = {
 @pytest.mark.parametrize("story", STORIES)
 @pytest.mark.parametrize("seed", range(30))
 def test_wherever_the_power_fails_the_log_is_the_old_one_or_the_new_one(story, seed):
-    """Of names that were not synced, the disk keeps some and not others: each seed tosses anew."""
+    """The disk keeps only some of the names that were not synced.  Each seed chooses different ones."""
     before, change, whole = STORIES[story]
     for last in range(100):
         simulated = SimulatedDisk(Random(f"{seed}/{last}"), DiskOptions(fsync_s=(0, 0), stall=0))

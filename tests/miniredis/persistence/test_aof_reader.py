@@ -23,7 +23,7 @@ def log_of(*lines):
 
 
 def replay(tmp_path, content, *, last=True, **settings):
-    """What a server that has read this log is like."""
+    """Load a log with `content` into a new server."""
     redis = Redis(**settings)
     path = tmp_path / "appendonly.aof.1.incr.aof"
     path.write_bytes(content)
@@ -87,7 +87,7 @@ def test_an_error_that_a_command_answers_does_not_end_the_reading(tmp_path):
     assert (redis("GET", "b"), redis.loaded.errors) == (b"$1\r\n1\r\n", 1)
 
 
-# -- a cut end -------------------------------------------------------------------------------------------------------
+# -- a torn tail -----------------------------------------------------------------------------------------------------
 
 WHOLE = log_of("SELECT 0", "SET a 1")
 UNIT = log_of("MULTI", "SET a 2", "SET b 2", "EXEC")
@@ -138,7 +138,7 @@ DAMAGED = {
     "a length too small": (b"*1\r\n$3\r\nPING\r\n", 11, "Expected \\r\\n, got: 470d"),
     "a number without end": (b"*" + b"1" * 100, 0, f"Expected \\r\\n after a number, got: {b'*' + b'1' * 31!r}"),
 }
-"""Bytes behind a sound beginning, where in them it is noticed, what is said."""
+"""For each case: the bytes after a valid beginning, the offset of the damage in them, and the message."""
 
 
 @pytest.mark.parametrize("case", DAMAGED)
@@ -200,13 +200,13 @@ def test_what_was_written_is_read(commands):
     assert (used, missing) == (len(content), 0)
 
 
-# -- beside redis-check-aof ------------------------------------------------------------------------------------------
+# -- compared with redis-check-aof -----------------------------------------------------------------------------------
 
 CHECKER = shutil.which("redis-check-aof")
 
 
 def checked(path):
-    """Up to which byte redis-check-aof finds the file in order, and whether that is all of it."""
+    """Return up to which byte redis-check-aof finds the file valid, and whether that is the whole file."""
     ended = subprocess.run([CHECKER, str(path)], capture_output=True, text=True, timeout=20)
     output = ended.stdout + ended.stderr
     return int(re.findall(r"ok_up_to=(\d+)", output)[-1]), ended.returncode == 0
@@ -223,7 +223,7 @@ def test_the_checker_sees_the_same_whole_part(tmp_path, length):
 
 
 @pytest.mark.skipif(CHECKER is None, reason="redis-tools is not installed")
-@pytest.mark.parametrize("case", sorted(DAMAGED.keys() - {"a count of none"}))  # which the server refuses, and it alone
+@pytest.mark.parametrize("case", sorted(DAMAGED.keys() - {"a count of none"}))  # only the server refuses that
 def test_the_checker_refuses_the_same_damage(tmp_path, case):
     path = tmp_path / "copy.aof"
     path.write_bytes(WHOLE + DAMAGED[case][0])

@@ -29,7 +29,7 @@ def test_what_was_dumped_is_loaded(encoding):
 
 
 def random_commands(random: Random) -> tuple[bytes, ...]:
-    """A write that makes a value whose DUMP does not depend on the order of a hash table."""
+    """Return a random write that creates a value whose DUMP does not depend on the order of a hash table."""
     count = random.choice([1, 3, 8, 100, 700])
     words = [random_word(random) for _ in range(count)]
     kind = random.randrange(5)
@@ -76,7 +76,7 @@ def test_payloads_of_hash_tables_hold_the_same_in_another_order():
 
 
 def test_the_real_server_restores_every_payload():
-    """Same digest of the value, as DEBUG DIGEST-VALUE of redis-server 7.0.15 counts it."""
+    """The values are compared by DEBUG DIGEST-VALUE of redis-server 7.0.15."""
     with real_redis("--enable-debug-command", "yes") as real:
         for number, value in enumerate(VALUES):
             key = b"%d" % number
@@ -103,7 +103,7 @@ def test_a_payload_that_is_cut_changed_or_of_the_future_is_not_intact(payload):
 
 
 def sealed(body: bytes) -> bytes:
-    """`body` with a version and a checksum that are right: what a malicious client would send."""
+    """Return `body` with a valid version and checksum, as a malicious client would send it."""
     return (body := body + b"\x0a\x00") + crc64(body).to_bytes(8, "little")
 
 

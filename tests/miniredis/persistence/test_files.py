@@ -481,7 +481,7 @@ async def test_whenever_the_power_fails_what_was_called_durable_is_there(policy)
         random = Random(seed)
         disk = new_disk(seed)
         server = await started(disk, appendonly=True, appendfsync=policy)
-        written = {}  # key -> offset behind it
+        written = {}  # key -> the log's offset after its write
         steps = random.randrange(60)
         for step in range(steps):
             match random.randrange(12):

@@ -50,7 +50,7 @@ WRITES = [
 
 @asynccontextmanager
 async def our_redis(folder, **changes):
-    """A client of our own engine with its files in `folder`: words in, the reply's bytes out."""
+    """Start our engine with its files in `folder`.  Its client takes words and returns the bytes of the reply."""
     options = {"dir": str(folder), "appendonly": "yes", "save": "", "enable-debug-command": "yes", **changes}
     settings = OPTIONS.load([Given(name, [value], "test") for name, value in options.items()])
     engine = Engine(settings, SystemClock(), Random(1), asyncio.get_running_loop().call_later)
@@ -89,7 +89,7 @@ def digest(call):
 
 
 def checked(folder):
-    """redis-check-aof's last word on the log in `folder`."""
+    """Return the verdict of redis-check-aof on the log in `folder`."""
     checker = shutil.which("redis-check-aof")
     assert checker is not None, "redis-tools has it"
     manifest = folder / "appendonlydir" / "appendonly.aof.manifest"
@@ -191,7 +191,7 @@ async def test_we_read_what_redis_wrote(tmp_path, preamble, rewrite):
 
 
 async def test_we_take_over_the_one_file_log_of_an_older_redis_as_redis_does(tmp_path):
-    """Version 4 to 6 with a preamble: a snapshot, and behind it commands, in one file beside no folder."""
+    """Redis 4 to 6 with a preamble writes one file and no folder: a snapshot, followed by commands."""
     with real_redis(*REAL, folder=tmp_path) as real:
         write_all(real.call)
         real.call(b"BGREWRITEAOF")

@@ -61,8 +61,8 @@ def test_the_bytes_are_those_of_liblzf():
         (b"\x00a\xe0\x01", 11, "a back reference is cut off"),
         (b"\x00a\x20\x05", 4, "a back reference goes before the beginning of the string"),
         (b"\x01ab", 1, "the compressed string is longer than the 1 bytes announced"),
-        (b"\x01ab", 3, "the compressed string has 2 bytes, announced were 3"),
-        (b"\x00a", 1 << 60, "2 compressed bytes cannot stand for 1152921504606846976"),
+        (b"\x01ab", 3, "the compressed string has 2 bytes, but should have 3"),
+        (b"\x00a", 1 << 60, "2 compressed bytes cannot expand to 1152921504606846976"),
     ],
 )
 def test_damage_is_told_and_nothing_is_allocated_for_it(packed, size, reason):

@@ -267,12 +267,12 @@ def test_what_a_module_keeps_beside_the_keys_is_refused():
         events(old.file(9, aux, old.key(0, b"k", b"\x01v")))
     assert (refusal.value.position, refusal.value.reason) == (
         9,
-        "what the module mymodule1 keeps beside the keys, which is not supported",
+        "data that the module mymodule1 keeps beside the keys, which is not supported",
     )
 
 
 def test_an_empty_collection_is_left_out_with_a_message():
-    """Redis once had a bug that saved such; it skips them too."""
+    """Redis once had a bug that saved empty collections, so it skips them too."""
     data = old.file(10, old.key(2, b"empty", b"\x00"), old.key(0, b"k", b"\x01v"))
     assert events(data) == [
         Notice("left out database 0, key b'empty': an empty collection"),
@@ -318,7 +318,7 @@ def test_a_wrong_checksum_is_not_looked_at_when_told_so():
 
 def test_a_checksum_of_zero_means_that_there_is_none():
     data = saved({0: [(b"k", b"v", None)]}, checksum=False)
-    assert events(data)[-1] == Notice("the file was saved without a checksum: none compared")
+    assert events(data)[-1] == Notice("the file was saved without a checksum, so it was not verified")
 
 
 def test_reading_stops_exactly_behind_the_file():
@@ -336,19 +336,19 @@ def test_reading_stops_exactly_behind_the_file():
     ("data", "position", "reason"),
     [
         (b"", 0, "the file ends too early"),
-        (b"RADIS0010", 0, "no RDB file: it does not begin with REDIS and a version"),
-        (b"REDIS00x0", 0, "no RDB file: it does not begin with REDIS and a version"),
+        (b"RADIS0010", 0, "not an RDB file: it does not begin with REDIS and a version"),
+        (b"REDIS00x0", 0, "not an RDB file: it does not begin with REDIS and a version"),
         (b"REDIS0012", 5, "RDB version 12 is unknown"),
         (b"REDIS0000", 5, "RDB version 0 is unknown"),
         (b"REDIS0010\x08", 9, "a value or opcode of unknown type 8"),
-        (b"REDIS0010\xfe\xc0", 10, "0xc0 is no length"),
+        (b"REDIS0010\xfe\xc0", 10, "0xc0 is not a length"),
         (b"REDIS0010\x00\xc4", 10, "a string of unknown encoding 0xc4"),
         (b"REDIS0010\x00\x01k", 12, "the file ends too early"),
-        (b"REDIS0010\x00\x01k\xc3\x02\x05\x00a", 15, "the compressed string has 1 bytes, announced were 5"),
+        (b"REDIS0010\x00\x01k\xc3\x02\x05\x00a", 15, "the compressed string has 1 bytes, but should have 5"),
         (old.file(10, old.key(2, b"k", b"\x02\x01a\x01a")), 12, "a set with the same member twice"),
         (old.file(10, old.key(4, b"k", b"\x02\x01a\x01a\x01a\x01b")), 12, "a hash with the same field twice"),
         (old.file(10, old.key(3, b"k", b"\x01\x01a\xfd")), 12, "a score that is not a number"),
-        (old.file(10, old.key(3, b"k", b"\x01\x01a\x02xy")), 12, "a score that is no number: b'xy'"),
+        (old.file(10, old.key(3, b"k", b"\x01\x01a\x02xy")), 12, "a score that is not a number: b'xy'"),
         (old.file(10, old.key(18, b"k", b"\x01\x03\x01a")), 16, "a quicklist node of 1 bytes, container 3"),
         (old.file(10, old.key(18, b"k", b"\x01\x01\x00")), 15, "a quicklist node of 0 bytes, container 1"),
     ],
@@ -411,7 +411,7 @@ def test_any_bytes_end_in_an_error_with_its_place(tail):
 
 
 def test_the_checker_of_the_real_server_agrees_on_the_sample(tmp_path):
-    """`SAMPLE` is sound but for its keys, which are all called k: the checker does not mind."""
+    """`SAMPLE` is valid, except that all its keys are called k.  The checker does not mind that."""
     path = tmp_path / "sample.rdb"
     path.write_bytes(SAMPLE)
     assert "[info] 15 keys read" in check_rdb(path)

@@ -33,7 +33,7 @@ def run(request):
 
 
 async def snapshot(kind, path, chunks, meanwhile=lambda: None, disk=None):
-    """(error, keys, bytes) of one snapshot; `meanwhile` runs right after it was begun."""
+    """Take a snapshot and return (error, keys, bytes).  `meanwhile` runs right after it has begun."""
     ended = asyncio.get_running_loop().create_future()
     copying = SNAPSHOTTERS[kind](disk).begin(str(path), chunks, ended.set_result)
     meanwhile()

@@ -1,4 +1,4 @@
-"""Reading the data in, while clients ask, or when it cannot be read: nobody is told OK by a server that has not got it."""
+"""Loading that is slow or fails: a server acknowledges nothing until it has all its data."""
 
 import asyncio
 
@@ -13,7 +13,7 @@ LOADING = b"-LOADING Redis is loading the dataset in memory\r\n"
 
 
 async def begun(server, **settings):
-    """The next life of `server`, in the middle of reading the data in."""
+    """Restart `server`, and return it with its loading task while it is still loading."""
     server.disk.crash()
     again = Server(server.disk, **settings)
     loading = asyncio.ensure_future(again.persistence.start())
@@ -23,7 +23,7 @@ async def begun(server, **settings):
 
 
 async def test_a_start_with_less_memory_evicts_only_when_all_is_read(monkeypatch):
-    """Redis 7.2 evict.c, isSafeToPerformEvictions.  The log would go on with counters that begin anew."""
+    """Redis 7.2 evict.c, isSafeToPerformEvictions.  Otherwise the replay would restart evicted counters at 0."""
     monkeypatch.setattr(files, "SLICE_STEPS", 1)
     server = await started(new_disk(), appendonly=True)
     for _ in range(3):
