@@ -24,28 +24,37 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
 from functools import partial
-from posixpath import join
 from typing import TYPE_CHECKING, Any
 
 from durable.disk import Disk
 from miniredis.host import ShutdownWish
-from miniredis.persistence import rdb
 from miniredis.persistence.aof import Log
-from miniredis.persistence.aof_folder import LogFolder, write_all
+from miniredis.persistence.aof_folder import LogFolder
+from miniredis.persistence.child import RETRY_MS, Child, snapshot_bytes
 from miniredis.persistence.contract import PersistenceState
-from miniredis.persistence.restore import UNREADABLE, Restore
-from miniredis.persistence.snapshotter import Copying, Progress, Snapshotter
+from miniredis.persistence.restore import UNREADABLE, Restore, read_again
+from miniredis.persistence.rewriting import REWRITE_DELAY_MAX_MS, REWRITE_FAILURES, Rewriter
+from miniredis.persistence.saving import Saver
+from miniredis.persistence.snapshotter import Progress, Snapshotter
 
 if TYPE_CHECKING:
     from miniredis.engine import Engine
+
+__all__ = [
+    "RETRY_MS",
+    "REWRITE_DELAY_MAX_MS",
+    "REWRITE_FAILURES",
+    "SLICE_STEPS",
+    "SLICE_US",
+    "SNAPSHOT_FAILED",
+    "FilePersistence",
+    "LoadFailed",
+]
 
 logger = logging.getLogger("miniredis")
 
 SLICE_US = 10_000  # how long loading runs before clients are served again
 SLICE_STEPS = 1_000  # the limit of a slice in the simulator, where computing takes no time
-RETRY_MS = 5_000  # after a failed snapshot, or the failed rewrite of a log that is broken
-REWRITE_FAILURES = 3  # after this many failures in a row, rewrites are delayed
-REWRITE_DELAY_MAX_MS = 60 * 60_000
 
 SNAPSHOT_FAILED = (
     "MISCONF Redis is configured to save RDB snapshots, but it's currently unable to persist to disk. Commands that "
@@ -78,18 +87,15 @@ class FilePersistence:
         self.engine = engine
         self.settings: Any = engine.settings
         self.disk = disk
-        self.snapshotter = snapshotter
         self.state = PersistenceState(last_save_ms=engine.now_ms)
         self.log = Log(self.settings, engine.clock, on_durable=self._durable_advanced, on_error=self._log_failed)
         self.folder = self._new_folder()
         self._on_durable = on_durable
         self._on_fatal = on_fatal
         self._waiting: deque[tuple[int, Callable[[], None]]] = deque()  # (offset, ...) in order
-        self._child: Copying | None = None
-        self._child_path = ""
-        self._dirty_before = 0  # engine.dirty when the snapshot was begun
-        self._tried_ms = 0  # when a snapshot was begun last
-        self._rewrite_after_ms = 0  # not before, after failures
+        self._child = Child(engine, snapshotter, self.state)
+        self._saver = Saver(engine, disk, self._child, on_result=self._judge_writes)
+        self._rewriter = Rewriter(engine, self.log, self.folder, self._child, on_rewritten=self._measure)
         self._outside = 0  # log_size - offset of the log
         self.slice_steps = SLICE_STEPS
         self.rest: Callable[[], Awaitable[None]] = partial(asyncio.sleep, 0)  # others get their turn between slices
@@ -101,12 +107,15 @@ class FilePersistence:
 
     @property
     def snapshot_path(self) -> str:
-        settings = self.settings
-        return join(str(settings.dir), str(settings.dbfilename))
+        return self._saver.path
 
-    def _aside(self, name: str) -> str:
-        """Return `name` with the process id filled in, so that two servers in one folder use different files."""
-        return name.format(self.engine.host.facts.process_id)
+    @property
+    def snapshotter(self) -> Snapshotter:
+        return self._child.snapshotter
+
+    @snapshotter.setter
+    def snapshotter(self, snapshotter: Snapshotter) -> None:
+        self._child.snapshotter = snapshotter
 
     # -- the start ------------------------------------------------------------------------------------------------
 
@@ -158,7 +167,7 @@ class FilePersistence:
         else:
             if self.disk.exists(self.snapshot_path):
                 logger.warning("appendonly is on and there is no log: %s is not read", self.snapshot_path)
-            file = self.folder.begin(self._bytes(Progress(), base=True))
+            file = self.folder.begin(snapshot_bytes(self.engine, Progress(), base=True))
         self.log.open(file)
         self.engine.propagate_to = self.log.append
         base = self.folder.manifest.base
@@ -188,7 +197,7 @@ class FilePersistence:
 
     @property
     def _may_sync(self) -> bool:
-        return self._child is None or not self.settings.no_appendfsync_on_rewrite
+        return self._child.copying is None or not self.settings.no_appendfsync_on_rewrite
 
     @property
     def written_offset(self) -> int:
@@ -257,8 +266,8 @@ class FilePersistence:
         state = self.state
         if self.log.is_open:
             self._tick_log()
-        if self._child is not None:
-            state.child_keys_done = self._child.progress.keys
+        if self._child.copying is not None:
+            state.child_keys_done = self._child.copying.progress.keys
         elif not self.engine.loading:
             self._start_what_is_due(self.engine.clock.now_ms())
         self._judge_writes()
@@ -269,7 +278,7 @@ class FilePersistence:
             log.flush(sync=policy == "always" and self._may_sync)
         if policy == "everysec" and self._may_sync:
             log.every_second()
-        if log.incomplete and self._child is None:
+        if log.incomplete and not self._child.running:
             self.state.rewrite_scheduled = True  # only a rewrite completes a log that broke or was just switched on
         self.state.log_pending_fsyncs = int(log.syncing)
         self.state.log_delayed_fsyncs = log.delayed_fsyncs
@@ -277,210 +286,49 @@ class FilePersistence:
 
     def _start_what_is_due(self, now_ms: int) -> None:
         state, settings, dirty = self.state, self.settings, self.engine.dirty
-        rewrite_allowed = now_ms >= self._rewrite_after_ms
+        rewrite_allowed = self._rewriter.may_try(now_ms)
         if state.rewrite_scheduled and rewrite_allowed:
             self.begin_rewrite()
             return
-        may_try = state.last_save_ok or now_ms - self._tried_ms > RETRY_MS
+        may_try = self._saver.may_try(now_ms)
         for seconds, changes in settings.save:
             if dirty >= changes and now_ms - state.last_save_ms > seconds * 1000 and may_try:
                 logger.info("%d changes in %d seconds: saving", changes, seconds)
                 self.begin_save()
                 return
-        if self.log.is_open and rewrite_allowed and self._has_grown():
+        if self.log.is_open and rewrite_allowed and self._rewriter.log_has_grown():
             logger.info("the append-only file has grown from %d to %d bytes", state.log_base_size, state.log_size)
             self.begin_rewrite()
         elif state.save_scheduled and may_try:
             self.begin_save()
 
-    def _has_grown(self) -> bool:
-        """Return whether the log has grown by `auto-aof-rewrite-percentage` since the last rewrite."""
-        state, percentage = self.state, self.settings.auto_aof_rewrite_percentage
-        if not percentage or state.log_size <= self.settings.auto_aof_rewrite_min_size:
-            return False
-        growth = state.log_size * 100 // (state.log_base_size or 1) - 100
-        return growth >= int(percentage)
-
-    # -- snapshots ------------------------------------------------------------------------------------------------
-
-    def _bytes(self, progress: Progress, *, base: bool = False) -> Iterator[bytes]:
-        return rdb.snapshot(self.engine, version=self.settings.rdb_version, aof_base=base, progress=progress)
+    # -- snapshots and rewrites -----------------------------------------------------------------------------------
 
     def save(self) -> bool:
-        """Write a snapshot now, while everyone waits."""
-        state, engine = self.state, self.engine
-        self._cancel_child("rdb")  # it writes to a file of the same name, and its older copy would replace this one
-        aside = join(self.settings.dir, self._aside("temp-{}.rdb"))
-        state.saves += 1
-        try:
-            file = self.disk.open(aside, "w")
-            try:
-                write_all(file, self._bytes(Progress()))
-                file.fsync_now()
-            finally:
-                file.close()
-            self._put_in_place(aside)
-        except OSError as error:
-            logger.error("cannot save: %s", error)
-            self._remove(aside)
-            return False
-        logger.info("saved %s", self.snapshot_path)
-        engine.dirty = 0
-        state.last_save_ms = engine.clock.now_ms()
-        state.last_save_ok = True
-        self._judge_writes()
-        return True
-
-    def _put_in_place(self, written: str) -> None:
-        self.disk.rename(written, self.snapshot_path)
-        self.disk.fsync_dir(self.settings.dir)
-
-    def _remove(self, path: str) -> None:
-        try:
-            if self.disk.exists(path):
-                self.disk.unlink(path)
-        except OSError as error:
-            logger.warning("cannot remove %s: %s", path, error)
+        return self._saver.save()
 
     def begin_save(self) -> bool:
-        """Start a child that writes a snapshot."""
-        if self._child is not None:
-            return False
-        self.state.saves += 1
-        self.state.save_scheduled = False
-        self._dirty_before = self.engine.dirty
-        self._tried_ms = self.engine.clock.now_ms()
-        path = join(self.settings.dir, self._aside("temp-{}.rdb"))
-        if not self._begin_child("rdb", path, self._bytes, self._save_ended):
-            self.state.last_save_ok = False
-            self._judge_writes()
-            return False
-        return True
+        return self._saver.begin()
 
-    def _save_ended(self, error: str | None) -> None:
-        state, path = self.state, self._child_path
-        state.last_save_seconds = self._child_ended()
-        if error is None:
-            try:
-                self._put_in_place(path)
-            except OSError as failure:
-                error = str(failure)
-                self._remove(path)
-        if error is None:
-            logger.info("saved %s in the background", self.snapshot_path)
-            self.engine.dirty = max(0, self.engine.dirty - self._dirty_before)
-            state.last_save_ms = self.engine.clock.now_ms()
-        else:
-            logger.error("saving in the background failed: %s", error)
-        state.last_save_ok = error is None
-        self._judge_writes()
+    def begin_rewrite(self) -> bool:
+        return self._rewriter.begin()
 
     def everything_removed(self) -> None:
-        self._cancel_child("rdb")
+        self._child.cancel("rdb")
         if self.settings.save:
             self.save()
 
-    # -- children -------------------------------------------------------------------------------------------------
-
-    def _begin_child(
-        self, kind: str, path: str, chunks: Callable[[Progress], Iterator[bytes]], done: Callable[[str | None], None]
-    ) -> bool:
-        state, engine = self.state, self.engine
-        started_us = engine.clock.monotonic_us()
-        try:
-            self._child = self.snapshotter.begin(path, chunks, done)
-        except OSError as error:
-            logger.error("cannot start a child: %s", error)
-            return False
-        state.last_fork_us = engine.clock.monotonic_us() - started_us
-        engine.latency.note("fork", state.last_fork_us // 1000)
-        state.forks += 1
-        state.child, state.child_started_ms = kind, engine.clock.now_ms()
-        state.child_keys_done, state.child_keys_total = 0, sum(map(len, engine.databases))
-        self._child_path = path
-        logger.info("a child is %s", "writing a snapshot" if kind == "rdb" else "rewriting the append-only file")
-        return True
-
-    def _child_ended(self) -> int:
-        """Forget the child, and return how many seconds it ran."""
-        state = self.state
-        self._child = None
-        state.child = None
-        return (self.engine.clock.now_ms() - state.child_started_ms) // 1000
-
-    def _cancel_child(self, kind: str) -> None:
-        if self._child is not None and self.state.child == kind:
-            self._child.cancel()
-            self._child_ended()
-
-    # -- the log --------------------------------------------------------------------------------------------------
-
-    def begin_rewrite(self) -> bool:
-        """Start a child that writes the base of a new log; commands go to a new increment from now on."""
-        if self._child is not None:
-            return False
-        state = self.state
-        state.rewrite_scheduled = False
-        state.rewrites += 1
-        try:
-            self.disk.mkdir(self.folder.path)
-            if self.log.incomplete:
-                self.log.open_incomplete(self.folder.open_waiting())
-            elif self.log.is_open:
-                self.log.flush_now()
-                self.log.open(self.folder.open_next())
-        except OSError as error:
-            logger.error("cannot begin to rewrite the append-only file: %s", error)
-            self._rewrite_failed()
-            return False
-        path = join(self.folder.path, self._aside("temp-rewriteaof-bg-{}.aof"))
-        done = partial(self._rewrite_ended, self.log.is_open, self.log.incomplete)
-        if not self._begin_child("aof", path, partial(self._bytes, base=True), done):
-            self._rewrite_failed()
-            return False
-        return True
-
-    def _rewrite_ended(self, is_open: bool, incomplete: bool, error: str | None) -> None:
-        state, path = self.state, self._child_path
-        state.last_rewrite_seconds = self._child_ended()
-        if error is None:
-            try:
-                self.folder.commit(path, kept=1 if is_open and not incomplete else 0, waiting=incomplete)
-            except OSError as failure:
-                error = str(failure)
-                self._remove(path)
-        if error is not None:
-            logger.error("rewriting the append-only file failed: %s", error)
-            self._rewrite_failed()
-            return
-        logger.info("the append-only file begins with %s now", self.folder.manifest.files[0].name)
-        state.last_rewrite_ok = True
-        state.rewrite_failures = 0
-        self._rewrite_after_ms = 0
-        if incomplete:
-            self.log.completed()
-        if is_open:
-            self._measure(self.folder.size())
-
-    def _rewrite_failed(self) -> None:
-        state = self.state
-        state.last_rewrite_ok = False
-        state.rewrite_failures += 1
-        if self.log.incomplete and self.log.error is not None:
-            self._rewrite_after_ms = self.engine.clock.now_ms() + RETRY_MS  # until then all writes are refused
-        elif (extra := state.rewrite_failures - REWRITE_FAILURES) >= 0:
-            delay_ms = min(60_000 << min(extra, 6), REWRITE_DELAY_MAX_MS)
-            self._rewrite_after_ms = self.engine.clock.now_ms() + delay_ms
+    # -- switching the log on and off -----------------------------------------------------------------------------
 
     def _switch_log(self, settings: Any) -> None:
         """Apply CONFIG SET appendonly.  Raises ValueError with the text for the client."""
         if settings.appendonly == self.log.is_open:
             return
         if not settings.appendonly:
-            self._cancel_child("aof")
+            self._child.cancel("aof")
             self._close_log()
             return
-        self._cancel_child("aof")  # it writes a base without an increment
+        self._child.cancel("aof")  # it writes a base without an increment
         self.state.rewrite_scheduled = True
         try:
             self.disk.mkdir(self.folder.path)
@@ -490,7 +338,7 @@ class FilePersistence:
             self.state.rewrite_scheduled = False
             raise ValueError("Unable to turn on AOF. Check server logs.") from None
         self.engine.propagate_to = self.log.append
-        if self._child is None and not self.begin_rewrite():
+        if not self._child.running and not self.begin_rewrite():
             self.state.rewrite_scheduled = False
             self._close_log()
             raise ValueError("Unable to turn on AOF. Check server logs.")
@@ -515,40 +363,22 @@ class FilePersistence:
                 return False
             self.engine.dirty = dirty
         restore = Restore(self.engine, self.disk, self.state)
-        return self._read_again(restore.from_snapshot(self.snapshot_path, replace=merge and not flush), flush)
+        return read_again(self.engine, restore.from_snapshot(self.snapshot_path, replace=merge and not flush), flush)
 
     def reload_log(self) -> bool:
         self.flush()
-        return self._read_again(Restore(self.engine, self.disk, self.state).from_log(self.folder), True)
-
-    def _read_again(self, steps: Iterator[None], flush: bool) -> bool:
-        engine = self.engine
-        engine.tracking.invalidate_all()
-        engine.loading = True
-        try:
-            if flush:
-                engine.functions.flush()
-                for database in engine.databases:
-                    database.clear()
-            for _ in steps:
-                pass
-        except UNREADABLE as error:
-            logger.error("cannot read the data again: %s", error)
-            return False
-        finally:
-            engine.loading = False
-        return True
+        return read_again(self.engine, Restore(self.engine, self.disk, self.state).from_log(self.folder), True)
 
     # -- the end --------------------------------------------------------------------------------------------------
 
     def prepare_stop(self, wish: ShutdownWish) -> bool:
         """Sync the log, and save if required.  Return False if the server should not stop.  May be called again."""
-        self._cancel_child("rdb")
+        self._child.cancel("rdb")
         if self.log.is_open:
-            if self.log.incomplete and self._child is not None and not wish.force:
+            if self.log.incomplete and self._child.running and not wish.force:
                 logger.warning("the first append-only file is being written: not stopping")
                 return False
-            self._cancel_child("aof")
+            self._child.cancel("aof")
             try:
                 self.log.flush_now()
             except OSError as error:
@@ -560,8 +390,8 @@ class FilePersistence:
 
     async def stop(self) -> None:
         """Cancel the child, and make the rest of the log durable.  Unlike `prepare_stop`, this saves no snapshot."""
-        if self._child is not None:
-            self._cancel_child(self.state.child or "")
+        if self._child.running:
+            self._child.cancel(self.state.child or "")
         if self.log.is_open:
             self.flush()
             try:

@@ -159,7 +159,9 @@ class RdbReader:
             elif kind == rdb.MODULE_AUX:
                 position = source.position - 1
                 module = rdb.module_name(source.length() & (1 << 64) - 1)
-                raise RdbRefused(f"data that the module {module} keeps beside the keys, which is not supported", position)
+                raise RdbRefused(
+                    f"data that the module {module} keeps beside the keys, which is not supported", position
+                )
             elif kind == rdb.FUNCTION:
                 yield LibraryCode(source.string())
             elif kind == rdb.FUNCTION_OLD:
@@ -212,7 +214,9 @@ class RdbReader:
         if stated == 0:
             yield Notice("the file was saved without a checksum, so it was not verified")
         elif stated != computed:
-            raise RdbError(f"wrong checksum: the file says {stated:016x}, but the content gives {computed:016x}", position)
+            raise RdbError(
+                f"wrong checksum: the file says {stated:016x}, but the content gives {computed:016x}", position
+            )
 
 
 # -- values -----------------------------------------------------------------------------------

@@ -89,3 +89,22 @@ class Restore:
         state.loading_started_ms = self.engine.clock.now_ms()
         state.loading_total_bytes, state.loading_done_bytes = size, 0
         state.keys_loaded = state.keys_expired = 0
+
+
+def read_again(engine: Engine, steps: Iterator[None], flush: bool) -> bool:
+    """Run all `steps` at once for DEBUG, and return whether they succeeded.  `flush` removes all data first."""
+    engine.tracking.invalidate_all()
+    engine.loading = True
+    try:
+        if flush:
+            engine.functions.flush()
+            for database in engine.databases:
+                database.clear()
+        for _ in steps:
+            pass
+    except UNREADABLE as error:
+        logger.error("cannot read the data again: %s", error)
+        return False
+    finally:
+        engine.loading = False
+    return True

@@ -1,0 +1,90 @@
+"""The child process that writes a snapshot or the base of a new log into a temporary file.
+
+Only one child runs at a time, because each may need as much memory again as the data.  saving.py and rewriting.py share
+it, and snapshotter.py explains how it gets its copy of the data.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Iterator
+from functools import partial
+from typing import TYPE_CHECKING
+
+from durable.disk import Disk
+from miniredis.persistence import rdb
+from miniredis.persistence.contract import PersistenceState
+from miniredis.persistence.snapshotter import Copying, Progress, Snapshotter
+
+if TYPE_CHECKING:
+    from miniredis.engine import Engine
+
+logger = logging.getLogger("miniredis")
+
+RETRY_MS = 5_000  # after a failed snapshot, or the failed rewrite of a log that is broken
+
+
+class Child:
+    """Starts and cancels the child, and keeps its figures for INFO.  Its `kind` is "rdb" or "aof"."""
+
+    def __init__(self, engine: Engine, snapshotter: Snapshotter, state: PersistenceState) -> None:
+        self.engine = engine
+        self.snapshotter = snapshotter
+        self.state = state
+        self.copying: Copying | None = None
+        self.path = ""  # the temporary file
+
+    @property
+    def running(self) -> bool:
+        return self.copying is not None
+
+    def begin(self, kind: str, path: str, done: Callable[[str | None], None]) -> bool:
+        """Start a child that writes all data to `path`, and return whether it started.  `done` must call `ended`."""
+        state, engine = self.state, self.engine
+        chunks = partial(snapshot_bytes, engine, base=kind == "aof")
+        started_us = engine.clock.monotonic_us()
+        try:
+            self.copying = self.snapshotter.begin(path, chunks, done)
+        except OSError as error:
+            logger.error("cannot start a child: %s", error)
+            return False
+        state.last_fork_us = engine.clock.monotonic_us() - started_us
+        engine.latency.note("fork", state.last_fork_us // 1000)
+        state.forks += 1
+        state.child, state.child_started_ms = kind, engine.clock.now_ms()
+        state.child_keys_done, state.child_keys_total = 0, sum(map(len, engine.databases))
+        self.path = path
+        logger.info("a child is %s", "writing a snapshot" if kind == "rdb" else "rewriting the append-only file")
+        return True
+
+    def ended(self) -> int:
+        """Forget the child, and return how many seconds it ran."""
+        state = self.state
+        self.copying = None
+        state.child = None
+        return (self.engine.clock.now_ms() - state.child_started_ms) // 1000
+
+    def cancel(self, kind: str) -> None:
+        """Stop the child and remove its file, if a child of this kind is running."""
+        if self.copying is not None and self.state.child == kind:
+            self.copying.cancel()
+            self.ended()
+
+
+def snapshot_bytes(engine: Engine, progress: Progress, *, base: bool = False) -> Iterator[bytes]:
+    """Yield an RDB file of all data, in the configured version.  `base` marks it as the base of a log."""
+    return rdb.snapshot(engine, version=engine.settings.rdb_version, aof_base=base, progress=progress)
+
+
+def temporary_name(engine: Engine, name: str) -> str:
+    """Return `name` with the process id filled in, so that two servers in one folder use different files."""
+    return name.format(engine.host.facts.process_id)
+
+
+def remove_temporary(disk: Disk, path: str) -> None:
+    """Remove the file if it exists.  A failure is only logged."""
+    try:
+        if disk.exists(path):
+            disk.unlink(path)
+    except OSError as error:
+        logger.warning("cannot remove %s: %s", path, error)

@@ -1,0 +1,115 @@
+"""Rewriting the log: a child writes a new base, which replaces the old base and the commands after it.
+
+A rewrite shortens a log that has grown.  It also completes a log that was just switched on, or whose fsync failed.
+files.py decides when to rewrite, and aof_folder.py exchanges the files.
+
+Source: Redis 7.2 `aof.c`.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from functools import partial
+from posixpath import join
+from typing import TYPE_CHECKING, Any
+
+from miniredis.persistence.aof import Log
+from miniredis.persistence.aof_folder import LogFolder
+from miniredis.persistence.child import RETRY_MS, Child, remove_temporary, temporary_name
+
+if TYPE_CHECKING:
+    from miniredis.engine import Engine
+
+logger = logging.getLogger("miniredis")
+
+REWRITE_FAILURES = 3  # after this many failures in a row, rewrites are delayed
+REWRITE_DELAY_MAX_MS = 60 * 60_000
+
+
+class Rewriter:
+    """Runs the rewrites of one log.  After a rewrite of an open log, `on_rewritten` is called with its new size."""
+
+    def __init__(
+        self, engine: Engine, log: Log, folder: LogFolder, child: Child, on_rewritten: Callable[[int], None]
+    ) -> None:
+        self.log = log
+        self.folder = folder
+        self.engine = engine
+        self.settings: Any = engine.settings
+        self.disk = folder.disk
+        self.state = child.state
+        self._child = child
+        self._on_rewritten = on_rewritten
+        self._rewrite_after_ms = 0
+
+    def may_try(self, now_ms: int) -> bool:
+        """Return False while the delay after failed rewrites lasts."""
+        return now_ms >= self._rewrite_after_ms
+
+    def log_has_grown(self) -> bool:
+        """Return whether the log has grown by `auto-aof-rewrite-percentage` since the last rewrite."""
+        state, percentage = self.state, self.settings.auto_aof_rewrite_percentage
+        if not percentage or state.log_size <= self.settings.auto_aof_rewrite_min_size:
+            return False
+        growth = state.log_size * 100 // (state.log_base_size or 1) - 100
+        return growth >= int(percentage)
+
+    def begin(self) -> bool:
+        """Start a child that writes the base of a new log; commands go to a new increment from now on."""
+        if self._child.running:
+            return False
+        state = self.state
+        state.rewrite_scheduled = False
+        state.rewrites += 1
+        try:
+            self.disk.mkdir(self.folder.path)
+            if self.log.incomplete:
+                self.log.open_incomplete(self.folder.open_waiting())
+            elif self.log.is_open:
+                self.log.flush_now()
+                self.log.open(self.folder.open_next())
+        except OSError as error:
+            logger.error("cannot begin to rewrite the append-only file: %s", error)
+            self._failed()
+            return False
+        path = join(self.folder.path, temporary_name(self.engine, "temp-rewriteaof-bg-{}.aof"))
+        done = partial(self._ended, self.log.is_open, self.log.incomplete)
+        if not self._child.begin("aof", path, done):
+            self._failed()
+            return False
+        return True
+
+    def _ended(self, is_open: bool, incomplete: bool, error: str | None) -> None:
+        """Put the new base in place.  `is_open` and `incomplete` describe the log when the rewrite began."""
+        state, path = self.state, self._child.path
+        state.last_rewrite_seconds = self._child.ended()
+        if error is None:
+            try:
+                self.folder.commit(path, kept=1 if is_open and not incomplete else 0, waiting=incomplete)
+            except OSError as failure:
+                error = str(failure)
+                remove_temporary(self.disk, path)
+        if error is not None:
+            logger.error("rewriting the append-only file failed: %s", error)
+            self._failed()
+            return
+        logger.info("the append-only file begins with %s now", self.folder.manifest.files[0].name)
+        state.last_rewrite_ok = True
+        state.rewrite_failures = 0
+        self._rewrite_after_ms = 0
+        if incomplete:
+            self.log.completed()
+        if is_open:
+            self._on_rewritten(self.folder.size())
+
+    def _failed(self) -> None:
+        """Count a failure.  After several, the delay doubles from a minute to an hour, unless the log is broken."""
+        state = self.state
+        state.last_rewrite_ok = False
+        state.rewrite_failures += 1
+        if self.log.incomplete and self.log.error is not None:
+            self._rewrite_after_ms = self.engine.clock.now_ms() + RETRY_MS  # until then all writes are refused
+        elif (extra := state.rewrite_failures - REWRITE_FAILURES) >= 0:
+            delay_ms = min(60_000 << min(extra, 6), REWRITE_DELAY_MAX_MS)
+            self._rewrite_after_ms = self.engine.clock.now_ms() + delay_ms

@@ -1,0 +1,109 @@
+"""Saving a snapshot, either at once (SAVE) or in a child (BGSAVE and save points).
+
+The snapshot goes to a temporary file, which is synced and then renamed.  So a crash leaves either the old snapshot or the
+new one.  files.py decides when to save.
+
+Source: Redis 7.2 `rdb.c`.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from posixpath import join
+from typing import TYPE_CHECKING, Any
+
+from durable.disk import Disk
+from miniredis.persistence.aof_folder import write_all
+from miniredis.persistence.child import RETRY_MS, Child, remove_temporary, snapshot_bytes, temporary_name
+from miniredis.persistence.snapshotter import Progress
+
+if TYPE_CHECKING:
+    from miniredis.engine import Engine
+
+logger = logging.getLogger("miniredis")
+
+
+class Saver:
+    """Writes the file `dbfilename`.  `on_result` is called whenever `state.last_save_ok` has been set."""
+
+    def __init__(self, engine: Engine, disk: Disk, child: Child, on_result: Callable[[], None]) -> None:
+        self.engine = engine
+        self.settings: Any = engine.settings
+        self.disk = disk
+        self.state = child.state
+        self._child = child
+        self._on_result = on_result
+        self._dirty_before = 0  # engine.dirty when the last background save began
+        self._tried_ms = 0  # when the last background save began
+
+    @property
+    def path(self) -> str:
+        settings = self.settings
+        return join(str(settings.dir), str(settings.dbfilename))
+
+    def may_try(self, now_ms: int) -> bool:
+        """Return False while the delay after a failed background save lasts."""
+        return self.state.last_save_ok or now_ms - self._tried_ms > RETRY_MS
+
+    def save(self) -> bool:
+        """Write a snapshot now, while everyone waits."""
+        state, engine = self.state, self.engine
+        self._child.cancel("rdb")  # it writes to a file of the same name, and its older copy would replace this one
+        aside = join(self.settings.dir, temporary_name(self.engine, "temp-{}.rdb"))
+        state.saves += 1
+        try:
+            file = self.disk.open(aside, "w")
+            try:
+                write_all(file, snapshot_bytes(self.engine, Progress()))
+                file.fsync_now()
+            finally:
+                file.close()
+            self._put_in_place(aside)
+        except OSError as error:
+            logger.error("cannot save: %s", error)
+            remove_temporary(self.disk, aside)
+            return False
+        logger.info("saved %s", self.path)
+        engine.dirty = 0
+        state.last_save_ms = engine.clock.now_ms()
+        state.last_save_ok = True
+        self._on_result()
+        return True
+
+    def _put_in_place(self, written: str) -> None:
+        self.disk.rename(written, self.path)
+        self.disk.fsync_dir(self.settings.dir)
+
+    def begin(self) -> bool:
+        """Start a child that writes a snapshot."""
+        if self._child.running:
+            return False
+        self.state.saves += 1
+        self.state.save_scheduled = False
+        self._dirty_before = self.engine.dirty
+        self._tried_ms = self.engine.clock.now_ms()
+        path = join(self.settings.dir, temporary_name(self.engine, "temp-{}.rdb"))
+        if not self._child.begin("rdb", path, self._ended):
+            self.state.last_save_ok = False
+            self._on_result()
+            return False
+        return True
+
+    def _ended(self, error: str | None) -> None:
+        state, path = self.state, self._child.path
+        state.last_save_seconds = self._child.ended()
+        if error is None:
+            try:
+                self._put_in_place(path)
+            except OSError as failure:
+                error = str(failure)
+                remove_temporary(self.disk, path)
+        if error is None:
+            logger.info("saved %s in the background", self.path)
+            self.engine.dirty = max(0, self.engine.dirty - self._dirty_before)
+            state.last_save_ms = self.engine.clock.now_ms()
+        else:
+            logger.error("saving in the background failed: %s", error)
+        state.last_save_ok = error is None
+        self._on_result()
