@@ -224,7 +224,9 @@ def reload(session: Session, *options: bytes) -> Status:
     if given - {b"NOSAVE", b"NOFLUSH", b"MERGE"}:
         raise RedisError("ERR DEBUG RELOAD only supports the MERGE, NOFLUSH and NOSAVE options.")
     save, flush = b"NOSAVE" not in given, b"NOFLUSH" not in given
-    if not session.engine.persistence.reload(save=save, flush=flush, merge=b"MERGE" in given):
+    # Some implementations of Persistence lack `merge`, so it is passed only if its default (True) would be wrong.
+    merging = {} if flush or b"MERGE" in given else {"merge": False}
+    if not session.engine.persistence.reload(save=save, flush=flush, **merging):
         raise RedisError("ERR Error trying to load the RDB dump, check server logs.")
     return OK
 

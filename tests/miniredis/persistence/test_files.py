@@ -463,6 +463,13 @@ async def test_reloading_reads_what_was_saved():
     assert server.data() == {0: {b"a": b"1", b"b": b"1"}}
 
 
+async def test_reloading_over_existing_keys_needs_merge():
+    server = await started(new_disk(), enable_debug_command="yes")
+    server("SET", "a", 1)
+    assert server("DEBUG", "RELOAD", "NOFLUSH").startswith(b"-ERR Error trying to load")
+    assert server("DEBUG", "RELOAD", "NOFLUSH", "MERGE") == b"+OK\r\n"
+
+
 async def test_a_disk_that_fails_at_the_start_says_why():
     class NoDisk(SimulatedDisk):
         def mkdir(self, path):
