@@ -1,13 +1,13 @@
-"""A consumer's fetch session: what it reads and from where, and what it was told of each partition last (KIP-227).
+"""A consumer's fetch session: its partitions, its offsets, and the last answer for each partition (KIP-227).
 
     consumer                                            leader
       Fetch session 0, epoch 0, partitions 0 1 2     ->  all three answered: session 7
       Fetch session 7, epoch 1, nothing new          ->  the records of 1, which were not asked for again
-      Fetch session 7, epoch 2, 1 from offset 6      ->  nothing to tell: an empty answer
-           <- partitions with records, errors, or another watermark than they were told
+      Fetch session 7, epoch 2, 1 from offset 6      ->  nothing has changed: an empty answer
+           <- partitions with records, errors, or a changed high watermark
 
-A partition whose records were sent goes to the end of the line, so that when the bytes of an answer do not suffice for
-all, each has its turn.
+A partition whose records were sent moves to the end of the list.  So no partition starves if an answer is too small to
+hold the records of all.
 
 Source: KIP-227; Kafka `FetchSession.java`, CachedPartition.maybeUpdateResponseData.
 """
@@ -18,13 +18,13 @@ from minikafka.replication.reading import Answer
 from minikafka.wire.messages.fetch import FetchRequest
 
 Key = tuple[str | bytes, int]
-"""(name or id of the topic, partition): a session is of requests by name or of requests by id."""
+"""(name or id of the topic, partition).  A session uses either names or ids."""
 Asked = FetchRequest.Topic.Partition
 PARTITIONS_MAX = 100_000
 
 
 def asked_by_key(request: FetchRequest, by_id: bool) -> dict[Key, Asked]:
-    """The partitions of a request; of one that is named twice what was said last counts, in the place of the first."""
+    """Return the partitions of a request.  If one occurs twice, it has the first position and the last values."""
     return {
         (topic.topic_id if by_id else topic.topic, asked.partition): asked
         for topic in request.topics
@@ -33,11 +33,11 @@ def asked_by_key(request: FetchRequest, by_id: bool) -> dict[Key, Asked]:
 
 
 class ConsumerSession:
-    """What one consumer reads here.
+    """The partitions that one consumer reads from this broker.
 
-    session_id  0 until the first answer: by then the cache has room for it or not
-    epoch       of the fetch expected next
-    partitions  in the order in which they are given room
+    session_id  0 until the first answer, when the session enters the cache if there is room
+    epoch       the session epoch that the next fetch must have
+    partitions  in the order in which they get space in an answer
     """
 
     __slots__ = ("_told", "by_id", "epoch", "partitions", "session_id", "used_ms")
@@ -51,7 +51,7 @@ class ConsumerSession:
         self._told: dict[Key, tuple[int, int]] = {}  # high watermark, log start
 
     def take(self, request: FetchRequest) -> None:
-        """What has changed since the last request."""
+        """Add, update and remove partitions as `request` says."""
         self.partitions |= asked_by_key(request, self.by_id)
         for forgotten in request.forgotten_topics_data:
             topic = forgotten.topic_id if self.by_id else forgotten.topic
@@ -60,10 +60,10 @@ class ConsumerSession:
                 self._told.pop((topic, index), None)
 
     def news(self, answers: list[tuple[Key, Answer]]) -> list[tuple[Key, Answer]]:
-        """Those that are to be sent; taken as told from now on.
+        """Return the answers that must be sent, and remember them as sent.
 
-        With the first answer all are, and keep their places.  An error is sent each time, and the partition once more when
-        it is over.
+        The first response has all partitions and does not change their order.  An error is sent every time.  When the
+        error is over, the partition is sent once more.
         """
         first = not self.session_id
         sent = []
@@ -82,4 +82,4 @@ class ConsumerSession:
         return sent
 
     def close(self) -> None:
-        """Nothing waits for it."""
+        """Do nothing: a consumer's session does not watch its partitions."""

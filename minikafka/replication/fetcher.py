@@ -4,14 +4,14 @@
     receive(answer) ->  one write for each partition that got records, watermarks, truncations
                         ... and the next request is ready in the same call
 
-The request is the acknowledgement: its offsets say what this broker has.  So the next one leaves at once, and with
-`flush_counts` (log.flush.interval.messages=1) only when all that it claims to have is on the platter.
+The request is the acknowledgement: its offsets say what this broker has.  So the next request is sent at once.  With
+`flush_counts` (log.flush.interval.messages=1), it is sent only when the records that it acknowledges are durable.
 
-A partition whose leader answers with an error rests for a while and is asked for again; a new leader or epoch comes with
-the metadata.  Where the leader's log and ours part, the answer says at which epoch and offset (KIP-595), and our log is
-cut there before it is asked for more.
+If the leader answers with an error, the partition *rests*: it is requested again after a pause.  A new leader or epoch
+comes with the metadata.  If the leader's log and ours diverge, the answer names the epoch and the offset (KIP-595).
+Our log is truncated there before the next fetch.
 
-Pure: what is sent and received, and when, is the shell's.
+This module uses no socket and no clock.  fetchers.py sends and receives.
 
 Source: Kafka `AbstractFetcherThread.scala`, `ReplicaFetcherThread.scala`; KIP-227, KIP-320, KIP-595.
 """
@@ -38,8 +38,9 @@ METADATA_LATE = frozenset(
     {ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.UNKNOWN_LEADER_EPOCH, ErrorCode.UNKNOWN_TOPIC_ID}
 )
 METADATA_LATE_MS = 50
-"""A leader that does not know its office yet will in a moment; acks=all waits for us until then.  (Kafka rests as long as
-after any error: a second.)"""
+"""The pause if a new leader has not read of its election yet.  It is short, because acks=all waits for this follower.
+(Kafka pauses for a second, as after any error.)
+"""
 
 
 @dataclass(frozen=True)
@@ -56,9 +57,9 @@ class FetchSettings:
 class Copied:
     """One partition that is copied.
 
-    asked             leader epoch and offset that the leader was told last.  An answer to anything else is too late: we
-                      have another leader by now, or have cut our log
-    resting_until_ms  after an error
+    asked             the leader epoch and offset that were last sent to the leader.  If the partition's own differ
+                      by now, the answer is stale: the leader has changed, or our log was truncated
+    resting_until_ms  the end of the pause after an error
     """
 
     __slots__ = ("asked", "last_error", "partition", "resting_until_ms")
@@ -73,9 +74,9 @@ class Copied:
 class Fetcher:
     """What broker `me` copies from broker `leader`.
 
-    broker_epoch()   of this broker now: a leader counts no fetch of an earlier life
-    failed(partition, error)   of the log: its disk is gone
-    truncated(partition)       its log was cut, and nothing appended since
+    broker_epoch()             returns this broker's epoch; a leader refuses a fetch from an earlier run
+    failed(partition, error)   is called if the log raises an error, for example because its disk has failed
+    truncated(partition)       is called after the log was truncated, before anything is appended
     """
 
     def __init__(
@@ -93,7 +94,7 @@ class Fetcher:
         self.failed = failed
         self.truncated = truncated
         self.partitions: dict[Key, Copied] = {}
-        self._changed: dict[Key, None] = {}  # to be told with the next request
+        self._changed: dict[Key, None] = {}  # the next request must name these
         self._forgotten: dict[Key, None] = {}
         self._resting: dict[Key, None] = {}
         self._session_id = 0
@@ -101,7 +102,7 @@ class Fetcher:
         self.bytes_in = 0
 
     def add(self, partition: Partition) -> None:
-        """Copy it from now on; an added one begins anew, as after a change of leader epoch."""
+        """Start to copy `partition`.  If it was added before, start again, as is needed for a new leader epoch."""
         key = partition.topic_id, partition.index
         self.partitions[key] = Copied(partition)
         self._changed[key] = None
@@ -109,14 +110,14 @@ class Fetcher:
         self._resting.pop(key, None)
 
     def remove(self, key: Key) -> None:
-        """Copy it no longer."""
+        """Stop copying the partition `key`."""
         if self.partitions.pop(key, None) is not None:
             self._forgotten[key] = None
             self._changed.pop(key, None)
             self._resting.pop(key, None)
 
     def restart_session(self) -> None:
-        """The connection broke, or the leader lost the session: say everything again."""
+        """Name all partitions in the next request, because the connection broke or the leader lost the session."""
         self._session_id = self._session_epoch = 0
         self._forgotten.clear()
         self._changed = dict.fromkeys(self.partitions)
@@ -124,21 +125,22 @@ class Fetcher:
             copied.asked = None
 
     def unflushed(self) -> list[Partition]:
-        """Whose end the next request would claim although it is not on the platter yet."""
+        """Return the partitions for which the next request would acknowledge records that are not durable yet."""
         named = (*self._changed, *self._resting)
         return [partition for key in named if (partition := self.partitions[key].partition).awaits_flush]
 
     def next_rest_ends_ms(self) -> int | None:
-        """When a resting partition wants to be asked for again."""
+        """Return the time at which the next resting partition is due, or None if none rests."""
         return min((self.partitions[key].resting_until_ms for key in self._resting), default=None)
 
     def next_request(self, now_ms: int) -> FetchRequest | None:
-        """The next fetch; None while there is nothing to copy."""
+        """Return the next fetch, or None if there is nothing to copy."""
         if not self.partitions:
             return None
         for key in [key for key in self._resting if self.partitions[key].resting_until_ms <= now_ms]:
             del self._resting[key]
             self._changed[key] = None
+        # The leader remembers the session, so only changed and removed partitions are named.
         asked: dict[bytes, list[FetchRequest.Topic.Partition]] = {}
         for key in self._changed:
             if key not in self._resting:
@@ -149,7 +151,7 @@ class Fetcher:
             forgotten.setdefault(topic_id, []).append(index)
         self._forgotten.clear()
         if not self._session_id and not asked:
-            return None  # all rest
+            return None  # all partitions are resting
         settings = self.settings
         return FetchRequest(
             max_wait_ms=settings.max_wait_ms,
@@ -180,7 +182,7 @@ class Fetcher:
         )
 
     def receive(self, response: FetchResponse, now_ms: int, wall_ms: int) -> None:
-        """Take in an answer."""
+        """Apply the leader's answer to the session and to each partition."""
         if response.error_code in RESTARTS_SESSION:
             self.restart_session()
             return
@@ -199,7 +201,7 @@ class Fetcher:
                     self._take(key, copied, answer, now_ms, wall_ms)
 
     def _take(self, key: Key, copied: Copied, answer: FetchResponse.Topic.Partition, now_ms: int, wall_ms: int) -> None:
-        """One partition's answer."""
+        """Apply the answer for one partition: append, truncate or rest.  Ignore a stale answer."""
         partition = copied.partition
         if copied.asked != (partition.leader_epoch, partition.log.log_end_offset):
             return
@@ -244,5 +246,5 @@ class Fetcher:
         self._changed.pop(key, None)
 
     def resting(self) -> Iterable[tuple[Partition, ErrorCode]]:
-        """Partitions that their leader would not give, and why."""
+        """Return the partitions that rest after an error, each with its error."""
         return [(self.partitions[key].partition, self.partitions[key].last_error) for key in self._resting]

@@ -1,8 +1,8 @@
 """The connections that replicas are copied over: one to each leader, kept busy by callbacks alone.
 
     connected -> fetch -> answer: records written -> next fetch, in the same callback
-                             | with flush_counts: after the fsync of whatever the fetch claims to have
-                             | nothing to ask for (all rest): a timer
+                             | with flush_counts: after the fsync of the records that the fetch acknowledges
+                             | nothing to ask for (all partitions rest): after a timer
 
 A task dials, and dials again when the connection is lost; no task waits for an answer.
 
@@ -46,12 +46,12 @@ class LeaderLink:
         self._flushing = False
         self._timer: asyncio.TimerHandle | None = None
         self._overdue: asyncio.TimerHandle | None = None
-        self._come = 0  # of the answer that is overdue
+        self._come = 0  # the bytes of the overdue answer that had arrived at the last check
         self._lost = asyncio.Event()
         self._stopped = False
 
     async def run(self) -> None:
-        """Dial, and dial again, for ever."""
+        """Connect to the leader, and reconnect after each loss, until `stop` is called."""
         pause = REDIAL_S[0]
         while not self._stopped:
             address = self.owner.address_of(self.leader)
@@ -89,7 +89,7 @@ class LeaderLink:
             self.link.abort("no longer followed")
 
     def fetch(self) -> None:
-        """Ask for what comes next, unless an answer is awaited, or an fsync."""
+        """Send the next fetch, unless this link is waiting for an answer or an fsync."""
         self._timer = None
         if self._asked or self._flushing or self.link is None or self._stopped:
             return
@@ -113,10 +113,10 @@ class LeaderLink:
         self.fetch()
 
     def _check_overdue(self) -> None:
-        """The leader is silent: frozen, or cut off.  Its connection may look well for minutes yet.
+        """Abort the connection if the leader is silent.  A frozen or cut-off leader can look connected for minutes.
 
-        An answer that is still coming in is no silence, however long it takes: whoever gave up on it would ask for the
-        same again, over the same slow line, for ever.
+        An answer that is still arriving does not count as silence, however long it takes.  Otherwise a follower on a
+        slow link would request the same records again and again.
         """
         self._overdue = None
         left = self._answer_due - self._loop.time()
@@ -140,8 +140,8 @@ class LeaderLink:
 class Fetchers:
     """All leaders that broker `me` copies from.
 
-    address_of(leader)        where to dial it now; None while it is not known
-    flush(partitions, then)   fsync their logs, then call `then`
+    address_of(leader)        returns the address to dial, or None if it is not known
+    flush(partitions, then)   syncs their logs, then calls `then`
     """
 
     def __init__(
@@ -176,7 +176,7 @@ class Fetchers:
         self._leader_of: dict[tuple[bytes, int], int] = {}
 
     def follow(self, partition: Partition) -> None:
-        """Copy `partition` from its leader; from no other any more."""
+        """Copy `partition` from its current leader, and stop copying it from the previous one."""
         key = partition.topic_id, partition.index
         before = self._leader_of.get(key)
         if before is not None and before != partition.leader:
@@ -190,13 +190,13 @@ class Fetchers:
         link.fetch()
 
     def leave(self, key: tuple[bytes, int]) -> None:
-        """Copy it no longer: we lead it, nobody does, or it is gone."""
+        """Stop copying a partition, because this broker leads it, it has no leader, or it is gone."""
         leader = self._leader_of.pop(key, None)
         if leader is not None:
             self.links[leader].fetcher.remove(key)
 
     def redial(self, leader: int) -> None:
-        """It was restarted: what we know of its connection is old."""
+        """Drop the stale connection to a leader that was restarted, so that it is dialled again."""
         link = self.links.get(leader)
         if link is not None and link.link is not None:
             link.link.abort("the leader was restarted")

@@ -1,13 +1,13 @@
-"""Asking the controller for in-sync sets: one request at a time, with every partition that wants a change.
+"""Asking the controller to change in-sync sets: one request at a time, with every partition that needs a change.
 
-A proposal is asked for until it is answered or overtaken; a partition has at most one.  What the controller takes comes
-back with the answer, and again through the metadata log; whichever is first counts, the partition epoch tells them apart.
+A partition has at most one proposal.  It is sent until it is answered or outdated.  An accepted set arrives twice: with
+the answer, and through the metadata log.  The first to arrive counts; the partition epoch shows which state is newer.
 
-    answer                      the controller knows        then
-    none                        the same                    the set is the one asked for
-    INELIGIBLE_REPLICA          a member to be out          the set is what it was
+    error                       the controller knows        then
+    none                        the same as we do           the proposed set is in effect
+    INELIGIBLE_REPLICA          that a member may not join  the set stays as it was
     in `OVERTAKEN`              something newer             the metadata log will tell us, too
-    NOT_CONTROLLER, others      less than we do             ask again: it was replaced, and stood still meanwhile
+    NOT_CONTROLLER, others      less than we do             ask again: this controller was replaced while it was paused
 
 Source: KIP-497; Kafka `AlterPartitionManager`.
 """
@@ -39,7 +39,7 @@ RETRY_S = 0.05
 
 
 class IsrChanges:
-    """The proposals of broker `me`'s leaders."""
+    """The proposals for the partitions that broker `me` leads."""
 
     def __init__(
         self, me: int, channel: ControllerChannel, broker_epoch: Callable[[], int], now_ms: Callable[[], int]
@@ -52,12 +52,12 @@ class IsrChanges:
         self._some = asyncio.Event()
 
     def want(self, partition: Partition) -> None:
-        """`partition.proposal` is new."""
+        """Queue the new `partition.proposal` for the next request."""
         self._wanted[partition.topic_id, partition.index] = partition
         self._some.set()
 
     async def run(self) -> None:
-        """For ever."""
+        """Send the queued proposals to the controller, until the task is cancelled."""
         while True:
             await self._some.wait()
             self._some.clear()
@@ -69,7 +69,7 @@ class IsrChanges:
                 await asyncio.sleep(RETRY_S)
 
     async def _ask(self, asked: dict[Key, tuple[Partition, Proposal]]) -> list[Key]:
-        """What is to be asked for again."""
+        """Send one AlterPartition and apply its answer.  Return the partitions whose proposals must be sent again."""
         topics: dict[bytes, list[AlterPartitionRequest.Topic.Partition]] = {}
         for (topic_id, index), (partition, proposal) in asked.items():
             members = [
@@ -107,12 +107,14 @@ class IsrChanges:
     def _decided(
         self, partition: Partition, proposal: Proposal, decided: AlterPartitionResponse.Topic.Partition
     ) -> bool:
-        """Whether that is an end of it.  While it is not, the larger of the two sets counts, since the proposal may have
-        been taken by an earlier try."""
+        """Apply the answer for one partition.  Return False if the proposal must be sent again.
+
+        Until the outcome is known, the larger of the two sets counts, because an earlier attempt may have succeeded.
+        """
         error = error_named(decided.error_code)
         if error is ErrorCode.NONE:
             partition.isr_decided(decided.leader_epoch, decided.partition_epoch, decided.isr, self.now_ms())
-        elif error is ErrorCode.INELIGIBLE_REPLICA:  # one of them is fenced, stopping, or was restarted
+        elif error is ErrorCode.INELIGIBLE_REPLICA:  # a member is fenced, is stopping, or was restarted
             logger.info("%r: %s refused: %s", partition, proposal.isr, error.name)
             partition.isr_refused(proposal, self.now_ms())
         else:

@@ -1,4 +1,4 @@
-"""One replica of one partition: the leader's book-keeping of its followers, or a follower's of its leader.
+"""One replica of one partition: what a leader knows about its followers, or a follower about its leader.
 
     leader                                    LEO 10
        log     0 1 2 3 4 5 6 7 8 9               |      log end offset (LEO): where the next record goes
@@ -7,19 +7,19 @@
                                        ^ high watermark: the least of them; consumers read below it,
                                          acks=all answers when it passes
 
-What a follower has is learned from its fetches alone: a fetch from offset 8 says that everything below 8 is there.  The
-leader never changes the ISR by itself.  It *proposes* (AlterPartition), the controller decides, and until the answer
-comes the high watermark is taken over the larger of the old set and the proposed one: whichever holds in the end, no
-record counts as committed that a member of it lacks.
+The leader learns what a follower has only from its fetches: a fetch from offset 8 says that everything below 8 is
+there.  The leader never changes the ISR by itself.  It *proposes* a set (AlterPartition), and the controller decides.
+Until the answer comes, the high watermark waits for the members of both the old and the proposed set.  So every member
+has all committed records, whichever set is in effect in the end.
 
-A leader epoch numbers each reign.  A new leader writes (epoch, LEO) down before it takes a record, which is how a
-returning replica finds where its log departs from the leader's: by epochs, never by its high watermark, which lags and
-would cut off acknowledged records (KIP-101).
+Each leadership has a number, the leader epoch.  A new leader records (epoch, LEO) before it accepts a record.  A
+returning replica uses these entries to find where its log diverges from the leader's.  It never uses its high watermark
+for this: that lags behind, so acknowledged records would be truncated (KIP-101).
 
-Pure: time comes as `now_ms`, and whoever waits for news here is a `Watcher`.
+This module uses no socket and no clock.  Time comes as `now_ms`, and a `Watcher` is notified of changes.
 
 Source: Kafka `core/.../cluster/Partition.scala`; KIP-101, KIP-279, KIP-497 (AlterPartition), KIP-841, KIP-903, KIP-966.
-Next: waiting.py holds who waits for a watermark, sessions.py what followers are sent, fetcher.py the other end.
+Next: waiting.py has the waiting requests, sessions.py what followers are sent, fetcher.py the follower's side.
 """
 
 from __future__ import annotations
@@ -43,9 +43,9 @@ NOT_KNOWN = -1
 class Follower:
     """A follower as its leader sees it.
 
-    log_end_offset   its last fetch asked from there; NOT_KNOWN before the first one of this reign
+    log_end_offset   the offset of its last fetch; NOT_KNOWN before its first fetch in this leader epoch
     caught_up_ms     when it last had everything that the leader had
-    broker_epoch     of the broker that fetches: a restarted one is another
+    broker_epoch     the epoch of its broker, which changes with a restart
     """
 
     __slots__ = (
@@ -66,10 +66,10 @@ class Follower:
         self.broker_epoch = NOT_KNOWN
 
     def fetched(self, offset: int, log_start: int, leader_end: int, broker_epoch: int, now_ms: int) -> None:
-        """It asked from `offset` while the leader's log ended at `leader_end`.
+        """Note that the follower fetched from `offset` while the leader's log ended at `leader_end`.
 
-        A follower of a busy leader is never quite at its end; it counts as caught up at the time of its fetch before, if
-        it has by now all that the leader had then.
+        A follower of a busy leader never quite reaches the end.  If it now has all that the leader had at the previous
+        fetch, it counts as caught up at the time of that fetch.
         """
         if offset >= leader_end:
             self.caught_up_ms = now_ms
@@ -95,23 +95,23 @@ class Brokers(Protocol):
     """What a leader asks the metadata image about other brokers."""
 
     def may_join_isr(self, broker_id: int, broker_epoch: int) -> bool:
-        """Unfenced, not stopping, and the epoch is the one that it is registered with."""
+        """Return whether the broker is unfenced, is not stopping, and is registered with this epoch."""
 
     def epoch_of(self, broker_id: int) -> int:
-        """-1 for one that is not registered."""
+        """Return the epoch of a broker, or -1 if it is not registered."""
 
 
 class Watcher(Protocol):
-    """A fetch that waits, or the session of a follower: who looks at a partition again when it has news."""
+    """An object that a partition notifies of its changes: a waiting fetch, or the session of a follower."""
 
     def appended(self, partition: Partition) -> None:
-        """The leader's log has grown."""
+        """Note that the leader's log has grown."""
 
     def committed(self, partition: Partition) -> None:
-        """Its high watermark has risen."""
+        """Note that the high watermark of `partition` has risen."""
 
     def moved(self, partition: Partition) -> None:
-        """Another leads now, or it is gone."""
+        """Note that `partition` has another leader now, or is gone."""
 
 
 class Partition:
@@ -120,8 +120,9 @@ class Partition:
     isr, leader, leader_epoch, partition_epoch   as the controller committed them
     proposal         the in-sync set being asked for
     followers        the other replicas, while leading
-    settings         of the topic; of min.insync.replicas at most the number of replicas counts
-    under_min_isr    too few are in sync for acks=all, and for the watermark to move
+    settings         the topic's settings; min.insync.replicas is capped at the number of replicas
+    flush_counts     a replica counts only its durable records (log.flush.interval.messages=1)
+    under_min_isr    too few replicas are in sync: acks=all is refused, and the high watermark does not move
     """
 
     def __init__(
@@ -144,7 +145,7 @@ class Partition:
         self.brokers = brokers
         self.isr_wanted = isr_wanted
         self.on_commit: Callable[[Partition], None] | None = None
-        """Of the coordinator whose log this is: its answers wait for the watermark."""
+        """The callback of the coordinator that owns this log.  Its answers wait for the high watermark."""
         self.lag_time_ms = lag_time_ms
         self.settings = settings
         self.flush_counts = flush_counts
@@ -157,11 +158,11 @@ class Partition:
         self.leading = False
         self.followers: dict[int, Follower] = {}
         self.waiting_produces: deque[tuple[int, Callable[[ErrorCode], None]]] = deque()
-        """(high watermark wanted, whom to tell), in the order of their offsets."""
+        """(the high watermark that is needed, the callback), in the order of their offsets."""
         self.watchers: dict[Watcher, None] = {}
-        """Who reads here, in the order they came."""
+        """The fetches and sessions that watch this partition, in the order of their arrival."""
         self.flushed_ms = 0  # when an fsync was last begun
-        self.reign_start = 0  # LEO when this leadership began
+        self.reign_start = 0  # the LEO when this leader epoch began
         self.isr_shrinks = self.isr_expands = 0
         self.under_min_isr = False
 
@@ -174,25 +175,25 @@ class Partition:
     # -- roles ----------------------------------------------------------------------------------------------------
 
     def update(self, registration: Registration, now_ms: int) -> None:
-        """Take over what the controller committed.  Older news than ours changes nothing."""
+        """Apply the state that the controller has committed.  Ignore it if it is older than ours."""
         if registration.partition_epoch < self.partition_epoch:
             return
-        new_reign = registration.leader_epoch > self.leader_epoch
+        new_epoch = registration.leader_epoch > self.leader_epoch
         self.leader, self.leader_epoch = registration.leader, registration.leader_epoch
         self.replicas = tuple(registration.replicas)
         self._set_isr(registration.isr)
         moved_on = registration.partition_epoch > self.partition_epoch
         self.partition_epoch = registration.partition_epoch
         if moved_on:
-            self.proposal = None  # answered or overtaken
+            self.proposal = None  # it was accepted, or is outdated
         if self.leader != self.me:
             self.leading = False
             self.followers.clear()
-        elif new_reign or not self.leading:
+        elif new_epoch or not self.leading:
             self._begin_reign(now_ms)
         else:
             self._keep_followers(now_ms)
-        if new_reign:
+        if new_epoch:
             self._fail_waiting(ErrorCode.NOT_LEADER_OR_FOLLOWER)
         if self.leading:
             self.advance_high_watermark(now_ms)
@@ -205,13 +206,13 @@ class Partition:
         self.followers = {broker: Follower(now_ms) for broker in self.replicas if broker != self.me}
 
     def _keep_followers(self, now_ms: int) -> None:
-        """The replicas may have changed while leading; what is known of those that stay is kept."""
+        """Adapt `followers` to the current replicas.  A follower that stays keeps its state."""
         self.followers = {
             broker: self.followers.get(broker) or Follower(now_ms) for broker in self.replicas if broker != self.me
         }
 
     def stop(self, error: ErrorCode = ErrorCode.NOT_LEADER_OR_FOLLOWER) -> None:
-        """Deleted, moved away, or its disk is gone: whoever waits here is told."""
+        """Stop a replica that was deleted or moved away.  Fail the waiting requests with `error`."""
         self.leading = False
         self.leader = NO_LEADER
         self.followers.clear()
@@ -219,7 +220,7 @@ class Partition:
         self._fail_waiting(error)
 
     def storage_failed(self) -> None:
-        """Its disk is gone: whoever waits here is told.  To the rest the log itself says so."""
+        """Fail the waiting requests with KAFKA_STORAGE_ERROR.  Later requests get that error from the log itself."""
         self._fail_waiting(ErrorCode.KAFKA_STORAGE_ERROR)
 
     def _fail_waiting(self, error: ErrorCode) -> None:
@@ -230,9 +231,9 @@ class Partition:
             watcher.moved(self)
 
     def check_leader(self, current_leader_epoch: int = -1, *, or_follower: bool = False) -> None:
-        """That this replica leads, unless it may as well follow, and that the client knows the same epoch.
+        """Check that the client knows the current leader epoch, and that this replica leads (unless `or_follower`).
 
-        Raises 6, 74, 75.
+        Raises NOT_LEADER_OR_FOLLOWER, FENCED_LEADER_EPOCH or UNKNOWN_LEADER_EPOCH.
         """
         if current_leader_epoch >= 0 and current_leader_epoch != self.leader_epoch:
             if current_leader_epoch < self.leader_epoch:
@@ -248,12 +249,12 @@ class Partition:
         return min(self.settings.min_isr, len(self.replicas))
 
     def configure(self, settings: PartitionSettings) -> None:
-        """Other settings from now on."""
+        """Use `settings` from now on."""
         self.settings = settings
         self.under_min_isr = len(self.isr) < self.min_isr_in_effect
 
     def _set_isr(self, isr: Iterable[int]) -> None:
-        """The committed set, and whether it is too small for acks=all: asked with every produce."""
+        """Store the committed in-sync set.  `under_min_isr` is computed here, because every produce reads it."""
         before, self.isr = self.isr, tuple(isr)
         self.under_min_isr = len(self.isr) < self.min_isr_in_effect
         if self.leading:
@@ -268,8 +269,10 @@ class Partition:
         wall_ms: int,
         origin: Origin = Origin.CLIENT,
     ) -> Appended:
-        """Append as leader, at `wall_ms` since 1970.  Raises KafkaError: 6 not leading, 19 too few in-sync replicas for
-        acks=all, and the log's own refusals."""
+        """Append `records` as the leader.  `wall_ms` is the time since 1970.
+
+        Raises NOT_LEADER_OR_FOLLOWER, NOT_ENOUGH_REPLICAS (only for acks=all), or the error with which the log refuses.
+        """
         if not self.leading:
             raise KafkaError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
         if acks == -1 and self.under_min_isr:
@@ -283,7 +286,7 @@ class Partition:
         if not self.followers:
             if self.watchers or self.flush_counts or self.on_commit is not None:
                 self.advance_high_watermark(now_ms)
-            elif not self.under_min_isr:  # alone, and nobody waits: what most appends to a single broker are
+            elif not self.under_min_isr:  # the fast path of a single broker: no follower, and nothing waits
                 log.high_watermark = log.log_end_offset
         if self.watchers:
             for watcher in list(self.watchers):
@@ -291,23 +294,25 @@ class Partition:
         return appended
 
     def when_committed(self, end_offset: int, tell: Callable[[ErrorCode], None]) -> bool:
-        """Call `tell(error)` when the high watermark reaches `end_offset`.  False: it has already, and nobody is
-        called.  20: it has, with too few in sync.  6: another leads now."""
+        """Call `tell(NONE)` when the high watermark reaches `end_offset`.  If it has already, only return False.
+
+        If the leader changes or the replica stops first, `tell` gets an error such as NOT_LEADER_OR_FOLLOWER.
+        """
         if self.log.high_watermark >= end_offset:
             return False
         self.waiting_produces.append((end_offset, tell))
         return True
 
     def end_of_own_log(self) -> int:
-        """Up to where the leader counts itself."""
+        """Return the offset up to which the leader's own log counts for the high watermark."""
         return self.log.recovery_point if self.flush_counts else self.log.log_end_offset
 
     @property
     def awaits_flush(self) -> bool:
-        """Whether the end of our log does not count yet: neither for us who lead, nor to be told to who leads.
+        """Whether the end of our log must be synced before a leader may count it or a follower may acknowledge it.
 
-        Not only what has just come may be missing from the platter: also what an earlier life had written and not flushed
-        when it was killed, and what a follower took while it led.
+        This does not only concern new records.  An earlier run of the broker may have been killed before it synced.  A
+        follower may also have unsynced records from the time when it led.
         """
         return self.flush_counts and self.log.unflushed > 0 and self.log.offline is None
 
@@ -317,14 +322,14 @@ class Partition:
         return self.log.unflushed >= self.settings.flush_messages
 
     def flush_due(self, now_ms: int) -> bool:
-        """Whether something has not been flushed for `flush.ms`."""
+        """Return whether the log has unsynced records and its last fsync began at least `flush.ms` ago."""
         return now_ms - self.flushed_ms >= self.settings.flush_ms and self.log.unflushed > 0
 
     def advance_high_watermark(self, now_ms: int) -> bool:
-        """Raise it to the least log end of the in-sync set, proposed members included; whether it rose.
+        """Raise the high watermark to the smallest log end in the in-sync set.  Return whether it rose.
 
-        A follower that is about to join (caught up, and allowed to) is waited for as well, or it would never get in under
-        a steady stream.
+        Proposed members count too.  So does a follower that has caught up and may join; otherwise it could never join
+        under a steady stream of records.
         """
         if not self.leading or self.under_min_isr:
             return False
@@ -362,8 +367,10 @@ class Partition:
     # -- the leader: the in-sync set -----------------------------------------------------------------------------------
 
     def follower_fetched(self, broker: int, broker_epoch: int, offset: int, log_start: int, now_ms: int) -> None:
-        """A fetch of `broker` from `offset`: it has everything below.  Raises 6 for one that holds no replica, or whose
-        broker has been restarted since."""
+        """Note that `broker` fetched from `offset`, which means that it has all records below.
+
+        Raises NOT_LEADER_OR_FOLLOWER if the broker holds no replica, or has been restarted since it sent the fetch.
+        """
         follower = self.followers.get(broker)
         registered = self.brokers.epoch_of(broker)
         if follower is None or NOT_KNOWN < broker_epoch < max(follower.broker_epoch, registered):
@@ -375,7 +382,7 @@ class Partition:
             self.advance_high_watermark(now_ms)
 
     def _expand(self, broker: int, follower: Follower) -> None:
-        """Propose it once it has all that is committed, of this reign's start at least."""
+        """Propose to add a follower if it has reached the high watermark and the start of this leader epoch."""
         if (
             self.proposal is None
             and follower.log_end_offset >= self.log.high_watermark
@@ -385,15 +392,18 @@ class Partition:
             self._propose((*self.isr, broker))
 
     def expand_isr(self) -> None:
-        """Propose who has caught up and could not be proposed then: another proposal was under way, or the metadata did
-        not call its broker active yet.  An idle follower does not repeat its offset (KIP-227), so nothing else would."""
+        """Propose to add a follower that could not be proposed when it caught up.
+
+        At that time another proposal was pending, or the metadata did not show its broker as active yet.  An idle
+        follower does not repeat its offset (KIP-227), so no later fetch would lead to the proposal.
+        """
         if self.leading and self.proposal is None and len(self.isr) <= len(self.followers):
             for broker, follower in self.followers.items():
                 if broker not in self.isr and follower.log_end_offset != NOT_KNOWN:
                     self._expand(broker, follower)
 
     def shrink_isr(self, now_ms: int) -> bool:
-        """Propose to go on without those that lag; to be called twice within lag_time_ms.  Whether it did."""
+        """Propose to remove the followers that lag, and return whether any were proposed.  Call it twice per lag_time_ms."""
         if not self.leading or self.proposal is not None:
             return False
         end = self.log.log_end_offset
@@ -413,7 +423,7 @@ class Partition:
         self.isr_wanted(self)
 
     def isr_member_epochs(self) -> list[tuple[int, int]]:
-        """(broker, its epoch) of the proposed set: the controller refuses one that has been restarted meanwhile."""
+        """Return (broker, broker epoch) for each proposed member, so that the controller can refuse a restarted one."""
         assert self.proposal is not None
         members = []
         for broker in self.proposal.isr:
@@ -423,7 +433,7 @@ class Partition:
         return members
 
     def isr_decided(self, leader_epoch: int, partition_epoch: int, isr: Iterable[int], now_ms: int) -> None:
-        """The controller took the proposal: this is the set now."""
+        """Apply the in-sync set that the controller has accepted, unless the answer is outdated."""
         if leader_epoch != self.leader_epoch or partition_epoch < self.partition_epoch:
             return
         self.proposal = None
@@ -433,7 +443,7 @@ class Partition:
         self.expand_isr()
 
     def isr_refused(self, proposal: Proposal, now_ms: int) -> None:
-        """The controller did not take it, and will not: the set is what it was."""
+        """Drop a proposal that the controller has definitely refused.  The in-sync set stays as it was."""
         if self.proposal is proposal:
             self.proposal = None
             self.advance_high_watermark(now_ms)
@@ -441,11 +451,11 @@ class Partition:
     # -- the follower ------------------------------------------------------------------------------------------------
 
     def append_from_leader(self, records: bytes | bytearray | memoryview, wall_ms: int) -> None:
-        """What the leader sent, as it stands in its log."""
+        """Append the batches that the leader sent, without changing them."""
         self.log.append_as_follower(records, wall_ms)
 
     def hear_of_watermark(self, high_watermark: int, log_start_offset: int) -> None:
-        """The leader's, with each answer: ours never passes our own end."""
+        """Adopt the high watermark and the log start from the leader's answer, but never beyond our own log end."""
         log = self.log
         known = min(high_watermark, log.log_end_offset)
         if known > log.high_watermark:
@@ -455,9 +465,9 @@ class Partition:
             log.advance_log_start(min(log_start_offset, log.log_end_offset))
 
     def diverged(self, epoch: int, end_offset: int) -> int:
-        """The leader says that its log left `epoch` at `end_offset`: cut what we have beyond; returns our new end.
+        """Truncate the log, given that `epoch` ends at `end_offset` in the leader's log.  Return our new log end.
 
-        Where we do not know that epoch either, the last one before it that both know is tried with the next fetch.
+        If our log does not have that epoch, the next fetch tries our last epoch before it.
         """
         log = self.log
         own_epoch, own_end = log.epochs.end_offset_for(epoch, log.log_end_offset)
@@ -468,9 +478,9 @@ class Partition:
         return log.log_end_offset
 
     def truncate(self, offset: int) -> None:
-        """Cut the log.  Below the high watermark only after an unclean election, which chose to lose records."""
+        """Truncate the log to `offset`.  Committed records are only lost after an unclean election, which accepts that."""
         if offset < self.log.log_end_offset:
             self.log.truncate_to(offset)
-        else:  # we led once, wrote that down, and took no record before another was elected: nobody else knows that epoch
+        else:  # we may have led an epoch without any record, which no other replica knows
             self.log.epochs.truncate_from_end(self.log.log_end_offset)
         self.log.high_watermark = min(self.log.high_watermark, self.log.log_end_offset)

@@ -1,11 +1,11 @@
 """What one partition gives to one fetch: records, watermarks, or the error that says why not.
 
-The same for a consumer and for a follower, but for how far they may read: a consumer below the high watermark, a follower
-up to the end.  A consumer that wants committed records only reads up to the first transaction that has not ended.  It is
-told which transactions were aborted, and leaves out their records itself (KIP-98).
+Consumers and followers differ only in how far they may read: a consumer below the high watermark, a follower up to the
+log end.  A consumer with read_committed reads up to the first transaction that has not ended.  It is told which
+transactions were aborted, and leaves out their records itself (KIP-98).
 
-A fetch that says which epoch its last record had is told when the log here departs from the reader's (`diverging_epoch`,
-KIP-595): it then cuts its log, or a consumer knows that records it has read are gone.
+A fetch may name the epoch of the reader's last record.  If this log diverges from the reader's, the answer says where
+(`diverging_epoch`, KIP-595).  A follower then truncates its log.  A consumer learns that records it has read are gone.
 
 Source: Kafka `ReplicaManager.readFromLog`, `Partition.fetchRecords`.
 """
@@ -23,7 +23,7 @@ NO_RECORDS = b""
 
 
 def failed(index: int, error: ErrorCode, *, log_start_offset: int = -1) -> Answer:
-    """A partition's answer that carries an error."""
+    """Return a partition's answer that carries `error`."""
     return Answer(
         partition_index=index,
         error_code=error,
@@ -35,16 +35,19 @@ def failed(index: int, error: ErrorCode, *, log_start_offset: int = -1) -> Answe
     )
 
 
-def where_logs_part(partition: Partition, fetch_offset: int, last_fetched_epoch: int) -> tuple[int, int] | None:
-    """(epoch, end offset) here of the last epoch that reader and leader may share; None while their logs agree.
+def find_divergence(partition: Partition, fetch_offset: int, last_fetched_epoch: int) -> tuple[int, int] | None:
+    """Return the last epoch that both logs may share and its end offset here, or None if the logs agree.
 
-    A follower that knows an epoch above all of ours (only after an unclean election) is told our last one and our end.
+    If the follower's epoch is above all of ours (only after an unclean election), return our last epoch and log end.
     """
     log = partition.log
     epoch, end_offset = log.epochs.end_offset_for(last_fetched_epoch, log.log_end_offset)
     if epoch < 0:
         return log.epochs.latest, log.log_end_offset
     return (epoch, end_offset) if epoch < last_fetched_epoch or end_offset < fetch_offset else None
+
+
+where_logs_part = find_divergence  # the former name
 
 
 def aborted_in(log: PartitionLog, fetch_offset: int, up_to: int, records: Buffer) -> list[Answer.AbortedTransaction]:
@@ -79,25 +82,27 @@ def read(
     leader_only: bool = True,
     committed_only: bool = False,
 ) -> Answer:
-    """Read whole batches from `fetch_offset`; never raises for what a client can get wrong.
+    """Read batches from `fetch_offset`.  A client's mistake is returned as an error in the answer, never raised.
 
-    leader_only      a replica that follows refuses; else it gives what it has below the watermark it knows (KIP-392)
-    max_bytes        of records; the first batch is given whole even so, with `at_least_one`; less than none is an error
-                     where there is something to read, as in Kafka
-    committed_only   isolation level read_committed: below the last stable offset, with what was aborted
+    leader_only      if set, a follower refuses; otherwise it serves the records below its high watermark (KIP-392)
+    max_bytes        the limit for the records; with `at_least_one`, the first batch is returned whole even if it is
+                     larger.  A negative limit is an error if there is something to read, as in Kafka
+    committed_only   isolation level read_committed: read below the last stable offset, and list aborted transactions
     """
     log = partition.log
     try:
         partition.check_leader(current_leader_epoch, or_follower=not leader_only)
+        # If the reader's log diverges from ours, answer with the divergence instead of records.
         if last_fetched_epoch >= 0:
-            parting = where_logs_part(partition, fetch_offset, last_fetched_epoch)
-            if parting is not None:
+            divergence = find_divergence(partition, fetch_offset, last_fetched_epoch)
+            if divergence is not None:
                 if fetch_offset < log.log_start_offset or (last_fetched_epoch > log.epochs.latest and not follower):
                     raise KafkaError(ErrorCode.OFFSET_OUT_OF_RANGE)
                 answer = failed(partition.index, ErrorCode.NONE, log_start_offset=log.log_start_offset)
                 answer.high_watermark, answer.last_stable_offset = log.high_watermark, log.last_stable_offset
-                answer.diverging_epoch = Answer.DivergingEpoch(epoch=parting[0], end_offset=parting[1])
+                answer.diverging_epoch = Answer.DivergingEpoch(epoch=divergence[0], end_offset=divergence[1])
                 return answer
+        # Read as far as this kind of reader may.
         up_to = log.log_end_offset if follower else log.high_watermark
         stable = log.last_stable_offset
         if committed_only and not follower:
@@ -105,12 +110,11 @@ def read(
         if max_bytes < 0 and log.log_start_offset <= fetch_offset < up_to:
             raise KafkaError(ErrorCode.UNKNOWN_SERVER_ERROR)
         records = log.read(fetch_offset, max_bytes, up_to, at_least_one).records
-        too_large = (
-            not records and max_bytes > 0 and fetch_offset < up_to
-        )  # the first batch, for the room that there was
+        # If records exist but none were read, the first batch did not fit into `max_bytes`.
+        too_large = not records and max_bytes > 0 and fetch_offset < up_to
         aborted = aborted_in(log, fetch_offset, up_to, records) if committed_only and not too_large else None
     except KafkaError as error:
-        # A follower that asked below our start learns where to begin; to clients -1 as Kafka has it.
+        # A follower that asked below our log start learns where to begin.  Clients get -1, as from Kafka.
         start = log.log_start_offset if follower and error.code is ErrorCode.OFFSET_OUT_OF_RANGE else -1
         return failed(partition.index, error.code, log_start_offset=start)
     return Answer(

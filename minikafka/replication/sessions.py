@@ -5,12 +5,12 @@
       Fetch session 7, epoch 1, what moved    ->  looks at those, and at what had news since
            <- partitions with records, errors, or another watermark
 
-A leader of a thousand partitions so answers a fetch by looking at the few that were written, not at the thousand: an
-append puts the partition on the session's list of news, and the list is all that is read.
+An append puts its partition on the session's list of *news*, and a fetch reads only that list.  So a leader of a
+thousand partitions looks only at the few that have changed.
 
-Sessions of consumers (consumer_session.py) stand in the same table, which is bounded.  A full one makes room for a
-follower; a consumer is then answered without a session, with id 0, as the protocol allows at any time, unless another has
-been idle for two minutes.  (Kafka also gives the place of a session to one of more partitions.)
+Sessions of consumers (consumer_session.py) are in the same table, which is bounded.  If the table is full, a follower
+evicts another session.  A consumer only evicts a consumer that has been idle for two minutes.  Otherwise it is answered
+without a session (id 0), which the protocol always allows.  (Kafka also evicts a session for one with more partitions.)
 
 Source: KIP-227; Kafka `FetchSession.java`.
 """
@@ -22,13 +22,13 @@ from random import Random
 
 from minikafka.replication.consumer_session import PARTITIONS_MAX, ConsumerSession
 from minikafka.replication.partition import Partition
-from minikafka.replication.reading import Answer, failed, read, where_logs_part
+from minikafka.replication.reading import Answer, failed, find_divergence, read
 from minikafka.wire.errors import ErrorCode, KafkaError
 from minikafka.wire.messages.fetch import FetchRequest, FetchResponse
 
 FINAL_EPOCH, NO_SESSION = -1, 0
 IDLE_MS = 120_000
-"""After which the session of a consumer may give way to another's: min.incremental.fetch.session.eviction.ms."""
+"""The idle time after which one consumer may evict the session of another: min.incremental.fetch.session.eviction.ms."""
 Key = tuple[bytes, int]
 
 
@@ -60,22 +60,22 @@ class Followed:
 
 
 class Session:
-    """What one fetcher of one broker follows here.
+    """The partitions that one follower copies from this broker.
 
-    news      partitions to look at with the next answer, in the order in which they came by it
-    attempt   of a fetch that waits for news; answers it and says True, or says False
+    news      the partitions to read for the next answer, in the order in which they changed
+    attempt   tries to answer the waiting fetch, and returns whether it did; None if no fetch waits
     """
 
     def __init__(self, broker: int, broker_epoch: int) -> None:
         self.session_id = NO_SESSION
         self.broker, self.broker_epoch = broker, broker_epoch
-        self.epoch = 1  # of the fetch expected next
+        self.epoch = 1  # the session epoch that the next fetch must have
         self.partitions: dict[Key, Followed] = {}
         self.news: dict[Key, None] = {}
         self.attempt: Callable[[bool], bool] | None = None
 
     def appended(self, partition: Partition) -> None:
-        """Answer the fetch that waits, if one does."""
+        """Put `partition` on the list of news, and try to answer the waiting fetch."""
         self.news[partition.topic_id, partition.index] = None
         if self.attempt is not None:
             self.attempt(False)
@@ -83,13 +83,13 @@ class Session:
     moved = appended
 
     def committed(self, partition: Partition) -> None:
-        """Its watermark rose: worth telling, not worth an answer of its own."""
+        """Put `partition` on the list of news.  A new high watermark alone does not wake the waiting fetch."""
         self.news[partition.topic_id, partition.index] = None
 
     def take(
         self, request: FetchRequest, find: Callable[[bytes, int], Partition | None], now_ms: int
     ) -> list[tuple[bytes, Answer]]:
-        """What the request says of its partitions: leaders learn how far the follower is.  Returns errors to answer."""
+        """Apply `request` to the session, and note how far the follower is.  Return the answers that are errors."""
         errors: list[tuple[bytes, Answer]] = []
         for forgotten in request.forgotten_topics_data:
             for index in forgotten.partitions:
@@ -103,18 +103,21 @@ class Session:
                 followed.ask(asked)
                 self.news[key] = None
                 if followed.partition is not None:
-                    self._tell_leader(followed, key, now_ms, errors)
+                    self._note_progress(followed, key, now_ms, errors)
         return errors
 
-    def _tell_leader(self, followed: Followed, key: Key, now_ms: int, errors: list[tuple[bytes, Answer]]) -> None:
-        """A follower whose log departs from ours has not got what its offset claims."""
+    def _note_progress(self, followed: Followed, key: Key, now_ms: int, errors: list[tuple[bytes, Answer]]) -> None:
+        """Pass the follower's offset to the partition, unless it is out of range or the two logs diverge.
+
+        A follower whose log diverges does not have the records that its offset claims.
+        """
         partition = followed.partition
         assert partition is not None
         try:
             partition.check_leader(followed.epoch)
             if (
                 followed.last_epoch >= 0
-                and where_logs_part(partition, followed.offset, followed.last_epoch) is not None
+                and find_divergence(partition, followed.offset, followed.last_epoch) is not None
             ):
                 return
             if followed.offset > partition.log.log_end_offset or followed.offset < partition.log.log_start_offset:
@@ -137,13 +140,13 @@ class Session:
             followed.partition.watchers.pop(self, None)
 
     def close(self) -> None:
-        """The follower opens another, or its broker is gone."""
+        """Stop watching the partitions, because the session was closed, replaced or evicted."""
         for key in list(self.partitions):
             self._forget(key)
         self.attempt = None
 
     def read_news(self, max_bytes: int) -> tuple[list[tuple[bytes, Answer]], int]:
-        """Answers of the partitions that have something to say, and how many bytes of records they hold.
+        """Return the answers of the partitions that have news, and how many bytes of records they hold.
 
         A partition whose records no longer fit stays on the list, and is the first next time.
         """
@@ -168,20 +171,20 @@ class Session:
 
     @staticmethod
     def _holds_back(followed: Followed, answer: Answer) -> bool:
-        """Whether there are records, but the first batch is larger than what was left for it: alone it may be larger."""
+        """Return whether the partition has records that did not fit.  Only an answer's first batch may exceed the limit."""
         partition = followed.partition
         if partition is None or answer.error_code or answer.diverging_epoch is not None:
             return False
         return followed.offset < partition.log.log_end_offset
 
     def told(self, answers: list[tuple[bytes, Answer]]) -> None:
-        """They are on their way to the follower."""
+        """Remember the high watermarks and log starts in `answers` as sent to the follower."""
         for topic_id, answer in answers:
             followed = self.partitions[topic_id, answer.partition_index]
             followed.told_watermark, followed.told_log_start = answer.high_watermark, answer.log_start_offset
 
     def keep(self, answers: list[tuple[bytes, Answer]]) -> None:
-        """They were not worth an answer yet: read them again next time."""
+        """Put the partitions of `answers` back on the list of news, because the answers were not sent."""
         for topic_id, answer in answers:
             self.news[topic_id, answer.partition_index] = None
 
@@ -204,7 +207,7 @@ class Session:
 
 
 class Sessions:
-    """All sessions of a broker, at most `maximum`; the longest unused come first."""
+    """All sessions of a broker, at most `maximum`.  The least recently used one comes first."""
 
     def __init__(self, random: Random, maximum: int = 1000) -> None:
         self._random = random
@@ -215,11 +218,14 @@ class Sessions:
         return len(self._open)
 
     def __iter__(self) -> Iterator[int]:
-        """Their ids."""
+        """Iterate over the session ids."""
         return iter(self._open)
 
     def session_for(self, request: FetchRequest, broker: int, broker_epoch: int) -> Session:
-        """The session that a follower's request continues, or a new one.  Raises 70, 71."""
+        """Return the session that a follower's request continues, or a new one.
+
+        Raises FETCH_SESSION_ID_NOT_FOUND or INVALID_FETCH_SESSION_EPOCH.
+        """
         if request.session_epoch == 0:
             self.close(request.session_id)
             session = Session(broker, broker_epoch)
@@ -235,7 +241,10 @@ class Sessions:
         return found
 
     def consumer_session(self, request: FetchRequest, by_id: bool, now_ms: int) -> ConsumerSession:
-        """The session that a consumer's request continues, with what the request says.  Raises 70, 71, 106."""
+        """Apply a consumer's request to the session that it continues, and return that session.
+
+        Raises FETCH_SESSION_ID_NOT_FOUND, INVALID_FETCH_SESSION_EPOCH or FETCH_SESSION_TOPIC_ID_ERROR.
+        """
         found = self._open.get(request.session_id)
         if not isinstance(found, ConsumerSession):
             raise KafkaError(ErrorCode.FETCH_SESSION_ID_NOT_FOUND)
@@ -250,7 +259,7 @@ class Sessions:
         return found
 
     def open_for_consumer(self, session: ConsumerSession, now_ms: int) -> int:
-        """The id of a new session with its first answer; 0 when there is no room for it."""
+        """Add a consumer's session to the table at its first answer.  Return its id, or 0 if there is no room."""
         if len(session.partitions) > PARTITIONS_MAX:
             return NO_SESSION
         if len(self._open) >= self.maximum:
@@ -285,7 +294,7 @@ class Sessions:
 def response_of(
     session_id: int, answers: list[tuple[bytes, Answer]], error: ErrorCode = ErrorCode.NONE
 ) -> FetchResponse:
-    """Answers of partitions, by the ids of their topics."""
+    """Return a response with `answers`, grouped by topic id."""
     topics: dict[bytes, list[Answer]] = {}
     for topic_id, answer in answers:
         topics.setdefault(topic_id, []).append(answer)

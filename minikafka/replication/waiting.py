@@ -1,13 +1,12 @@
 """Requests that cannot be answered yet: produces that wait for replicas, fetches that wait for records.
 
-Kafka calls the place a purgatory.  Who waits is a value with a deadline, no task: a produce hangs in its partitions,
-ordered by the offset it needs, so that a rising high watermark looks at the head alone; a fetch hangs in the partitions
-it asked for and is looked at again when one of them has news.  Whatever comes first, the news or the deadline, answers
-it, once.
+Kafka calls this place a purgatory.  A waiting request is an object with a deadline, not a task.  A produce waits in a
+queue of each of its partitions, ordered by offset, so a rising high watermark only looks at the head.  A fetch watches
+its partitions and is tried again when one of them changes.  A request is answered once, at its deadline at the latest.
 
-    Deadlines     one ordered heap for all, and one timer of the event loop, whose time is the earliest
+    Deadlines     one heap for all requests, and one timer of the event loop, set to the earliest deadline
 
-Cancelled entries stay in the heap until they are due, or until they are the larger half of it.
+Cancelled entries stay in the heap until they are due, or until they make up more than half of it.
 
 Source: Kafka `DelayedOperationPurgatory`, `DelayedProduce`, `DelayedFetch`.
 """
@@ -38,7 +37,7 @@ class Deadline:
 
 
 class Deadlines:
-    """All that wait, by when they stop waiting.  `wake_at(ms)` is called when the earliest time has changed."""
+    """The deadlines of all waiting requests.  `wake_at(ms)` is called when the earliest time has changed."""
 
     def __init__(self, wake_at: Callable[[int], None]) -> None:
         self._heap: list[tuple[int, int, Deadline]] = []
@@ -59,7 +58,7 @@ class Deadlines:
         return deadline
 
     def cancel(self, deadline: Deadline) -> None:
-        """It is answered; forget it."""
+        """Cancel the deadline of a request that was answered."""
         if deadline.done:
             return
         deadline.done = True
@@ -70,7 +69,7 @@ class Deadlines:
             self._cancelled = 0
 
     def expire(self, now_ms: int) -> None:
-        """Call what is due.  To be called at the time last given to `wake_at`."""
+        """Run the callbacks that are due.  Call this at the time last given to `wake_at`."""
         while self._heap and (self._heap[0][2].done or self._heap[0][0] <= now_ms):
             deadline = heapq.heappop(self._heap)[2]
             if deadline.done:
@@ -103,7 +102,7 @@ class WaitingProduce:
         self.any_failed = False
 
     def wait_for(self, part: Any, partition: Partition, end_offset: int) -> bool:
-        """Whether it has to wait; when not, the outcome is known to be good."""
+        """Make `part` wait until `partition` is committed up to `end_offset`.  Return False if it is already."""
 
         def told(error: ErrorCode) -> None:
             if self._pending.pop(id(part), None) is None:
@@ -122,14 +121,14 @@ class WaitingProduce:
         return True
 
     def begin(self, now_ms: int, timeout_ms: int) -> None:
-        """Everything is appended and asked for: wait."""
+        """Start the timeout.  Call this after the last `wait_for`."""
         if self._pending:
             self._deadline = self._deadlines.add(now_ms + max(timeout_ms, 0), self._timed_out)
         else:  # committed while the rest was appended
             self._finish()
 
     def _timed_out(self) -> None:
-        """REQUEST_TIMED_OUT: the records are there, and may yet be committed."""
+        """Answer the pending parts with REQUEST_TIMED_OUT.  Their records are in the log, and may still be committed."""
         pending, self._pending = self._pending, {}
         self.any_failed = True
         for part in pending.values():
@@ -143,7 +142,10 @@ class WaitingProduce:
 
 
 class WaitingFetch:
-    """A fetch that found too little.  `attempt(last)` answers it and says True, or says False; with `last` it must."""
+    """A fetch that found too few records.
+
+    `attempt(last)` tries to answer it, and returns whether it did.  If `last` is true, it must answer.
+    """
 
     __slots__ = ("_attempt", "_deadline", "_deadlines", "_partitions")
 
@@ -163,17 +165,17 @@ class WaitingFetch:
         self._deadline = deadlines.add(now_ms + max_wait_ms, self._due)
 
     def appended(self, partition: Partition) -> None:
-        """Nothing yet: a consumer reads what is committed."""
+        """Do nothing: a consumer reads only committed records."""
 
     def committed(self, partition: Partition) -> None:
-        """One of its partitions has more to read, or is ours to read from no longer."""
+        """Try to answer the fetch, because `partition` has more to read or has moved."""
         if not self._deadline.done and self._attempt(False):
             self.cancel()
 
     moved = committed
 
     def cancel(self) -> None:
-        """Answered, or the client is gone."""
+        """Stop waiting: cancel the deadline, and stop watching the partitions."""
         self._deadlines.cancel(self._deadline)
         self._forget()
 
