@@ -1,10 +1,12 @@
-"""Which function answers which API: by what a listener serves, then by key.
+"""The tables of handlers: which function answers which API, for a broker and for a controller.
 
-    def produce(broker, request, context, reply): ...          reply(response) now, or when it may
+    def produce(broker, request, context, reply): ...          calls reply(response), now or later
 
-A handler reads a declared message, calls the engine, writes a declared message.  It keeps nothing: what must wait hangs in
-the engine with a deadline and calls `reply` later.  Reading order: cluster, metadata, produce, fetch, list_offsets; then
-groups, offsets and transactions; then what goes to the controller; then what tools ask to describe a cluster.
+A handler reads a declared message, calls the engine, and writes a declared message.  It keeps no state.  A request that
+must wait stays in the engine with a deadline, and `reply` is called later.
+
+Reading order: cluster, metadata, produce, fetch, list_offsets; then groups, offsets and transactions; then what goes to
+the controller; then what tools ask to describe a cluster.
 """
 
 from __future__ import annotations

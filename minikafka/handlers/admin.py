@@ -1,7 +1,7 @@
-"""What the controller decides: topics, partitions, settings, elections.  A broker passes it on, whoever it is asked by.
+"""Requests that the controller decides: topics, partitions, settings, elections.  Any broker forwards them.
 
-The answer comes when the decision is committed; a CreateTopics with a timeout waits besides until this broker has seen the
-topics in its own copy of the metadata, so that a client that asks here next finds them.
+The controller answers when its decision is committed.  The broker then waits up to a second until its own image has the
+change.  So a client that has created a topic finds it with its next request to this broker.
 
 Source: KIP-590; Kafka `ForwardingManager`.
 """
@@ -36,7 +36,7 @@ UNKNOWN_TO_OLDER_NODES = {
 
 
 def forward(broker: Broker, request: Any, context: RequestContext, reply: Callable[[Any], None]) -> None:
-    """Ask the active controller, answer what it answers."""
+    """Send `request` to the active controller, and pass its answer to the client."""
     api = APIS[request.__api_key__]
     if api.name in UNKNOWN_TO_OLDER_NODES and (older := older_brokers(broker)):
         refusal: Any = api.response()
@@ -67,7 +67,7 @@ def older_brokers(broker: Broker) -> list[int]:
 
 
 def newest_form(request: Any) -> None:
-    """Move what older versions say in fields of their own to where the newest says it, in which brokers ask controllers."""
+    """Convert the fields of an older request to the newest version, which brokers use with controllers."""
     if isinstance(request, DeleteTopicsRequest):
         request.topics += [DeleteTopicsRequest.Topic(name=name) for name in request.topic_names]
         request.topic_names = []
@@ -78,7 +78,7 @@ def newest_form(request: Any) -> None:
 
 
 def oldest_form(request: Any, response: Any, version: int) -> None:
-    """Tell a client of an older version what it can understand, as the controller answered in the newest."""
+    """Adapt the controller's response, which has the newest version, for a client that asked in `version`."""
     if isinstance(response, DeleteTopicsResponse) and version < DELETION_DISABLED_SINCE:
         for topic in response.responses:
             if topic.error_code == ErrorCode.TOPIC_DELETION_DISABLED:

@@ -1,8 +1,8 @@
-"""ApiVersions and DescribeCluster: what this broker can be asked, and who the brokers are.
+"""ApiVersions and DescribeCluster: which APIs this broker serves, and which brokers exist.
 
-A client uses of each API the newest version that both sides list, and no API that is not listed.  What is listed is more
-than what is served in one place: Produce 0-2 close the connection, as in Kafka 4, and are listed because old librdkafka
-switches compression off unless they are.
+For each API, a client uses the newest version that both sides list.  It uses no API that is not listed.  Produce 0-2
+are listed but not served: they close the connection, as in Kafka 4.  Old librdkafka switches compression off unless
+they are listed.
 
 Source: KIP-35, KIP-511, KIP-584, KIP-700, KIP-896, KIP-919, KIP-1073.
 """
@@ -33,7 +33,7 @@ BROKERS, CONTROLLERS = 1, 2  # endpoint_type
 def api_versions(
     broker: Broker, request: ApiVersionsRequest, context: RequestContext, reply: Callable[[ApiVersionsResponse], None]
 ) -> None:
-    """Every API that clients may use, with its versions."""
+    """Answer with every API that clients may use, and its versions."""
     version = context.api_version
     if version >= NAMED_SINCE and not (
         SOFTWARE.fullmatch(request.client_software_name) and SOFTWARE.fullmatch(request.client_software_version)

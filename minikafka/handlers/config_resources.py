@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from minikafka.server import RequestContext
 
 TYPES_SINCE = 1
-"""Before, clients' metrics were all that could be listed."""
+"""Earlier versions could only list clients' metrics."""
 BROKER_LOGGER, CLIENT_METRICS = 8, 16
 LISTED = (ResourceType.TOPIC, ResourceType.BROKER, ResourceType.GROUP)
 

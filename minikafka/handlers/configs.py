@@ -1,7 +1,8 @@
-"""DescribeConfigs: what holds for a topic, a broker or a group, and what else has been said of it; and its change.
+"""DescribeConfigs and AlterConfigs: the settings of a topic, a broker or a group, and where each value comes from.
 
-Every broker can answer for topics and groups; for a broker's own settings the client asks that broker, as only it knows
-its file.  The same holds for a change of them, which the controller then writes as any other.
+Every broker can answer for topics and groups.  For a broker's own settings the client must ask that broker, because no
+other knows its file.  A change of these settings also goes to that broker, which checks it and forwards it to the
+controller.
 
 Source: Kafka `ConfigHelper.describeConfigs`, `ConfigAdminManager`; KIP-226, KIP-569.
 """
@@ -46,7 +47,7 @@ def describe_configs(
     context: RequestContext,
     reply: Callable[[DescribeConfigsResponse], None],
 ) -> None:
-    """Each resource's settings, or those of the names asked for."""
+    """Answer with the settings of each resource: all of them, or only those that the request names."""
     results = []
     for asked in request.resources:
         result = Result(
@@ -61,7 +62,7 @@ def describe_configs(
 
 
 def configs_of(broker: Broker, asked: Asked, request: DescribeConfigsRequest) -> Iterable[Config]:
-    """Raises KafkaError."""
+    """Return the settings of one resource.  Raises KafkaError if the resource is unknown or invalid."""
     if asked.resource_type == ResourceType.TOPIC:
         check_name(asked.resource_name)
         if asked.resource_name not in broker.image.topic_ids:
@@ -78,7 +79,7 @@ def configs_of(broker: Broker, asked: Asked, request: DescribeConfigsRequest) ->
 
 
 def check_asked_itself(me: int, name: str, or_else: str = "") -> None:
-    """A broker knows its own settings and, under the empty name, those of all.  Raises KafkaError (42)."""
+    """Raise INVALID_REQUEST unless `name` is this broker's id, or is empty, which means all brokers."""
     if name and not name.removeprefix("-").isdecimal():
         raise KafkaError(ErrorCode.INVALID_REQUEST, f"Broker id must be an integer, but it is: {name}")
     if name not in ("", str(me)):
@@ -88,7 +89,7 @@ def check_asked_itself(me: int, name: str, or_else: str = "") -> None:
 
 
 def wanted(asked: Asked, names: Iterable[str]) -> Iterable[str]:
-    """Of these names those asked for; asking for none is asking for all."""
+    """Return the `names` that the request asks for.  A request without names asks for all."""
     return (name for name in names if not asked.configuration_keys or name in asked.configuration_keys)
 
 
@@ -102,7 +103,7 @@ def topic_configs(broker: Broker, asked: Asked, request: DescribeConfigsRequest)
 
 
 def group_configs(broker: Broker, asked: Asked, request: DescribeConfigsRequest) -> Iterable[Config]:
-    """A group has settings whether it is there or not."""
+    """Yield the settings of a group.  The group need not exist."""
     effective = broker.effective()
     for name in wanted(asked, GROUP_OPTIONS.options):
         option = GROUP_OPTIONS.options[name]
@@ -111,7 +112,7 @@ def group_configs(broker: Broker, asked: Asked, request: DescribeConfigsRequest)
 
 
 def broker_configs(broker: Broker, asked: Asked, request: DescribeConfigsRequest) -> Iterable[Config]:
-    """Of this broker: all it knows; of all brokers (the empty name): what was set for all."""
+    """Yield all settings of this broker.  For the empty name, yield only those that were set for all brokers."""
     effective = broker.effective()
     table = broker.settings.table
     dynamic = effective.set_while_running(asked.resource_name)
@@ -131,7 +132,7 @@ def broker_configs(broker: Broker, asked: Asked, request: DescribeConfigsRequest
 
 
 def unknown(request: DescribeConfigsRequest, name: str, source: Source) -> Config:
-    """What was set and is a secret, or may be one, as nobody knows it."""
+    """Describe a dynamic setting without its value, because it is a secret, or is unknown and could be one."""
     synonym = Config.Synonym(name=name, value=None, source=source)
     return Config(
         name=name,
@@ -153,7 +154,7 @@ def config(
     *,
     read_only: bool = False,
 ) -> Config:
-    """One setting as the client asked to see it; of a password only that there is one."""
+    """Describe one setting with the details that the client asked for.  The value of a password is left out."""
     secret = kind is Type.PASSWORD
     return Config(
         name=name,
@@ -176,7 +177,7 @@ def alter_configs(
     context: RequestContext,
     reply: Callable[[AlterConfigsResponse], None],
 ) -> None:
-    """Settings replaced as a whole."""
+    """Replace all dynamic settings of each resource."""
     change(broker, request, AlterConfigsResponse, context, reply)
 
 
@@ -186,12 +187,12 @@ def incremental_alter_configs(
     context: RequestContext,
     reply: Callable[[IncrementalAlterConfigsResponse], None],
 ) -> None:
-    """Settings changed one by one."""
+    """Change single settings of each resource, and keep the others."""
     change(broker, request, IncrementalAlterConfigsResponse, context, reply)
 
 
 def change(broker: Broker, request: Any, response: Any, context: RequestContext, reply: Callable[[Any], None]) -> None:
-    """Refuse what is for other brokers to change, and what this one could not run with; the rest is for the controller."""
+    """Refuse changes that are meant for another broker or are invalid on this one.  Forward the rest to the controller."""
     refused, others = [], []
     for resource in request.resources:
         try:
@@ -223,7 +224,7 @@ def change(broker: Broker, request: Any, response: Any, context: RequestContext,
 
 
 def after(broker: Broker, resource: Any) -> dict[str, str]:
-    """A broker's dynamic settings as they would be after a change of either kind.  Raises KafkaError."""
+    """Return a broker's dynamic settings as they would be after the change in `resource`.  Raises KafkaError."""
     incremental = isinstance(resource, IncrementalAlterConfigsRequest.Resource)
     changes = [
         Change(each.name, each.config_operation if incremental else Operation.SET, each.value)

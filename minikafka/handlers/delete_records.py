@@ -2,11 +2,12 @@
 
     log 0 .. 9, DeleteRecords before 4  ->  the log starts at 4; readers below it get OFFSET_OUT_OF_RANGE
 
-The leader moves the start of its log at once.  Followers hear of the new start with their next fetch, and tell their own
-with the one after.  The answer is the low watermark: the smallest start among the replicas that are alive.  A client that
-finds its offset there knows that nobody has the older records any more.  Files go as whole segments, at the next cleaning.
+The leader moves the start of its log at once.  Followers learn the new start with their next fetch, and report their
+own start with the fetch after that.  The answer is the low watermark: the smallest start among the live replicas.  If
+it has reached the client's offset, no live replica serves the older records.  Whole segments are deleted at the next
+retention check.
 
-Kafka Streams deletes in this way what it has read from its own topics; user interfaces empty a topic with it.
+Kafka Streams uses this to delete what it has read from its own topics.  User interfaces use it to empty a topic.
 
 Source: KIP-107; Kafka `ReplicaManager.deleteRecords`, `DelayedDeleteRecords`.
 """
@@ -31,7 +32,7 @@ Answer = Topic.Partition
 
 UP_TO_THE_HIGH_WATERMARK = -1
 LOOK_S = 0.02
-"""How often to look whether the followers have heard of it: they fetch every half second when nothing is written."""
+"""How often to check the followers' log starts.  An idle follower fetches every half second."""
 
 
 def delete_records(
@@ -59,7 +60,7 @@ def delete_records(
 
     async def wait() -> None:
         until_ms = broker.now_ms() + request.timeout_ms
-        while not told(broker, waiting) and broker.now_ms() < until_ms:  # noqa: ASYNC110 — followers answer no call
+        while not told(broker, waiting) and broker.now_ms() < until_ms:  # noqa: ASYNC110 — there is no event for this
             await asyncio.sleep(LOOK_S)
         reply(response)
 
@@ -70,7 +71,7 @@ def delete_records(
 
 
 def leader_of(broker: Broker, topic: str, index: int) -> Partition:
-    """The partition, if this broker leads it and its records may be deleted.  Raises KafkaError."""
+    """Return the partition if this broker leads it and its records may be deleted.  Raises KafkaError otherwise."""
     partition = broker.partition_named(topic, index)
     if is_internal(topic):
         raise KafkaError(ErrorCode.INVALID_TOPIC_EXCEPTION)
@@ -81,7 +82,7 @@ def leader_of(broker: Broker, topic: str, index: int) -> Partition:
 
 
 def move_start(partition: Partition, offset: int) -> int:
-    """Let the leader's log start at `offset`, and tell its followers; returns where it has to start everywhere.
+    """Move the start of the leader's log to `offset`.  Return the start that every replica must reach.
 
     Raises KafkaError with OFFSET_OUT_OF_RANGE for an offset that is negative or above the high watermark.
     """
@@ -90,12 +91,12 @@ def move_start(partition: Partition, offset: int) -> int:
         raise KafkaError(ErrorCode.OFFSET_OUT_OF_RANGE)
     if partition.log.advance_log_start(start):
         for watcher in list(partition.watchers):
-            watcher.committed(partition)  # so that followers which wait for news are answered now
+            watcher.committed(partition)  # so that the next answer to each follower carries the new start
     return start
 
 
 def told(broker: Broker, waiting: list[tuple[Partition, Answer, int]]) -> bool:
-    """Write down how far the replicas of each partition are; returns whether nothing is left to wait for."""
+    """Put the low watermark of each partition into its answer.  Return whether nothing is left to wait for."""
     done = True
     for partition, answer, start in waiting:
         if not partition.leading:
@@ -109,7 +110,7 @@ def told(broker: Broker, waiting: list[tuple[Partition, Answer, int]]) -> bool:
 
 
 def low_watermark(broker: Broker, partition: Partition) -> int:
-    """The smallest offset at which a replica that is alive starts; -1 while one has not said."""
+    """Return the smallest log start among the live replicas, or -1 if one has not reported its start yet."""
     starts = [partition.log.log_start_offset]
     for id, follower in partition.followers.items():
         registered = broker.image.brokers.get(id)

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 def envelope(
     quorum: Quorum, request: EnvelopeRequest, context: RequestContext, reply: Callable[[EnvelopeResponse], None]
 ) -> None:
-    """Decide what is inside; 41 when this controller is not the active one."""
+    """Handle the request inside the Envelope.  Answer NOT_CONTROLLER if this controller is not the active one."""
 
     def answered(response: Any) -> None:
         reply(wrap_answer(response))

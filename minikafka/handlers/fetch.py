@@ -1,10 +1,10 @@
-"""Fetch: whole batches as they lie in the log, to consumers and to followers.
+"""Fetch: batches go to consumers and followers exactly as they are stored in the log.
 
-    consumer    below the high watermark; waits up to max_wait_ms for min_bytes; with a session if it wants one;
-                since version 11 by any replica
-    follower    up to the end of the log; its offsets acknowledge what it has; always with a session (sessions.py)
+    consumer    reads below the high watermark; waits up to max_wait_ms for min_bytes; may use a session;
+                since version 11 it may read from any replica
+    follower    reads up to the log end; its offsets acknowledge what it has; uses a session (replication/sessions.py)
 
-Records are never looked into.  What a rolled segment holds goes from the page cache to the socket as a view of the file.
+Records are never decoded.  The data of a rolled segment goes from the page cache to the socket as a view of the file.
 
 Source: Kafka `KafkaApis.handleFetchRequest`, `ReplicaManager.fetchMessages`; KIP-74, KIP-227, KIP-392, KIP-516.
 """
@@ -37,7 +37,7 @@ ANOTHER_LEADS = (ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.FENCED_LEADER_EPOCH
 
 
 def fetch(broker: Broker, request: FetchRequest, context: RequestContext, reply: Reply) -> None:
-    """A consumer's fetch, or a follower's."""
+    """Answer the fetch of a consumer or a follower.  Open, continue or close its session first."""
     state = request.replica_state
     if state is not None and state.replica_id >= 0 and request.session_epoch != FINAL_EPOCH:
         fetch_as_follower(broker, request, reply)
@@ -54,7 +54,7 @@ def fetch(broker: Broker, request: FetchRequest, context: RequestContext, reply:
         except KafkaError as error:
             reply(FetchResponse(error_code=error.code))
             return
-        if not session.partitions:  # everything was forgotten, and so is the session
+        if not session.partitions:  # the request removed the last partition, which ends the session
             broker.sessions.close(session.session_id)
             reply(FetchResponse())
             return
@@ -64,8 +64,8 @@ def fetch(broker: Broker, request: FetchRequest, context: RequestContext, reply:
 class Consume:
     """One fetch of a consumer: read what there is, or wait for it.
 
-    Also of a replica that fetches without a session, or in a version from before replicas had epochs: it is given what it
-    asks for if it is one, and does not wait.  Followers of this broker's kind keep sessions of their own kind.
+    It also serves replicas that fetch without a session, or in a version without broker epochs.  They must hold a
+    replica of the partition, and they never wait.  The followers of minikafka use `FollowerFetch` instead.
     """
 
     def __init__(
@@ -87,10 +87,10 @@ class Consume:
         self.leader_only = context.api_version < FROM_ANY_REPLICA or self.replica.replica_id >= 0
         self.committed_only = request.isolation_level == READ_COMMITTED
         self.max_bytes = min(request.max_bytes, broker.settings.fetch_max_bytes)
-        self.min_bytes = min(request.min_bytes, self.max_bytes)  # more than an answer may have would never come
+        self.min_bytes = min(request.min_bytes, self.max_bytes)  # do not wait for more than fits into an answer
 
     def begin(self) -> None:
-        """Answer now if there is enough, or something to say; else wait."""
+        """Answer now if there are enough records, an error or a divergence.  Otherwise wait."""
         request, broker = self.request, self.broker
         if request.isolation_level not in ISOLATION_LEVELS and any(map(self._is_known, self.wanted)):
             self.reply(self._refused(ErrorCode.UNKNOWN_SERVER_ERROR))
@@ -101,14 +101,16 @@ class Consume:
         WaitingFetch(broker.deadlines, watched, self.attempt, broker.now_ms(), request.max_wait_ms)
 
     def attempt(self, last: bool) -> bool:
-        """Read, and answer if it is enough, if a partition has something else to say, or if this is the `last` chance.
+        """Read the partitions and try to answer.  Return whether the fetch was answered.
 
-        That there is no such partition is told with the answer, but is no reason to answer while others are waited for.
+        It is answered if there are `min_bytes`, if a partition has an error or a divergence, or if this is the `last`
+        attempt.  An unknown partition is reported in the answer, but does not end the wait for the others.
         """
         if not last and self.min_bytes > 1 and self._too_little():
             return False
         answers, total, unknown, urgent = [], 0, 0, False
-        for key, asked in list(self.wanted.items()):  # a replica's offset may commit, and wake another of this session
+        # Copy the items: a replica's offset may raise the high watermark, which wakes another fetch of this session.
+        for key, asked in list(self.wanted.items()):
             room = max(0, self.max_bytes - total) if total else self.max_bytes
             answer = self._read(key, asked, room, not total)
             answers.append((key, answer))
@@ -136,7 +138,7 @@ class Consume:
             session_id=session_id, responses=[self._topic(topic, parts) for topic, parts in topics.items()]
         )
         if urgent and self.context.api_version >= TOLD_WHO_LEADS:
-            self._tell_leaders(response)
+            self._add_current_leaders(response)
         return response
 
     def _topic(self, topic: str | bytes, answers: list[Answer]) -> FetchResponse.Topic:
@@ -145,7 +147,7 @@ class Consume:
         return FetchResponse.Topic(topic_id=topic, partitions=answers)
 
     def _refused(self, error: ErrorCode) -> FetchResponse:
-        """The request as a whole; before version 13 said of each partition as well."""
+        """Return the response that refuses the whole request.  Before version 13, each partition has the error too."""
         response = FetchResponse(error_code=error, session_id=self.request.session_id)
         if not self.by_id:
             for topic in self.request.topics:
@@ -156,13 +158,14 @@ class Consume:
         return response
 
     def _too_little(self) -> bool:
-        """Whether there is less than min_bytes, and nothing else to say: seen from the indexes, without a read."""
+        """Return whether the fetch must certainly wait for `min_bytes`.  This uses the indexes and reads no records."""
         total = unknown = 0
         for key, asked in self.wanted.items():
             partition = self._find(key)
             if partition is None and not self._is_known(key):
                 unknown += 1
                 continue
+            # In the following cases a read may find an error or a divergence, which is answered at once.
             if partition is None or (self.leader_only and not partition.leading):
                 return False
             if asked.partition_max_bytes < 0:
@@ -176,12 +179,12 @@ class Consume:
             total += log.bytes_between(asked.fetch_offset, end)
         return total < self.min_bytes and unknown < len(self.wanted)
 
-    def _tell_leaders(self, response: FetchResponse) -> None:
-        """Whom to ask instead, where this broker does not lead: it spares the client a Metadata (KIP-951)."""
+    def _add_current_leaders(self, response: FetchResponse) -> None:
+        """Name the leader in each answer whose error is in ANOTHER_LEADS.  This saves a Metadata request (KIP-951)."""
         leaders = dict[int, None]()
         for topic in response.responses:
             for answer in topic.partitions:
-                named = tell_leader(self.broker, topic.topic_id, answer)
+                named = add_current_leader(self.broker, topic.topic_id, answer)
                 if named is not None:
                     leaders[named] = None
         if self.replica.replica_id < 0:  # replicas know where brokers are
@@ -223,7 +226,7 @@ class Consume:
         return None if topic_id is None else self.broker.find(topic_id, index)
 
     def _is_known(self, key: SessionKey) -> bool:
-        """Whether the cluster has such a partition, here or elsewhere."""
+        """Return whether the partition exists in the cluster, on this broker or another."""
         return self._find(key) is not None or self._why_not(key) not in UNKNOWN
 
     def _why_not(self, key: SessionKey) -> ErrorCode:
@@ -238,8 +241,8 @@ class Consume:
         return ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
 
 
-def tell_leader(broker: Broker, topic_id: bytes, answer: Answer) -> int | None:
-    """Add who leads a partition to an answer that says it is another; returns whom it named."""
+def add_current_leader(broker: Broker, topic_id: bytes, answer: Answer) -> int | None:
+    """Name the current leader in `answer` if its error is in ANOTHER_LEADS.  Return that leader, or None."""
     known = broker.image.partition(topic_id, answer.partition_index)
     if known is None or answer.error_code not in ANOTHER_LEADS:
         return None
@@ -247,8 +250,11 @@ def tell_leader(broker: Broker, topic_id: bytes, answer: Answer) -> int | None:
     return known.leader
 
 
+tell_leader = add_current_leader  # the former name
+
+
 def fetch_as_follower(broker: Broker, request: FetchRequest, reply: Reply) -> None:
-    """Another broker copies: its offsets are taken in first, which may raise high watermarks and answer producers."""
+    """Answer a follower's fetch.  Its offsets are noted first, which may raise high watermarks and answer producers."""
     state = request.replica_state
     assert state is not None
     try:
@@ -261,7 +267,7 @@ def fetch_as_follower(broker: Broker, request: FetchRequest, reply: Reply) -> No
 
 
 class FollowerFetch:
-    """One fetch of a session: answered when a partition has news worth an answer, or when its time is over."""
+    """One fetch of a follower.  It is answered when it has enough records, an error or a divergence, or at its deadline."""
 
     def __init__(self, broker: Broker, request: FetchRequest, session: Session, reply: Reply) -> None:
         self.broker = broker
@@ -270,7 +276,7 @@ class FollowerFetch:
         self.reply = reply
 
     def begin(self, errors: list[tuple[bytes, Answer]]) -> None:
-        """`errors` are answers already."""
+        """Answer now or wait.  `errors` are the answers of the partitions that were already refused."""
         self.errors = errors
         new_session = self.request.session_epoch == 0
         if self.attempt(new_session or bool(errors) or self.request.max_wait_ms <= 0):
@@ -280,11 +286,11 @@ class FollowerFetch:
         self.deadline = deadlines.add(self.broker.now_ms() + self.request.max_wait_ms, self.last_chance)
 
     def last_chance(self) -> None:
-        """The time is over."""
+        """Answer with whatever there is, because the deadline has come."""
         self.attempt(True)
 
     def attempt(self, last: bool) -> bool:
-        """Answer if there is news enough, or if it is the last chance."""
+        """Answer if there is enough news, or if this is the `last` attempt.  Return whether the fetch was answered."""
         answers, total = self.session.read_news(self.request.max_bytes)
         worth = total >= min(self.request.min_bytes, self.request.max_bytes) or any(
             answer.error_code for _, answer in answers
@@ -299,6 +305,6 @@ class FollowerFetch:
         answers = self.errors + answers
         for topic_id, answer in answers:
             if answer.error_code:
-                tell_leader(self.broker, topic_id, answer)
+                add_current_leader(self.broker, topic_id, answer)
         self.reply(response_of(self.session.session_id, answers))
         return True

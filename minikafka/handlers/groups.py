@@ -1,11 +1,11 @@
 """Groups: find the coordinator, and talk to it.
 
     FindCoordinator    any broker answers, from the metadata: the leader of the group's partition of __consumer_offsets,
-                       which is created when the first one asks
-    the others         only the coordinator does; NOT_COORDINATOR sends the client back to FindCoordinator
+                       which is created at the first such request
+    the others         only the coordinator answers; NOT_COORDINATOR sends the client back to FindCoordinator
 
-Each function here turns a request of any version into the newest form, hands it to the coordinator (groups/coordinator.py)
-and its answer back.
+Each function here turns a request of any version into the newest form, hands it to the coordinator
+(groups/coordinator.py), and passes the answer back.
 
 Source: Kafka `KafkaApis` (`handleFindCoordinatorRequest`, `handleJoinGroupRequest` ...), `GroupCoordinatorService`.
 """
@@ -53,7 +53,7 @@ PROTOCOL_TOLD_SINCE = 5  # of SyncGroup
 SEVERAL_MEMBERS_SINCE = 3  # of LeaveGroup
 NOT_ASKED = -(2**31)
 GROUP_OPERATIONS = 0b1101_0100_1000
-"""READ DELETE DESCRIBE DESCRIBE_CONFIGS ALTER_CONFIGS: everything, while nobody is refused."""
+"""READ DELETE DESCRIBE DESCRIBE_CONFIGS ALTER_CONFIGS: all are allowed, because there are no ACLs."""
 
 
 def coordinator_of(broker: Broker, group_id: str, *, may_be_empty: bool = False) -> Coordinating:
@@ -74,7 +74,7 @@ def find_coordinator(
     context: RequestContext,
     reply: Callable[[FindCoordinatorResponse], None],
 ) -> None:
-    """Several keys since version 4, one before; only the older ones have texts, as in Kafka."""
+    """Answer with the coordinator of each key.  Versions before 4 have one key and, as in Kafka, an error text."""
     if context.api_version >= SEVERAL_KEYS_SINCE:
         keys = request.coordinator_keys
         reply(FindCoordinatorResponse(coordinators=[locate(broker, key, request.key_type, context) for key in keys]))
@@ -131,7 +131,7 @@ def nowhere(key: str, error: ErrorCode) -> FindCoordinatorResponse.Coordinator:
 def join_group(
     broker: Broker, request: JoinGroupRequest, context: RequestContext, reply: Callable[[JoinGroupResponse], None]
 ) -> None:
-    """Answered when the next generation begins."""
+    """Let a member join its group.  Answer when the next generation begins."""
 
     def answer(response: JoinGroupResponse) -> None:
         if context.api_version < NULL_PROTOCOL_SINCE and response.protocol_name is None:
@@ -151,7 +151,7 @@ def join_group(
 def sync_group(
     broker: Broker, request: SyncGroupRequest, context: RequestContext, reply: Callable[[SyncGroupResponse], None]
 ) -> None:
-    """Answered when the leader has shared the work, and that is committed."""
+    """Answer with the member's assignment, once the group's leader has sent the assignments and they are committed."""
     try:
         untold = request.protocol_type is None or request.protocol_name is None
         if context.api_version >= PROTOCOL_TOLD_SINCE and untold:
@@ -167,7 +167,7 @@ def sync_group(
 def heartbeat(
     broker: Broker, request: HeartbeatRequest, context: RequestContext, reply: Callable[[HeartbeatResponse], None]
 ) -> None:
-    """Still here."""
+    """Keep a member's session alive.  The answer says whether the member must join again."""
     try:
         held = coordinator_of(broker, request.group_id)
     except KafkaError as error:
@@ -180,7 +180,7 @@ def heartbeat(
 def leave_group(
     broker: Broker, request: LeaveGroupRequest, context: RequestContext, reply: Callable[[LeaveGroupResponse], None]
 ) -> None:
-    """Before version 3 one member, whose error is the answer's."""
+    """Remove members from their group.  Before version 3 there is one member, and its error is the response's error."""
     alone = context.api_version < SEVERAL_MEMBERS_SINCE
     if alone:
         request.members = [LeaveGroupRequest.Member(member_id=request.member_id, group_instance_id=None)]
@@ -208,7 +208,7 @@ def describe_groups(
     context: RequestContext,
     reply: Callable[[DescribeGroupsResponse], None],
 ) -> None:
-    """States and members of groups; each may have its own error."""
+    """Answer with the state and the members of each group.  Each group may have its own error."""
     groups = []
     for group_id in request.groups:
         try:
@@ -250,7 +250,7 @@ def is_active(held: Coordinating) -> bool:
 def delete_groups(
     broker: Broker, request: DeleteGroupsRequest, context: RequestContext, reply: Callable[[DeleteGroupsResponse], None]
 ) -> None:
-    """Answered when every deletion is committed, or refused."""
+    """Delete groups.  Answer when every deletion is committed or refused."""
     names = list(dict.fromkeys(request.groups_names))
     results: dict[str, DeleteGroupsResponse.Group] = {}
 

@@ -1,4 +1,6 @@
-"""OffsetForLeaderEpoch: where did that reign end?  A consumer that finds its position beyond it has read what is gone.
+"""OffsetForLeaderEpoch: at which offset did a leader epoch end?
+
+If a consumer's position is beyond that offset, it has read records that were truncated since.
 
 Source: KIP-101, KIP-320; Kafka `Partition.lastOffsetForLeaderEpoch`.
 """
@@ -25,7 +27,7 @@ def offset_for_leader_epoch(
     context: RequestContext,
     reply: Callable[[OffsetForLeaderEpochResponse], None],
 ) -> None:
-    """For each partition: the largest epoch not above the one asked for, and the offset after its last record."""
+    """Answer for each partition with the largest epoch not above the requested one, and the end offset of that epoch."""
     topics = []
     for topic in request.topics:
         answers = []

@@ -1,4 +1,4 @@
-"""ListOffsets: where a partition begins and ends, and what was written from a time on.
+"""ListOffsets: where a partition begins and ends, and which offset belongs to a time.
 
     -1 latest      the high watermark; read_committed: the last stable offset; a follower or debugger: the log's end
     -2 earliest    the log start        -4 earliest local   the same, without tiered storage
@@ -6,8 +6,8 @@
     -5 last tiered offset -1, without tiered storage
     >= 0           the first record whose timestamp is not less
 
-A new leader whose high watermark is still below the start of its own reign does not say where the end is: it may be
-behind what a consumer has read already (KIP-207).  A question by time is answered if the record found is committed.
+A new leader does not report the end while its high watermark is below the start of its leader epoch.  That end could be
+lower than what a consumer has read already (KIP-207).  A search by time is answered if the record found is committed.
 
 Source: Kafka `ReplicaManager.fetchOffset`, `Partition.fetchOffsetForTimestamp`; KIP-79, KIP-207, KIP-734.
 """
@@ -38,7 +38,7 @@ OFFSET_NOT_AVAILABLE_SINCE = 5
 def list_offsets(
     broker: Broker, request: ListOffsetsRequest, context: RequestContext, reply: Callable[[ListOffsetsResponse], None]
 ) -> None:
-    """An offset for each partition asked for; one asked for twice is refused, in one row."""
+    """Answer with an offset for each partition.  A partition that is named twice gets one INVALID_REQUEST."""
     asked_for = Counter((topic.name, asked.partition_index) for topic in request.topics for asked in topic.partitions)
     topics: dict[str, list[Answer]] = {}
     for topic in request.topics:
@@ -63,7 +63,7 @@ def answer(index: int, error: ErrorCode, timestamp: int = -1, offset: int = -1, 
 def offset_for(
     broker: Broker, topic: str, asked: ListOffsetsRequest.Topic.Partition, request: ListOffsetsRequest, version: int
 ) -> Answer:
-    """Raises KafkaError."""
+    """Return the answer for one partition.  Raises KafkaError."""
     if asked.timestamp < LOWEST_OF_VERSION.get(version, EARLIEST):
         raise KafkaError(ErrorCode.UNSUPPORTED_VERSION)
     partition = broker.partition_named(topic, asked.partition_index)
@@ -102,7 +102,7 @@ def check_end_known(partition: Partition, request: ListOffsetsRequest, version: 
 
 
 def visible_end(partition: Partition, request: ListOffsetsRequest) -> int:
-    """Up to where this one may see."""
+    """Return the offset up to which the sender of `request` may read."""
     if request.replica_id != CONSUMER:
         return partition.log.log_end_offset
     if request.isolation_level == READ_COMMITTED:

@@ -2,8 +2,8 @@
 
     kafka-log-dirs --describe, and the sizes of topics in user interfaces
 
-A folder that can no longer be read is named with KAFKA_STORAGE_ERROR and holds nothing.  Replicas never move from one folder
-to another here, so none is a future one.  How much room a disk has is left open (-1).
+A folder that can no longer be read is listed with KAFKA_STORAGE_ERROR and no partitions.  Replicas never move between
+folders here, so there are no "future" replicas.  The size and free space of a disk are reported as unknown (-1).
 
 Source: KIP-113, KIP-827; Kafka `ReplicaManager.describeLogDirs`.
 """
@@ -40,7 +40,7 @@ def describe_log_dirs(
 
 
 def describe(folder: DataFolder, wanted: set[tuple[str, int]] | None) -> LogDir:
-    """One folder, with those of its partitions that are `wanted`."""
+    """Describe one folder, with those of its partitions that are `wanted`."""
     if not folder.online:
         return LogDir(error_code=ErrorCode.KAFKA_STORAGE_ERROR, log_dir=folder.path, topics=[])
     held = sorted(partition for partition in folder.logs if wanted is None or partition in wanted)

@@ -1,7 +1,7 @@
-"""Metadata: which brokers there are, and who leads what.  Every client's first question after ApiVersions.
+"""Metadata: the brokers, and the leader of each partition.  It is every client's first request after ApiVersions.
 
-The answer is this broker's copy of the metadata log, a moment behind the controller's.  A client that finds an old leader
-there is told NOT_LEADER_OR_FOLLOWER by it, and asks again.
+The answer comes from this broker's image, which is a moment behind the controller's.  If it names an old leader, the
+client gets NOT_LEADER_OR_FOLLOWER from that broker, and asks again.
 
 `controller_id` names a live broker, not the controller: admin calls go to any broker, which forwards them (KIP-590).
 
@@ -32,17 +32,18 @@ Partition = MetadataResponse.Topic.Partition
 NOT_ASKED = -(2**31)
 LISTENER_NOT_FOUND_SINCE = 6
 BY_ID_SINCE = 12
-"""Versions 10 and 11 have the field, but their servers could not answer it."""
+"""Versions 10 and 11 have the field for a topic id, but Kafka does not support it in them."""
 TOPIC_OPERATIONS = 0b1101_1111_1000
-"""READ WRITE CREATE DELETE ALTER DESCRIBE DESCRIBE_CONFIGS ALTER_CONFIGS: everything, while nobody is refused."""
+"""READ WRITE CREATE DELETE ALTER DESCRIBE DESCRIBE_CONFIGS ALTER_CONFIGS: all are allowed, because there are no ACLs."""
 CLUSTER_OPERATIONS = 0b1_1111_1010_0000
 
 
 def metadata(
     broker: Broker, request: MetadataRequest, context: RequestContext, reply: Callable[[MetadataResponse], None]
 ) -> None:
-    """Brokers, and the topics asked for: null means all (version 0: an empty list does)."""
+    """Answer with the brokers and the requested topics."""
     image = broker.image
+    # List the brokers that the client can reach through its listener.
     response = MetadataResponse(
         brokers=[
             MetadataResponse.Broker(node_id=each.id, host=endpoint.host, port=endpoint.port, rack=each.rack)
@@ -58,10 +59,12 @@ def metadata(
     )
     operations = TOPIC_OPERATIONS if request.include_topic_authorized_operations else NOT_ASKED
     asked = request.topics
+    # Null asks for all topics.  In version 0, an empty list does.
     if asked is None or (context.api_version == 0 and not asked):
         response.topics = [describe(image, topic, context, operations) for topic in image.topics.values()]
         reply(response)
         return
+    # The refusal of a whole request lists no brokers, as in Kafka.
     if (refused := ill_asked(asked, context.api_version)) is not None:
         reply(
             MetadataResponse(
@@ -74,6 +77,7 @@ def metadata(
             )
         )
         return
+    # Describe each topic, and start to create the missing ones if that is allowed.
     missing: list[str] = []
     for each in asked_once(asked):
         by_id = each.topic_id != ZERO_UUID
@@ -97,7 +101,7 @@ def metadata(
 
 
 def ill_asked(asked: list[MetadataRequest.Topic], version: int) -> ErrorCode | None:
-    """The error of a whole request in which ids and names do not go together: as Kafka, without brokers in the answer."""
+    """Return the error for a request whose topic ids and names are not valid in `version`, or None."""
     if version < BY_ID_SINCE:
         mixed = any(each.name is None or each.topic_id != ZERO_UUID for each in asked)
         return ErrorCode.INVALID_REQUEST if mixed else None
@@ -106,13 +110,13 @@ def ill_asked(asked: list[MetadataRequest.Topic], version: int) -> ErrorCode | N
 
 
 def asked_once(asked: list[MetadataRequest.Topic]) -> list[MetadataRequest.Topic]:
-    """Each topic once; where one is asked by id, those by name are not looked at."""
+    """Return the topics without duplicates.  If any is requested by id, those requested by name are ignored."""
     by_id = {each.topic_id: each for each in asked if each.topic_id != ZERO_UUID}
     return list(by_id.values()) or list({each.name: each for each in asked}.values())
 
 
 def absent(name: str | None, error: ErrorCode, topic_id: bytes = ZERO_UUID) -> Topic:
-    """A topic that was asked for and is not there."""
+    """Return the answer for a topic that cannot be described because of `error`."""
     return Topic(
         error_code=error,
         name=name,

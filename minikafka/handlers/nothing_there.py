@@ -1,12 +1,12 @@
-"""Questions about rights, logins, quotas and reassignments: there are none, and this is how Kafka says so.
+"""Requests about ACLs, logins, quotas and reassignments.  minikafka has none of these, and says so as Kafka would.
 
     DescribeAcls                     SECURITY_DISABLED: no authorizer
     DescribeUserScramCredentials     no user has any
     DescribeClientQuotas             no client has any
     ListPartitionReassignments       no replica is being moved
 
-Tools and user interfaces ask for these beside what they were started for, and give up at an API that is not offered.  An
-Apache Kafka without an authorizer, and on which nobody has set a quota, answers the same.
+Tools and user interfaces send these requests along with others, and give up if an API is not offered.  An Apache Kafka
+without an authorizer and without quotas gives the same answers.
 
 Source: Kafka `AclApis`, `KafkaApis`, `ReplicationControlManager.listPartitionReassignments`.
 """
@@ -51,7 +51,7 @@ def describe_acls(
 def create_acls(
     broker: Broker, request: CreateAclsRequest, context: RequestContext, reply: Callable[[CreateAclsResponse], None]
 ) -> None:
-    """Refuse each right with SECURITY_DISABLED, since nobody would check it."""
+    """Refuse each ACL with SECURITY_DISABLED, since nothing would enforce it."""
     refused = CreateAclsResponse.Result(error_code=ErrorCode.SECURITY_DISABLED, error_message=f"{NO_AUTHORIZER}.")
     reply(CreateAclsResponse(results=[refused] * len(request.creations)))
 

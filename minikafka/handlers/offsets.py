@@ -1,7 +1,7 @@
 """Offsets of groups: commit, fetch, delete, at the group's coordinator.
 
-OffsetFetch asks for one group before version 8 and for several since; the coordinator answers group by group, and what is
-older is put together from that.
+OffsetFetch asks for one group before version 8, and for several since.  The coordinator answers for one group at a
+time, in the newer form.  Older requests and responses are converted here.
 
 Source: Kafka `KafkaApis` (`handleOffsetCommitRequest`, `handleOffsetFetchRequest`, `handleOffsetDeleteRequest`).
 """
@@ -35,14 +35,14 @@ FetchedGroup = OffsetFetchResponse.Group
 
 
 def exists_in(broker: Broker) -> Callable[[str, int], bool]:
-    """Whether the cluster has a partition."""
+    """Return a function that checks whether the cluster has the partition (topic, index)."""
     return lambda topic, index: broker.registration_named(topic, index) is not None
 
 
 def offset_commit(
     broker: Broker, request: OffsetCommitRequest, context: RequestContext, reply: Callable[[OffsetCommitResponse], None]
 ) -> None:
-    """Answered when the offsets are committed."""
+    """Store the offsets of a group.  Answer when their records are committed."""
     try:
         held = coordinator_of(broker, request.group_id, may_be_empty=True)
     except KafkaError as error:
@@ -55,7 +55,7 @@ def offset_commit(
 def offset_fetch(
     broker: Broker, request: OffsetFetchRequest, context: RequestContext, reply: Callable[[OffsetFetchResponse], None]
 ) -> None:
-    """At once; with `require_stable` when all that was asked for before is committed."""
+    """Answer with the committed offsets of groups.  With `require_stable`, wait for earlier commits first."""
     version = context.api_version
     several = version >= SEVERAL_GROUPS_SINCE
     asked = request.groups if several else [as_group(request)]
@@ -83,7 +83,7 @@ def offset_fetch(
 
 
 def as_group(request: OffsetFetchRequest) -> AskedGroup:
-    """What older versions ask, as versions since 8 do."""
+    """Convert a request older than version 8 to one group of a newer request."""
     topics = None
     if request.topics is not None:
         topics = [
@@ -93,7 +93,7 @@ def as_group(request: OffsetFetchRequest) -> AskedGroup:
 
 
 def as_single(group: FetchedGroup, asked: AskedGroup, version: int) -> OffsetFetchResponse:
-    """The answer as older versions want it; version 1 has its errors in the partitions."""
+    """Convert a group's answer to a response older than version 8.  Version 1 has its errors in the partitions."""
     Topic = OffsetFetchResponse.Topic
     error_code = group.error_code
     if version < GROUP_ERROR_SINCE and error_code != ErrorCode.NONE:
@@ -133,7 +133,7 @@ def as_single(group: FetchedGroup, asked: AskedGroup, version: int) -> OffsetFet
 def offset_delete(
     broker: Broker, request: OffsetDeleteRequest, context: RequestContext, reply: Callable[[OffsetDeleteResponse], None]
 ) -> None:
-    """Answered when it is committed."""
+    """Delete offsets of a group.  Answer when the deletion is committed."""
     try:
         held = coordinator_of(broker, request.group_id)
     except KafkaError as error:

@@ -89,7 +89,7 @@ def produce(
     verification = Verification(broker, request.transactional_id, producers.pop(), list(batches), add, verified)
     verification.begin()
     if not verification.done:
-        context.hold_connection()  # or the next batch of the producer could overtake this one
+        context.hold_connection()  # otherwise the next batch of the producer could overtake this one
 
 
 def transactional_batches(broker: Broker, request: ProduceRequest, version: int) -> dict[Partition, Batch]:
@@ -143,7 +143,7 @@ def append_all(
         """Answer, now that the outcome of each partition is known."""
         assert waiting is not None
         if waiting.any_failed:
-            tell_leaders(broker, response, context.listener)
+            add_current_leaders(broker, response, context.listener)
         reply(response)
 
     # Append, and note which partitions must wait for their replicas.
@@ -161,6 +161,7 @@ def append_all(
         for asked in parts:
             partition = broker.partitions.get((topic_id, asked.index))  # type: ignore[arg-type]
             records = asked.records or b""
+            # Check the batch and append it.  A refusal affects only this partition.
             try:
                 if partition is None or acks not in ACKS or (name in INTERNAL and context.client_id != ADMIN_CLIENT):
                     raise refusal(broker, topic_id, name, asked.index, acks)
@@ -177,6 +178,7 @@ def append_all(
                 log_start_offset = partition.log.log_start_offset if partition and tells_log_start(error) else -1
                 answers.append(failed(asked.index, error, log_start_offset))
                 continue
+            # The batch is written.  Prepare its answer, which may have to wait for the high watermark.
             base_offset, last_offset, append_time_ms, log_start_offset, _, count = appended
             broker.records_in += count
             answer = Answer(
@@ -197,10 +199,10 @@ def append_all(
     # Answer now, later or never, as `acks` says.
     response = ProduceResponse(responses=topics)
     if any_failed:
-        tell_leaders(broker, response, context.listener)
+        add_current_leaders(broker, response, context.listener)
     if acks == NONE:
         if any_failed:
-            context.disconnect("a produce with acks=0 failed")  # the only way to tell: the client asks for metadata
+            context.disconnect("a produce with acks=0 failed")  # the client notices this, and asks for metadata
         reply(None)
     elif waiting is not None:
         waiting.begin(now_ms, request.timeout_ms)
@@ -209,7 +211,7 @@ def append_all(
 
 
 def named_once(topics: list[Asked]) -> Iterable[tuple[Asked, Iterable[Asked.Partition]]]:
-    """Each topic with its partitions.  One that is named twice is written once, with what was said last: as in Kafka."""
+    """Return each topic with its partitions.  If a partition occurs twice, its last records count, as in Kafka."""
     if len(topics) == 1 and len(topics[0].partition_data) == 1:
         return ((topics[0], topics[0].partition_data),)
     once: dict[tuple[str, bytes], tuple[Asked, dict[int, Asked.Partition]]] = {}
@@ -221,7 +223,7 @@ def named_once(topics: list[Asked]) -> Iterable[tuple[Asked, Iterable[Asked.Part
 
 
 def refusal(broker: Broker, topic_id: bytes | None, topic: str, index: int, acks: int) -> KafkaError:
-    """Why nothing can be appended there."""
+    """Return the error for a produce that cannot be passed to its partition."""
     why = KafkaError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
     if topic_id is None:
         return KafkaError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
@@ -249,7 +251,7 @@ def first_reason(refused: KafkaError, records: Buffer, version: int) -> KafkaErr
 
 
 def failed(index: int, error: KafkaError, log_start_offset: int) -> Answer:
-    """The answer that carries an error."""
+    """Return a partition's answer that carries `error`."""
     answer = Answer(index=index, error_code=error.code, base_offset=-1, log_start_offset=log_start_offset)
     answer.error_message = text_for_client(error)
     if isinstance(error, RecordsRefused):
@@ -259,7 +261,7 @@ def failed(index: int, error: KafkaError, log_start_offset: int) -> Answer:
     return answer
 
 
-def tell_leaders(broker: Broker, response: ProduceResponse, listener: str) -> None:
+def add_current_leaders(broker: Broker, response: ProduceResponse, listener: str) -> None:
     """Name the leader in each answer that says NOT_LEADER_OR_FOLLOWER, and its address.  This saves the client a Metadata
     request (KIP-951)."""
     leaders = dict[int, None]()
@@ -276,6 +278,9 @@ def tell_leaders(broker: Broker, response: ProduceResponse, listener: str) -> No
         ProduceResponse.NodeEndpoint(node_id=each.node_id, host=each.host, port=each.port, rack=each.rack)
         for each in broker.endpoints(leaders, listener)
     ]
+
+
+tell_leaders = add_current_leaders  # the former name
 
 
 def outcome(answer: Answer, error: ErrorCode) -> None:

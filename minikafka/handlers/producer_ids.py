@@ -1,9 +1,9 @@
-"""InitProducerId: a number for a producer, unlike any other in the cluster, ever.
+"""InitProducerId: gives a producer an id that the cluster has never used before.
 
-The controller gives brokers blocks of a thousand; a broker counts through its block and asks for the next before the last
-number is gone.  A number lost in a crash is just not used.
+The controller gives brokers blocks of a thousand ids.  A broker counts through its block, and asks for the next block
+before it runs out.  Ids that are lost in a crash are never used.
 
-A producer with a transactional id gets its number from its coordinator (transactions.py).
+A producer with a transactional id gets its producer id from its coordinator (transactions.py).
 
 Source: KIP-98, KIP-730; Kafka `RPCProducerIdManager`.
 """
@@ -24,13 +24,13 @@ if TYPE_CHECKING:
     from minikafka.server import RequestContext
 
 FETCH_AHEAD = 0.9
-"""The part of a block after which the next is asked for."""
+"""The next block is requested when this fraction of the current block is used."""
 ANSWER_S = 5.0
-NONE = -1  # what a producer without an id says of id and epoch
+NONE = -1  # the id and the epoch of a producer that has none yet
 
 
 class ProducerIds:
-    """The block of one broker, and the next one when there is need."""
+    """The block of ids that one broker is using, and the next block once it has been fetched."""
 
     def __init__(self, broker: Broker) -> None:
         self.broker = broker
@@ -40,7 +40,7 @@ class ProducerIds:
         self._asking = False
 
     def take(self) -> int | None:
-        """A fresh id; None while the first block is on its way."""
+        """Return an unused id, or None while the broker waits for a block."""
         if self._next >= self._end and self._ahead is not None:
             self._use(self._ahead)
             self._ahead = None
@@ -58,7 +58,7 @@ class ProducerIds:
         self._ask_at = start + int(length * FETCH_AHEAD)
 
     def prefetch(self) -> None:
-        """Have a block at hand soon."""
+        """Start to ask the controller for a block, unless a request is already pending."""
         if not self._asking:
             self._asking = True
             self.broker.background.start(self._ask(), "producer ids")
@@ -82,7 +82,11 @@ def init_producer_id(
     context: RequestContext,
     reply: Callable[[InitProducerIdResponse], None],
 ) -> None:
-    """A new id with epoch 0; 14, which clients repeat, while the block is fetched.  An id without its epoch is no id."""
+    """Answer with a new producer id and epoch 0.
+
+    While the broker waits for a block, the answer is COORDINATOR_LOAD_IN_PROGRESS, and the client retries.  A request
+    that has only one of id and epoch gets INVALID_REQUEST.
+    """
     if (request.producer_id == NONE) != (request.producer_epoch == NONE):
         reply(InitProducerIdResponse(error_code=ErrorCode.INVALID_REQUEST, producer_epoch=NONE))
         return

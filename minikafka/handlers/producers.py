@@ -41,7 +41,7 @@ def describe_producers(
 
 
 def describe(broker: Broker, topic: str, index: int) -> Partition:
-    """One partition, or why it cannot be described."""
+    """Return the producers of one partition, or the error that says why they cannot be described."""
     try:
         check_name(topic)
         partition = broker.partition_named(topic, index)

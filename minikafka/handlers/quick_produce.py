@@ -1,13 +1,13 @@
-"""The produce that nearly all are, without objects: one topic, one partition, no transaction, committed at once.
+"""The fast path for the usual produce: one topic, one partition, no transaction, and no wait for replicas.
 
     | null id | acks | timeout | 1 topic | name | 1 partition | index | records ... | no tags, three times |
 
-A batch of a single record costs a broker in Python as much as one of a thousand, and half of that cost are the objects
-between its bytes and its log: request, topic, partition, and the same again for the answer.  Here the few numbers that
-matter are read from where they stand, and the answer is put together around four of its own.
+In Python, a batch of one record costs the broker as much as a batch of a thousand.  Half of that cost goes into message
+objects: request, topic, partition, and the same again for the answer.  This path creates none of them.  It reads a few
+numbers straight from the frame, and packs four numbers into a fixed answer.  That saves two fifths of the time.
 
-What is unusual in any way is left to produce.py, which does all of it by the declared messages: several partitions, errors,
-records that wait for replicas.  A test compares the two byte by byte.  Such a request takes two fifths less time so.
+Everything else is left to produce.py, which uses the declared messages: several partitions, errors, and records that
+wait for replicas.  A test compares the answers of both paths byte by byte.
 """
 
 from __future__ import annotations
@@ -26,26 +26,26 @@ if TYPE_CHECKING:
     from minikafka.replication.partition import Partition
 
 VERSIONS = (9, 10, 11, 12, 13)
-"""Of Produce: compact layout, topics by name or, in the last, by id."""
+"""The versions of Produce with the compact layout.  The last one names topics by id."""
 WITH_TOPIC_IDS = 13
 TOPIC_ID_BYTES = 16
 HEAD = Struct(">bhibB")  # null transactional id, acks, timeout, one topic, length of its name + 1
 PART = Struct(">Bi")  # one partition, its index
-ONE = 2  # how compact arrays say that they hold one: the count + 1
+ONE = 2  # the length field of a compact array with one element: the count + 1
 NO_TAGS = b"\0\0\0"  # of the partition, of the topic, of the request
 
 BEFORE_NAME = Struct(">iixB")  # size, correlation id, no tags, one topic
 OUTCOME = Struct(">Bihqqq")  # one partition: index, no error, base offset, append time, log start
 AFTER = b"\x01\x00\x00\x00\x00\x00\x00\x00\x00"  # no record errors, no message, no tags twice, no throttling, no tags
-FIXED = 6 + OUTCOME.size + len(AFTER)  # of the answer, without the name
+FIXED = 6 + OUTCOME.size + len(AFTER)  # the size of the answer without the topic's name
 
 
 def quick_produce(
     broker: Broker, frame: bytes | bytearray, position: int, correlation_id: int, version: int = 9
 ) -> bytes | None:
-    """The whole answer to the Produce whose body begins at `position`; None when it is not one for here.
+    """Handle the Produce whose body begins at `position`.  Return the encoded answer, or None for the general path.
 
-    None after an append would append twice, so what may still fail is asked before.
+    All checks come before the append.  If None were returned after it, the batch would be appended twice.
     """
     by_id = version >= WITH_TOPIC_IDS
     try:
@@ -57,6 +57,7 @@ def quick_produce(
     except (StructError, IndexError):
         return None
     end = begin + size - 1
+    # The usual shape has no transactional id, one topic, one partition, a one-byte name length, and no tags.
     if no_id or topics != ONE or partitions != ONE or not (by_id or 1 < name_length < 128) or frame[end:] != NO_TAGS:
         return None
     records = memoryview(frame)[begin:end]
@@ -64,6 +65,7 @@ def quick_produce(
         return None
     topic = frame[start:end_of_topic]
     partition = find_by_id(broker, bytes(topic), index) if by_id else find(broker, topic[1:], index)
+    # The answer must be ready right after the append: acks=1, or acks=all with nothing to wait for.
     if partition is None or (acks != 1 and (acks != -1 or not commits_at_once(partition))):
         return None
     try:
@@ -71,7 +73,7 @@ def quick_produce(
             records, acks, broker.now_ms(), broker.wall_ms()
         )
     except KafkaError:
-        return None  # nothing was written: the long way finds the same error, and tells it in full
+        return None  # nothing was written: the general path finds the same error, and reports it in full
     broker.records_in += count
     if partition.flush_asked:
         broker.flush_soon(partition)
@@ -81,7 +83,7 @@ def quick_produce(
 
 
 def find(broker: Broker, name: bytes | bytearray, index: int) -> Partition | None:
-    """The partition, when clients may write to it and it is here."""
+    """Return a partition of the topic with this name, if it is here and clients may write to it."""
     try:
         topic = name.decode("ascii")
     except UnicodeDecodeError:
@@ -99,5 +101,5 @@ def find_by_id(broker: Broker, topic_id: bytes, index: int) -> Partition | None:
 
 
 def commits_at_once(partition: Partition) -> bool:
-    """Whether an append is committed when it returns: nobody copies it, and no fsync is waited for."""
+    """Return whether an append is committed immediately, because it waits for no follower and no fsync."""
     return not partition.followers and not partition.flush_counts and not partition.under_min_isr

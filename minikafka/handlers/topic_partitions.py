@@ -1,11 +1,11 @@
-"""DescribeTopicPartitions: topics in pages, for clusters whose metadata fit no single answer.
+"""DescribeTopicPartitions: topics in pages, for clusters whose metadata does not fit into one answer.
 
     topics a (2 partitions) and b (3), at most 4 in a page
     -> a-0 a-1 b-0 b-1, next: b from 2
     -> b-2, no next
 
-Topics come in the order of their names, as the next page begins at a name.  Java's admin client describes topics so, and with
-them who may still lead a partition although it is not in sync (KIP-966), which Metadata does not tell.
+Topics are sorted by name, because the next page begins at a name.  Java's admin client describes topics with this API.
+Unlike Metadata, it also lists the replicas that may lead a partition although they are not in sync (KIP-966).
 
 Source: Kafka `DescribeTopicPartitionsRequestHandler`, `KRaftMetadataCache.describeTopicResponse`.
 """
@@ -39,6 +39,7 @@ def describe_topic_partitions(
 ) -> None:
     """Answer with the page that begins at the request's cursor."""
     image, cursor = broker.image, request.cursor
+    # Find the topics from the cursor on.  Refuse a cursor that points outside of the request.
     asked = {topic.name for topic in request.topics}
     begins = cursor.topic_name if cursor is not None else ""
     names = sorted(name for name in asked or image.topic_ids if name >= begins)
@@ -48,6 +49,7 @@ def describe_topic_partitions(
         ]
         reply(DescribeTopicPartitionsResponse(topics=refused))
         return
+    # Fill the page.  If it gets full, its cursor names the first partition that was left out.
     room = max(1, min(broker.settings.max_request_partition_size_limit, request.response_partition_limit))
     page = DescribeTopicPartitionsResponse(topics=[], next_cursor=None)
     for name in names:
@@ -77,7 +79,7 @@ def describe_topic_partitions(
 
 
 def described(image: MetadataImage, index: int, registration: Registration, listener: str) -> Topic.Partition:
-    """One partition as clients of `listener` see it, with the replicas that may lead it although they are not in sync."""
+    """Describe one partition for clients of `listener`, with the replicas that may lead although they are not in sync."""
     leader = image.brokers.get(registration.leader)
     error = ErrorCode.NONE
     if leader is None or leader.fenced:
@@ -98,7 +100,7 @@ def described(image: MetadataImage, index: int, registration: Registration, list
 
 
 def absent(name: str) -> Topic:
-    """A topic that was asked for and is not there: INVALID_TOPIC_EXCEPTION if none can have that name."""
+    """Return the answer for a topic that does not exist.  An illegal name gets INVALID_TOPIC_EXCEPTION."""
     error = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
     try:
         check_name(name)

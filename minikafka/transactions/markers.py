@@ -2,7 +2,7 @@
 
     coordinator (`Delivery`)  -- WriteTxnMarkers -->  leader (`write_marker`): append, wait for the high watermark
 
-A delivery repeats itself until every partition has its marker, whoever leads it by then.  A partition may so get the same
+A delivery repeats itself until every partition has its marker, even if the leaders change.  So a partition may get the same
 marker twice; the second one finds no open transaction and ends nothing.
 
 Source: KIP-98; Kafka `TransactionMarkerChannelManager`, `KafkaApis.handleWriteTxnMarkersRequest`.  Next: verification.py.

@@ -92,7 +92,7 @@ def end_with_new_epoch(
 
 
 def repeated(current: Transaction, commit: bool) -> Transaction:
-    """Return `current` if it has ended as a repeated EndTxn wants.  Raises INVALID_TXN_STATE otherwise."""
+    """Return `current` if it has the outcome that a repeated EndTxn asks for.  Raises INVALID_TXN_STATE otherwise."""
     if current.state is not (State.COMPLETE_COMMIT if commit else State.COMPLETE_ABORT):
         raise KafkaError(ErrorCode.INVALID_TXN_STATE)
     return current

@@ -115,7 +115,7 @@ class Transactions(CoordinatorLogs[TransactionLog]):
         self.request(transactional_id, rule, decided)
 
     def broker_left(self, node: int) -> None:
-        """Stop waiting for a broker that was fenced or restarted: others lead its partitions now."""
+        """Stop waiting for a broker that was fenced or unregistered: others lead its partitions now."""
         self.marker_links.drop(node)
         self.verification_links.drop(node)
 

@@ -27,7 +27,7 @@ from minikafka.records.coordinator import (
 from minikafka.records.record import Record
 
 NONE = -1
-"""Stands for a missing producer id, epoch or time."""
+"""The value of a missing producer id, epoch or time."""
 
 
 class State(IntEnum):
@@ -73,7 +73,7 @@ class Transaction(NamedTuple):
     previous_producer_id: int = NONE  # the id whose epochs were used up
     next_producer_id: int = NONE  # in a Prepare state: the id that follows, if the epochs are used up
     client_version: int = 0  # 2 if the end of the transaction has raised the epoch
-    predecessor: Identity = NOBODY  # who may not have heard of its new epoch yet; this is not kept in the log
+    predecessor: Identity = NOBODY  # the producer that may not know its new epoch yet; not kept in the log
 
     @property
     def next_producer(self) -> Identity:

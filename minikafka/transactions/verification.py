@@ -1,7 +1,7 @@
 """Verification: before a leader lets a batch open a transaction in a partition, it asks the coordinator.
 
 A batch that arrives after the marker of its transaction would open a transaction that the coordinator does not know.  No
-marker would ever end it, and consumers with read_committed would stop there for ever: a *hanging* transaction.
+marker would ever end it, and consumers with read_committed would stop there forever: a *hanging* transaction.
 
     leader                                    coordinator
     set a guard  -- AddPartitionsToTxn -->    first version: is the partition in the open transaction?
@@ -38,7 +38,7 @@ FOR_THE_PRODUCER = {
     ErrorCode.NOT_COORDINATOR: ErrorCode.COORDINATOR_NOT_AVAILABLE,
     ErrorCode.OPERATION_NOT_ATTEMPTED: ErrorCode.COORDINATOR_NOT_AVAILABLE,  # it has not heard of a new topic yet
 }
-"""What the coordinator answers, and what the leader makes of it."""
+"""The coordinator's errors that the leader replaces before it answers the producer."""
 
 
 @dataclass
