@@ -1,6 +1,6 @@
 """A Kafka broker and controller: Apache Kafka 4.1's protocol and files, leaders, followers and groups.
 
-The study tour is README.md beside this file; `server.py` is where the process begins.
+The study tour is README.md beside this file; `main.py` is where the process begins.
 """
 
 from mini_infra.moved import FormerNames
@@ -8,4 +8,4 @@ from mini_infra.moved import FormerNames
 FormerNames.install()
 
 KAFKA_VERSION = "4.1.1"
-"""The Apache Kafka whose protocol, errors, settings and file formats these are."""
+"""The version of Apache Kafka whose protocol, errors, settings and file formats minikafka follows."""

@@ -30,7 +30,7 @@ ADDRESS = re.compile(r"(?:\[([0-9a-fA-F:.%]*)\]|([^:\[\]\s]+)):(\d+)")
 PORT_MAX = 65535
 PLAINTEXT = "PLAINTEXT"
 EVERYWHERE = "0.0.0.0"
-"""Where a listener may listen, and where nobody can connect to."""
+"""The address of all interfaces.  A listener can bind to it, but other machines cannot connect to it."""
 THIS_MACHINE = frozenset({"localhost", "127.0.0.1", "::1"})
 
 
@@ -53,7 +53,7 @@ class Listener:
 
 
 def refused(settings: Any, name: str, value: str, reason: str) -> SettingError:
-    """The error for `value`, a part of the setting `name`, with the line that said it."""
+    """Return the error for `value`, which is a part of the setting `name`.  The error names the line that set it."""
     return SettingError(name, value, settings.where.get(name, ""), reason)
 
 
@@ -69,7 +69,7 @@ def parse_listener(settings: Any, text: str, setting: str) -> tuple[str, str, in
 
 
 def protocols_of(settings: Any) -> dict[str, str]:
-    """The security protocol of each listener, by its name.  Raises SettingError."""
+    """Return the security protocol of each listener, by its name.  Raises SettingError."""
     setting = "listener.security.protocol.map"
     found: dict[str, str] = {}
     for each in filter(None, map(str.strip, settings.listener_security_protocol_map.split(","))):
@@ -91,7 +91,7 @@ def protocols_of(settings: Any) -> dict[str, str]:
 def check_plain(settings: Any, protocols: dict[str, str], name: str, value: str) -> None:
     """Refuse the listener `name` with a SettingError unless it is in plain text, which is all that this broker speaks."""
     if name not in protocols:
-        reason = f"nobody says how this listener is protected: add {name}:PLAINTEXT to listener.security.protocol.map"
+        reason = f"this listener has no security protocol: add {name}:PLAINTEXT to listener.security.protocol.map"
         if "listener.security.protocol.map" not in settings.where:
             reason += ", which must then name every listener"
         raise refused(settings, "listeners", value, reason)
@@ -107,7 +107,7 @@ def check_plain(settings: Any, protocols: dict[str, str], name: str, value: str)
 
 
 def listeners_of(settings: Any) -> list[Listener]:
-    """The listeners of this node, for the roles that it has.  Raises SettingError."""
+    """Return the listeners of this node, for the roles that it has.  Raises SettingError."""
     protocols = protocols_of(settings)
     advertised = advertised_of(settings)
     found: list[Listener] = []
@@ -116,8 +116,8 @@ def listeners_of(settings: Any) -> list[Listener]:
         role = "controller" if name in settings.controller_listener_names else "broker"
         if role not in settings.process_roles:
             if "listeners" in settings.where:
-                raise refused(settings, "listeners", each, f"this node is no {role} (process.roles)")
-            continue  # the default names both
+                raise refused(settings, "listeners", each, f"this node is not a {role} (process.roles)")
+            continue  # the default has a listener for each role
         check_plain(settings, protocols, name, each)
         if any(other.name == name for other in found):
             raise refused(settings, "listeners", each, "each listener needs a name of its own")
@@ -134,7 +134,7 @@ def listeners_of(settings: Any) -> list[Listener]:
 
 
 def advertised_of(settings: Any) -> dict[str, tuple[str, int]]:
-    """The host and port of each listener that `advertised.listeners` names.  Raises SettingError."""
+    """Return the host and port of each listener that `advertised.listeners` names.  Raises SettingError."""
     setting = "advertised.listeners"
     found: dict[str, tuple[str, int]] = {}
     for each in settings.advertised_listeners:
@@ -146,7 +146,7 @@ def advertised_of(settings: Any) -> dict[str, tuple[str, int]]:
 
 
 def name_this_machine(settings: Any, host_name: Callable[[], str]) -> None:
-    """Advertise `host_name()` for what listens everywhere and is advertised under no name: others must find it."""
+    """Advertise `host_name()` for each broker listener that has no host to advertise, so that others can find it."""
     told = advertised_of(settings)
     nameless = [
         (listener.name, listener.advertised_port)
@@ -164,11 +164,11 @@ def bracketed(host: str) -> str:
     return f"[{host}]" if ":" in host else host
 
 
-# -- what the start looks at -----------------------------------------------------------------------------------------------
+# -- checks at the start ---------------------------------------------------------------------------------------------------
 
 
 def check_addresses(settings: Any) -> None:
-    """Raises SettingError if clients, brokers or controllers would not find each other by these settings."""
+    """Raise SettingError if clients, brokers or controllers would not find each other with these settings."""
     listeners = listeners_of(settings)
     check_ports(settings, listeners)
     check_names(settings, listeners)
@@ -180,7 +180,7 @@ def check_addresses(settings: Any) -> None:
 
 
 def check_names(settings: Any, listeners: list[Listener]) -> None:
-    """Raises SettingError if a setting names a listener that is not there."""
+    """Raise SettingError if a setting names a listener that does not exist."""
     names = {listener.name for listener in listeners}
     if "controller" in settings.process_roles:
         name_each(settings, "controller.listener.names", settings.controller_listener_names, names)
@@ -195,7 +195,7 @@ def name_each(settings: Any, setting: str, named: Iterable[str], names: set[str]
 
 
 def check_ports(settings: Any, listeners: list[Listener]) -> None:
-    """Raises SettingError for two listeners on one port, unless one has an address of IPv4 and the other of IPv6."""
+    """Raise SettingError for two listeners on one port, unless one uses IPv4 and the other IPv6."""
     for one, other in combinations(listeners, 2):
         if one.port == other.port != 0 and {ip_version(one.host), ip_version(other.host)} != {4, 6}:
             reason = f"{one.name} and {other.name} would listen on the same port: give each its own"
@@ -203,7 +203,7 @@ def check_ports(settings: Any, listeners: list[Listener]) -> None:
 
 
 def ip_version(host: str) -> int:
-    """4 or 6; 0 for a name."""
+    """Return 4 or 6 for an IP address, and 0 for a host name."""
     try:
         return ip_address(host).version
     except ValueError:
@@ -211,7 +211,7 @@ def ip_version(host: str) -> int:
 
 
 def check_advertised(settings: Any, listeners: list[Listener]) -> None:
-    """Raises SettingError if clients would be told of nothing, or of an address that leads nowhere."""
+    """Raise SettingError if clients would get no address, or an address that leads nowhere."""
     setting = "advertised.listeners"
     names = [listener.name for listener in listeners if listener.role == "broker"]
     for name, (host, port) in advertised_of(settings).items():
@@ -234,7 +234,7 @@ def check_advertised(settings: Any, listeners: list[Listener]) -> None:
 
 
 def inter_broker_listener(settings: Any, listeners: list[Listener]) -> str:
-    """The name of the listener through which brokers talk among themselves.  Raises SettingError."""
+    """Return the name of the listener through which brokers talk among themselves.  Raises SettingError."""
     setting = "inter.broker.listener.name"
     names = [listener.name for listener in listeners if listener.role == "broker" and listener.advertised]
     if setting not in settings.where:
@@ -255,9 +255,10 @@ def inter_broker_listener(settings: Any, listeners: list[Listener]) -> str:
 
 
 def voters_of(settings: Any) -> dict[int, tuple[str, int]]:
-    """id -> (host, port) of the controllers.  A node that is both, and is told nothing, is the only one.
+    """Return (host, port) of each controller, by its id.  If no voters are set, a controller is the only voter.
 
-    A mere broker needs no more than where to ask: controller.quorum.bootstrap.servers have ids below zero, as in Kafka.
+    A node that is only a broker may use controller.quorum.bootstrap.servers instead.  These get negative ids, as in
+    Kafka.
     """
     setting = "controller.quorum.voters"
     voters = {}
@@ -276,24 +277,24 @@ def voters_of(settings: Any) -> dict[int, tuple[str, int]]:
         check_alone(settings, own)
         voters[me] = (own.advertised_host, own.advertised_port)
     elif is_controller and me not in voters:
-        raise refused(settings, setting, settings.text(setting), f"node {me} is a controller, and not in it")
+        raise refused(settings, setting, settings.text(setting), f"node {me} is a controller, but is not listed")
     elif not is_controller and me in voters:
         raise refused(
-            settings, setting, settings.text(setting), f"node {me} is no controller (process.roles), but in it"
+            settings, setting, settings.text(setting), f"node {me} is listed, but is not a controller (process.roles)"
         )
     return voters
 
 
 def bootstrap_of(settings: Any) -> list[tuple[str, int]]:
-    """Host and port of each of controller.quorum.bootstrap.servers.  Raises SettingError."""
+    """Return the host and port of each of controller.quorum.bootstrap.servers.  Raises SettingError."""
     setting = "controller.quorum.bootstrap.servers"
     return [parse_address(each, setting, settings) for each in settings.controller_quorum_bootstrap_servers]
 
 
 def check_alone(settings: Any, own: Listener) -> None:
-    """Raises SettingError if controller.quorum.bootstrap.servers names others than this controller.
+    """Raise SettingError if controller.quorum.bootstrap.servers names any controller but this one.
 
-    Each of several controllers that knew no voters would found a cluster of its own.
+    Without a list of voters, each of these controllers would start a cluster of its own.
     """
     own_hosts = {host for host, _ in advertised_of(settings).values()} | {own.host, own.advertised_host} | THIS_MACHINE
     for host, port in bootstrap_of(settings):
@@ -305,7 +306,7 @@ def check_alone(settings: Any, own: Listener) -> None:
 
 
 def parse_address(text: str, setting: str, settings: Any = None) -> tuple[str, int]:
-    """`host:port`.  Raises SettingError, with the line of `settings` that said it."""
+    """Split `host:port` into its parts.  Raises SettingError, which names the line of `settings` that set it."""
     match = ADDRESS.fullmatch(text)
     if match is None or int(match[3]) > PORT_MAX:
         raise SettingError(setting, text, settings.where.get(setting, "") if settings else "", "expected host:port")

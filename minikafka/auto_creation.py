@@ -33,7 +33,7 @@ Topic = CreateTopicsRequest.Topic
 
 
 class AutoCreation:
-    """Has the controller create topics on behalf of `broker`."""
+    """Asks the controller to create topics on behalf of `broker`."""
 
     def __init__(self, broker: Broker) -> None:
         self.broker = broker
@@ -61,9 +61,9 @@ class AutoCreation:
             response = await self.broker.admin.call(request, timeout_ms / 1000)
             for made in response.topics:
                 if made.error_code not in (ErrorCode.NONE, ErrorCode.TOPIC_ALREADY_EXISTS):
-                    logger.warning("Topic %s cannot be made: %s", made.name, made.error_message)
+                    logger.warning("Topic %s cannot be created: %s", made.name, made.error_message)
         except ControllerUnavailable as error:
-            logger.warning("Topics %s cannot be made: %s", ", ".join(names), error)
+            logger.warning("Topics %s cannot be created: %s", ", ".join(names), error)
         finally:
             for name in names:
                 self._under_way.pop(name, None)

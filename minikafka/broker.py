@@ -1,14 +1,14 @@
-"""A broker: what it holds, and how the metadata log moves it.
+"""A broker: the replicas that it holds, and how the metadata log changes their roles.
 
     metadata log -> image -> for every partition that changed and is ours:
-                                lead it     epoch written down, followers forgotten, produces taken
+                                lead it     record the epoch, reset the followers, accept produces
                                 follow it   copy from the leader
-                                drop it     waiting requests told, files renamed and deleted late
+                                drop it     fail waiting requests, rename the files and delete them later
                     then the coordinators whose partitions moved, then settings
 
-Nothing else moves a broker: it leads when the log says so, though its own controller may have decided it a moment ago,
-and it goes on leading, cut off from everyone, until it reads otherwise.  That costs nothing: a leader without its
-followers cannot raise the high watermark, so what it takes with acks=all is not acknowledged.
+Only the metadata log changes a role.  A broker leads when the log says so, even if the controller in its own process
+decided it earlier.  A broker that is cut off goes on leading until it reads otherwise.  That is safe: a leader without
+its followers cannot raise the high watermark, so it acknowledges no record with acks=all.
 
 What the handlers ask of a broker is here too: find a partition, read the clock, make a request wait.
 
@@ -69,7 +69,7 @@ class Broker:
     """Broker `me` of a cluster.
 
     folders      its data on disk
-    admin        questions to the controller on behalf of clients
+    admin        the channel for requests to the controller on behalf of clients
     inter_broker name of the listener that brokers use among themselves
     dial         id -> address to dial instead of the one advertised
     """
@@ -98,16 +98,19 @@ class Broker:
         self.dial = dial
         self.background = background
         self.loop = asyncio.get_running_loop()
+        # The metadata, and the replicas that it assigns to this broker.
         self.image = MetadataImage()
         self.partitions: dict[Key, Partition] = {}
         self.offline: dict[Key, None] = {}
-        """Replicas of ours in a folder that could not be read; the others of a folder that failed since are partitions."""
+        """Our replicas whose logs could not be opened.  A replica whose folder failed later stays in `partitions`."""
         self.admin = channel()
         self.flush_counts = settings.log_flush_interval_messages == 1
+        # Fetch sessions and waiting requests.
         self.sessions = Sessions(random, settings.max_incremental_fetch_session_cache_slots)
         self.deadlines = Deadlines(self._wake_at)
         self._wake: asyncio.TimerHandle | None = None
         self._wake_ms = 0
+        # Replication: a leader proposes in-sync sets, and a follower fetches.
         self.isr_changes = IsrChanges(me, channel(), lambda: lifecycle.epoch, self.now_ms)
         self.fetchers = Fetchers(
             me,
@@ -129,6 +132,7 @@ class Broker:
             flush=self.flush_then,
             flush_counts=self.flush_counts,
         )
+        # Coordinators, and the other state that handlers use.
         self.coordination: Coordination | None = None
         self.transactions = Transactions(self)
         self._moved = asyncio.Event()  # metadata was applied
@@ -140,11 +144,11 @@ class Broker:
     # -- time -------------------------------------------------------------------------------------------------------
 
     def now_ms(self) -> int:
-        """Milliseconds that never go back: for waiting and lagging, never for records."""
+        """Return the monotonic time in milliseconds.  It measures waits and lag, and never goes into records."""
         return int(self.loop.time() * 1000)
 
     def wall_ms(self) -> int:
-        """Milliseconds since 1970: what records carry."""
+        """Return the milliseconds since 1970, for the timestamps of records."""
         return self.clock.now_ms()
 
     def _wake_at(self, at_ms: int) -> None:
@@ -159,17 +163,21 @@ class Broker:
         self._wake = None
         self.deadlines.expire(self.now_ms())
 
-    # -- what there is ------------------------------------------------------------------------------------------------
+    # -- lookups ------------------------------------------------------------------------------------------------------
 
     def partition_named(self, topic: str, index: int) -> Partition:
-        """Raises 3 for one that is not in the cluster, 6 for one that is not on this broker."""
+        """Return our replica of a partition, by topic name.  Raises UNKNOWN_TOPIC_OR_PARTITION, or as `partition`."""
         topic_id = self.image.topic_ids.get(topic)
         if topic_id is None:
             raise KafkaError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
         return self.partition(topic_id, index)
 
     def partition(self, topic_id: bytes, index: int) -> Partition:
-        """Raises 3 and 6 as above, 56 for one in a folder that cannot be read, 100 for an id that no topic has."""
+        """Return our replica of a partition, by topic id.
+
+        Raises UNKNOWN_TOPIC_ID or UNKNOWN_TOPIC_OR_PARTITION if the cluster does not have it, KAFKA_STORAGE_ERROR if
+        its folder cannot be read, and NOT_LEADER_OR_FOLLOWER if it is not on this broker.
+        """
         found = self.partitions.get((topic_id, index))
         if found is not None:
             return found
@@ -183,7 +191,7 @@ class Broker:
         raise KafkaError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
 
     def registration_named(self, topic: str, index: int) -> Registration | None:
-        """What the metadata says of a partition, wherever it is."""
+        """Return the metadata of any partition of the cluster, or None if it does not exist."""
         topic_id = self.image.topic_ids.get(topic)
         return None if topic_id is None else self.image.partition(topic_id, index)
 
@@ -191,7 +199,7 @@ class Broker:
         return self.partitions.get((topic_id, index))
 
     def address_of(self, broker: int) -> Address | None:
-        """Where to dial another broker; None while it is not registered."""
+        """Return the address at which to dial another broker, or None if it is not registered."""
         if broker in self.dial:
             return self.dial[broker]
         registered = self.image.brokers.get(broker)
@@ -199,7 +207,7 @@ class Broker:
         return (endpoint.host, endpoint.port) if endpoint is not None else None
 
     def endpoints(self, brokers: Iterable[int], listener: str) -> list[NodeAddress]:
-        """Where clients of `listener` find these brokers; those that are fenced or not on it are left out."""
+        """Return the addresses of `brokers` for clients of `listener`.  Skip brokers that are fenced or lack it."""
         found = []
         for broker in brokers:
             known = self.image.brokers.get(broker)
@@ -218,12 +226,12 @@ class Broker:
         return registered.epoch if registered is not None else -1
 
     def any_live_broker(self) -> int:
-        """Whom clients may take for the controller: any broker passes admin calls on."""
+        """Return a random live broker that clients may treat as the controller: every broker forwards admin calls."""
         live = [broker for broker, registered in self.image.brokers.items() if not registered.fenced]
         return self.random.choice(live) if live else -1
 
     async def caught_up(self, timeout_s: float) -> None:
-        """Until the metadata applied here is at least what the controller had committed a moment ago."""
+        """Wait until this broker has applied all metadata that is committed now, but at most for `timeout_s`."""
         request = MetadataFetchRequest(broker_id=self.me, offset=LONG_MAX, max_wait_ms=0)
         with contextlib.suppress(ControllerUnavailable, TimeoutError):
             async with asyncio.timeout(timeout_s):
@@ -232,12 +240,12 @@ class Broker:
                     self._moved.clear()
                     await self._moved.wait()
 
-    # -- the metadata log moves us -------------------------------------------------------------------------------------
+    # -- applying the metadata log -------------------------------------------------------------------------------------
 
     async def metadata_changed(self, image: MetadataImage, delta: Delta) -> None:
-        """Follow a committed batch: deletions, for a topic of the same name may have come after; roles, then coordinators,
-        then settings."""
+        """Apply a committed batch of the metadata log to this broker."""
         self.image = image
+        # Drop the connections to brokers that have restarted or left.
         for broker, before in delta.brokers.items():
             now = image.brokers.get(broker)
             if before is not None and now is not None and before.epoch != now.epoch:
@@ -245,10 +253,12 @@ class Broker:
             if now is None or now.fenced:
                 self.transactions.broker_left(broker)
         turns, settings = Turns(), TopicSettings(self.effective())
+        # Deletions come first, because a topic of the same name may have been created afterwards.
         for gone in delta.deleted.values():
             for index in range(len(gone.partitions)):
                 self._drop((gone.id, index), ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
                 await turns.give()
+        # Take the new role in each partition that has changed.
         moved: list[Partition] = []
         for (topic_id, index), _ in list(delta.partitions.items()):
             topic = image.topics.get(topic_id)
@@ -262,6 +272,7 @@ class Broker:
             for partition in list(self.partitions.values()):
                 partition.expand_isr()
                 await turns.give()
+        # Then update the coordinators, and last the settings.
         self.transactions.partitions_moved(moved)
         if self.coordination is not None:
             self.coordination.partitions_moved(moved)
@@ -274,11 +285,12 @@ class Broker:
     def _take_role(
         self, topic: Topic, index: int, registration: Registration, settings: TopicSettings
     ) -> Partition | None:
-        """Lead, follow or leave one partition; returns it while it is ours."""
+        """Lead, follow or drop one partition.  Return the replica, or None if this broker does not hold it."""
         key = topic.id, index
         if self.me not in registration.replicas:
             self._drop(key, ErrorCode.NOT_LEADER_OR_FOLLOWER)
             return None
+        # Open the log of a replica that is new to this broker.
         partition = self.partitions.get(key)
         if partition is None:
             try:
@@ -309,6 +321,7 @@ class Broker:
                 settings=settings.of_partition(topic.name),
                 flush_counts=self.flush_counts,
             )
+        # Take the role, and start or stop copying.
         epoch_before = partition.leader_epoch
         partition.update(registration, self.now_ms())
         if partition.leading or partition.leader < 0 or partition.log.offline is not None:
@@ -316,7 +329,7 @@ class Broker:
         elif partition.leader_epoch != epoch_before:
             self.fetchers.follow(partition)
         if partition.leading and partition.leader_epoch != epoch_before and partition.awaits_flush:
-            self.flush_soon(partition)  # or our own end would hold the watermark down until the next record
+            self.flush_soon(partition)  # otherwise our unsynced end holds the watermark back until the next record
         return partition
 
     def _drop(self, key: Key, error: ErrorCode) -> None:
@@ -331,7 +344,7 @@ class Broker:
             self.folders.delete(partition.log)
 
     def effective(self) -> Effective:
-        """Settings as they hold now: a topic's own over the brokers' over this broker's file."""
+        """Return the settings in effect.  A topic's value comes first, then a dynamic broker value, then the file."""
         return Effective(self.image, self.me, self.settings)
 
     async def _settings_changed(self, delta: Delta, settings: TopicSettings, turns: Turns) -> None:
@@ -358,7 +371,7 @@ class Broker:
     # -- disk ---------------------------------------------------------------------------------------------------------
 
     def flush_then(self, partitions: Iterable[Partition], then: Callable[[], None]) -> None:
-        """fsync the logs of `partitions`, let the leaders among them count it, and call `then`."""
+        """Sync the logs of `partitions`, advance the high watermarks of those that we lead, and call `then`."""
         partitions = list(partitions)
 
         async def flush() -> None:
@@ -376,7 +389,7 @@ class Broker:
         self.background.start(flush(), "flush")
 
     def flush_soon(self, partition: Partition) -> None:
-        """fsync its log; what comes meanwhile shares the next one."""
+        """Start to sync the log of `partition`.  Records that arrive during this fsync share the next one."""
         key = partition.topic_id, partition.index
         if key in self._flushing:
             return
@@ -390,15 +403,17 @@ class Broker:
         self.flush_then([partition], flushed)
 
     def folder_failed(self) -> None:
-        """Whoever waits for what lay there is told.  Nor is it copied any more: a leader takes a follower that asks for the
-        newest records to have all before, and would wait for it."""
+        """Fail the waiting requests of the partitions in a failed folder, and stop copying these partitions.
+
+        If we went on fetching, the leader would believe that we have all earlier records, and would wait for us.
+        """
         for key, partition in self.partitions.items():
             if partition.log.offline is not None:
                 self.fetchers.leave(key)
                 partition.storage_failed()
 
     def log_failed(self, partition: Partition, error: KafkaError) -> None:
-        """Its folder is offline: the controller moves what we lead there."""
+        """Take the partition's folder offline on KAFKA_STORAGE_ERROR.  The controller then moves its leaderships away."""
         if error.code is ErrorCode.KAFKA_STORAGE_ERROR:
             logger.error("%s-%d: %s", partition.topic, partition.index, error)
             self.folders.went_offline(partition.log)

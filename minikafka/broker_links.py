@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 class BrokerLinks:
     """At most one connection from `broker` to each other broker, for requests of one API.
 
-    version   of the requests.  A newer one would have to wait for a finalized feature: older brokers do not serve it.
+    version   the version of the requests.  A newer one would need a finalized feature: older brokers do not serve it.
     """
 
     def __init__(self, broker: Broker, purpose: str, version: int) -> None:

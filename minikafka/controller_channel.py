@@ -1,14 +1,15 @@
 """How a broker asks the active controller, wherever it is at the moment.
 
-Only the leader of the metadata quorum answers; the others say NOT_CONTROLLER (41), and the next voter is tried.  What is
-asked, a heartbeat, an ISR change, a client's CreateTopics, travels in an Envelope (KIP-590), whose own error code says 41
-without a look inside.  A node that is controller as well asks itself by the same question, without a socket.
+Only the leader of the metadata quorum answers.  The other voters, the *standbys*, say NOT_CONTROLLER, and the next one
+is tried.  Every request (a heartbeat, an ISR change, a client's CreateTopics) travels in an Envelope (KIP-590).  The
+Envelope has its own error code, so NOT_CONTROLLER does not depend on the request inside.  A node that is also a
+controller passes the same request to itself, without a socket.
 
-Heartbeats are told to the others as well (`tell_standbys`): any of them may be the active one next, and then knows who is
-alive.
+Heartbeats are sent to the standbys too (`tell_standbys`).  So the next active controller already knows which brokers
+are alive.
 
-A question that got no answer may have been carried out: whoever asks again must be able to bear that.  Registrations,
-heartbeats and ISR proposals are; for a client's admin call the client decides.
+A request that got no answer may have been carried out, so it must be safe to repeat.  Registrations, heartbeats and ISR
+proposals are safe.  For a client's admin call, the client decides.
 
 Source: KIP-590; Kafka `NodeToControllerChannelManager`.
 """
@@ -28,9 +29,9 @@ from minikafka.wire.messages.controller import EnvelopeRequest, EnvelopeResponse
 
 SIZE_BYTES = 4
 RETRY_S = 0.05
-"""Between two voters: an election takes longer than the asking."""
+"""The pause before the next voter is tried.  An election takes longer than a request."""
 UNANSWERED_MAX = 10
-"""Of what a standby is told."""
+"""The number of unanswered heartbeats at which the connection to a standby is aborted."""
 
 
 class ControllerUnavailable(Exception):
@@ -43,34 +44,37 @@ class LocalController(Protocol):
     def is_active(self) -> bool: ...
 
     def request(self, request: Any, respond: Callable[[Any], None]) -> None:
-        """`respond(response)`, or `respond(None)` when it ceases to be active first."""
+        """Handle `request` and call `respond(response)`.  The response is None if this controller is no longer active."""
 
 
 def wrap(request: Any) -> EnvelopeRequest:
-    """A request with its header, as it would be on the wire, in an Envelope."""
+    """Return an Envelope that holds `request` with its header, as it would be on the wire."""
     frame = request_frame(request, APIS[request.__api_key__].newest, 0)
     return EnvelopeRequest(request_data=frame[SIZE_BYTES:], client_host_address=b"")
 
 
 def unwrap(envelope: EnvelopeRequest) -> Any:
-    """The request inside.  Raises WireError."""
+    """Return the request inside `envelope`.  Raises WireError."""
     header = request_header(envelope.request_data, 0)
     return decode(APIS[header.api_key].request, header.api_version, envelope.request_data, header.position)[0]
 
 
 def wrap_answer(response: Any) -> EnvelopeResponse:
-    """The answer to `wrap`; None says that this controller is not the active one."""
+    """Return the answer to an Envelope.  A `response` of None becomes NOT_CONTROLLER."""
     if response is None:
         return EnvelopeResponse(error_code=ErrorCode.NOT_CONTROLLER, response_data=None)
     return EnvelopeResponse(response_data=encode(response, APIS[response.__api_key__].newest))
 
 
 def ignore(response: Any) -> None:
-    """What a standby answers: NOT_CONTROLLER."""
+    """Ignore the answer of a standby, which is NOT_CONTROLLER."""
 
 
 async def unless_silent(link: PeerLink, answer: asyncio.Future[Any], patience_s: float | None) -> Any:
-    """Raises TimeoutError when nothing of the answer has come for so long: a snapshot over a slow line may take longer."""
+    """Wait for `answer` and return it.  Raises TimeoutError if no byte of it arrives for `patience_s`.
+
+    The whole answer may take longer, for example a snapshot over a slow link.
+    """
     come = 0
     while True:
         await asyncio.wait([answer], timeout=patience_s)
@@ -82,10 +86,11 @@ async def unless_silent(link: PeerLink, answer: asyncio.Future[Any], patience_s:
 
 
 class ControllerChannel:
-    """Questions of one broker to whichever controller is active.
+    """Sends the requests of one broker to whichever controller is active.
 
     voters    id -> (host, port) to dial
-    me        this node's id;  local: its controller, when it is one
+    me        this node's id
+    local     this node's own controller, if it has one
     """
 
     def __init__(self, voters: Mapping[int, tuple[str, int]], me: int, local: LocalController | None) -> None:
@@ -93,18 +98,18 @@ class ControllerChannel:
         self.me = me
         self.local = local
         self.active: int | None = None
-        """Who answered last."""
+        """The id of the controller that answered last."""
         self._links: dict[int, PeerLink] = {}
         self._dialling: dict[int, asyncio.Lock] = {voter: asyncio.Lock() for voter in self.voters}
         self._order = sorted(self.voters)
         self._next = 0
-        self._telling: dict[int, asyncio.Task[None]] = {}  # who is being dialled for it
+        self._telling: dict[int, asyncio.Task[None]] = {}  # the standbys that `tell_standbys` is dialling
 
     async def call(self, request: Any, timeout_s: float, *, try_s: float | None = None) -> Any:
-        """The active controller's answer.  Raises ControllerUnavailable.
+        """Send `request` to the active controller and return its answer.  Raises ControllerUnavailable.
 
-        try_s   how long one controller may be silent before the next is asked, for a question that may be asked twice; an
-                answer that is still coming in is no silence
+        try_s   how long one controller may be silent before the next is asked; only for requests that are safe to
+                repeat.  An answer that is still arriving does not count as silence
         """
         try:
             async with asyncio.timeout(timeout_s):
@@ -121,7 +126,7 @@ class ControllerChannel:
             raise ControllerUnavailable(f"no controller answered within {timeout_s:g} s") from None
 
     def _known(self) -> int | None:
-        """Who is the active one, as far as we know."""
+        """Return the id of the active controller, or None if it is not known."""
         return self.me if self.local is not None and self.local.is_active() else self.active
 
     def _choose(self) -> int:
@@ -131,7 +136,7 @@ class ControllerChannel:
         return self._order[self._next % len(self._order)]
 
     async def _ask(self, voter: int, request: Any, try_s: float | None) -> Any:
-        """One try; None when that one is not active, or not there."""
+        """Ask one voter once.  Return its answer, or None if it is not active or cannot be reached."""
         answer: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
 
         def answered(response: Any) -> None:
@@ -159,7 +164,7 @@ class ControllerChannel:
         return decode(api.response, api.newest, envelope.response_data)[0]
 
     def tell_standbys(self, request: Any) -> None:
-        """Send it to every controller but the active one, which is asked anyway; nobody waits for what they answer."""
+        """Send `request` to every controller except the active one, without waiting for the answers."""
         active = self._known()
         for voter in self._order:
             if voter == active:
@@ -178,7 +183,7 @@ class ControllerChannel:
                 link.abort("it does not answer")
 
     async def _dial_to_tell(self, voter: int) -> None:
-        """So that it can be told the next time."""
+        """Connect to a standby, so that the next `tell_standbys` reaches it."""
         try:
             await self._link(voter)
         except (OSError, TimeoutError):

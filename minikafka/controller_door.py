@@ -1,7 +1,7 @@
 """One port for two kinds of callers of a controller: brokers speak Kafka's frames, the other voters Raft's.
 
-Both begin with a length of four bytes.  What comes next tells them apart: Kafka's header begins with the number of an API,
-Raft's hello with a msgpack array and the words "mini-raft".  The first six bytes decide, and the door steps aside.
+Both begin with a length of four bytes.  What comes next tells them apart: Kafka's header begins with the number of an
+API, Raft's hello with a msgpack array and the words "mini-raft".  After six bytes the connection is handed over.
 
 Kafka needs no such thing, since its quorum speaks Kafka's own requests.
 """
@@ -13,12 +13,12 @@ from collections.abc import Callable
 from typing import cast
 
 HELLO_BEGINS = b"\x95\xa9"
-"""An array of five, whose first is a text of nine bytes: what follows the length in `raft/transport.py`'s hello."""
+"""The bytes after the length in the hello of `raft/transport.py`: an array of five, then a string of nine bytes."""
 PATIENCE_S = 10.0
 
 
 class ControllerDoor(asyncio.Protocol):
-    """Listens to the first bytes of a connection, then hands it to whom it is for."""
+    """Reads the first bytes of a connection, then hands it to the protocol of Kafka or of Raft."""
 
     def __init__(self, kafka: Callable[[], asyncio.BufferedProtocol], raft: Callable[[], asyncio.Protocol]) -> None:
         self.kafka, self.raft = kafka, raft

@@ -56,14 +56,14 @@ class Coordination(CoordinatorLogs[Coordinating]):
         return self.responsible_for(group_id)
 
     def topic_deleted(self, topic: str) -> None:
-        """Offsets committed for it are forgotten."""
+        """Forget the committed offsets of a deleted topic."""
         for held in self.led.values():
             held.coordinator.topic_deleted(topic)
             held.settle()
 
 
 def group_settings(settings: Any) -> GroupSettings:
-    """What the coordinators need of server.properties."""
+    """Return the settings of server.properties that group coordinators need."""
     return GroupSettings(
         initial_rebalance_delay_ms=settings.group_initial_rebalance_delay_ms,
         session_timeout_ms_min=settings.group_min_session_timeout_ms,

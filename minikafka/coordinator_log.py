@@ -1,7 +1,7 @@
 """Coordinators on their logs: one for each partition of __consumer_offsets or __transaction_state that a broker leads.
 
     the metadata log says: lead it     -> read the partition's log from its start, a few milliseconds at a time -> active
-    the metadata log says: no more     -> resign: whoever waits is told NOT_COORDINATOR
+    the metadata log says: no more     -> resign: waiting requests get NOT_COORDINATOR
 
     a request or a timer -> coordinator -> records -> appended to the partition, as any produce with acks=all is
                                    ... the high watermark passes them ... -> coordinator -> answers
@@ -75,14 +75,14 @@ class CoordinatorLog(Generic[CoordinatorType]):
 
     @property
     def current(self) -> bool:
-        """Whether this is still the reign that it was made for."""
+        """Whether this broker still leads the partition, in the leader epoch for which this object was created."""
         return self.partition.leading and self.partition.leader_epoch == self.epoch
 
     async def load(self) -> None:
-        """Read the log up to its end as of now, in slices, then begin, once all of it is committed.
+        """Read the log up to its present end, in slices.  Activate the coordinator once all of that is committed.
 
-        What lies above the high watermark may be cut off by the next leader: a member that had been told its share from
-        there would meet another who holds it too.
+        The next leader may truncate the records above the high watermark.  If a member got its assignment from such a
+        record, another member could get the same partitions.
         """
         log, turns = self.partition.log, Turns()
         began_ms = self.broker.now_ms()
@@ -115,7 +115,7 @@ class CoordinatorLog(Generic[CoordinatorType]):
         return build_batch(self.coordinator.take_records(), timestamp_ms=wall_ms)
 
     def settle(self) -> None:
-        """After every call: append what the coordinator wrote, and wake it when it wants to be woken."""
+        """Append the coordinator's records and set its timer.  Call this after every call to the coordinator."""
         coordinator, partition = self.coordinator, self.partition
         while coordinator.has_records and self.current:
             now = self.moment()
@@ -153,7 +153,7 @@ class CoordinatorLog(Generic[CoordinatorType]):
             self.settle()
 
     def resign(self) -> None:
-        """Another leads, or this broker stops."""
+        """Stop coordinating, because another broker leads or this broker stops."""
         if self.partition.on_commit == self._committed:
             self.partition.on_commit = None
         if self._deadline is not None:
@@ -163,7 +163,7 @@ class CoordinatorLog(Generic[CoordinatorType]):
 
 
 class CoordinatorLogs(Generic[LogType]):
-    """The partitions of the internal `topic` that `broker` leads.  `begin` makes the coordinator for one of them."""
+    """The partitions of the internal `topic` that `broker` leads.  `begin` creates the coordinator for one of them."""
 
     def __init__(self, broker: Broker, topic: str, begin: Callable[[Partition], LogType]) -> None:
         self.broker = broker
@@ -172,7 +172,7 @@ class CoordinatorLogs(Generic[LogType]):
         self.led: dict[int, LogType] = {}
 
     def partitions_moved(self, partitions: Iterable[Partition]) -> None:
-        """Begin and end what these partitions' leadership asks for."""
+        """Start and stop coordinators to match the leadership of `partitions`."""
         for partition in partitions:
             if partition.topic != self.topic:
                 continue
@@ -189,7 +189,7 @@ class CoordinatorLogs(Generic[LogType]):
         held.resign()
 
     def partition_dropped(self, partition: Partition) -> None:
-        """It is no longer held here at all."""
+        """Stop the coordinator of a partition that this broker no longer holds."""
         held = self.led.get(partition.index)
         if held is not None and held.partition is partition:
             self._end(held)
@@ -204,6 +204,6 @@ class CoordinatorLogs(Generic[LogType]):
         return held
 
     def stop(self) -> None:
-        """This broker stops: clients look for another coordinator."""
+        """Let all coordinators resign because this broker stops.  Their clients then look for new ones."""
         for held in list(self.led.values()):
             self._end(held)

@@ -1,8 +1,10 @@
-"""In which of its log directories each replica of this broker lies: the controller must know it before one fails.
+"""Reports to the controller which log directory holds each replica of this broker.
 
-Then "directory d is gone" in a heartbeat is enough, and what is led from d moves at once.  So a directory's failure is
-told only when the controller knows all that lies in it.  A broker with one directory looks once, after its start: it may
-have had others before, or the directory may have been given another id; what is made later is assigned as it is made.
+If directory d fails, a heartbeat then only has to name d, and the controller moves all leaderships in d at once.  So a
+failure is reported only when the controller knows all replicas in that directory.
+
+A broker with one directory checks only once, after its start: it may have had other directories before, or the
+directory may have a new id.  Later replicas are assigned to the directory when they are created.
 
 Source: KIP-858; Kafka `AssignmentsManager`.
 """
@@ -27,20 +29,20 @@ Directory = AssignReplicasToDirsRequest.Directory
 ANSWER_S = 2.0
 RETRY_S = 0.2
 REPLICAS_MAX = 2000
-"""In one request, as in Kafka's."""
+"""The most replicas in one request, as in Kafka."""
 
 
 class DirectoryReports:
-    """Tells where the replicas of `broker` lie, whenever the metadata does not know it."""
+    """Reports the directory of each replica of `broker`, whenever the metadata does not show it."""
 
     def __init__(self, broker: Broker, channel: ControllerChannel) -> None:
         self.broker = broker
         self.channel = channel
         self.changed = asyncio.Event()
-        self._settled = False  # with one directory: everything is known
+        self._settled = False  # True if there is one directory and the controller knows all its replicas
 
     def unknown(self) -> Iterator[tuple[bytes, bytes, int]]:
-        """(directory id, topic id, partition) of what the metadata has elsewhere, or nowhere."""
+        """Yield (directory id, topic id, partition) for each replica whose directory the metadata lacks or has wrong."""
         broker = self.broker
         if self._settled:
             return
@@ -53,7 +55,7 @@ class DirectoryReports:
                 yield directory, topic_id, index
 
     def offline_ids(self) -> list[bytes]:
-        """The directories that failed and of which everything is known."""
+        """Return the ids of the failed directories whose replicas are all known to the controller."""
         offline = self.broker.folders.offline_ids()
         if not offline:
             return offline
@@ -61,13 +63,13 @@ class DirectoryReports:
         return [each for each in offline if each not in unknown]
 
     async def run(self) -> None:
-        """For ever."""
+        """Send a report whenever one is needed, until the task is cancelled."""
         while True:
             await self.changed.wait()
             self.changed.clear()
             if (request := self._request()) is not None:
                 await self._tell(request)
-                await asyncio.sleep(RETRY_S)  # the metadata log brings it back; what it does not is told again
+                await asyncio.sleep(RETRY_S)  # what the metadata log has not confirmed by then is reported again
                 self.changed.set()
 
     def _request(self) -> AssignReplicasToDirsRequest | None:
@@ -101,4 +103,4 @@ class DirectoryReports:
         except ControllerUnavailable:
             return
         if answer.error_code:
-            logger.info("The controller does not take our directories: %s", error_named(answer.error_code).name)
+            logger.info("The controller refuses our directory assignments: %s", error_named(answer.error_code).name)

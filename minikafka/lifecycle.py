@@ -1,13 +1,14 @@
-"""A broker's standing with the controller: registered, caught up, serving, leaving.
+"""A broker's state at the controller: registered, caught up, serving, leaving.
 
     register        who I am, where I listen, whether I went down cleanly        -> my epoch
     heartbeat       still here, metadata applied up to offset n                  -> fenced? may I stop?
     unfenced        once the metadata applied holds my own registration
     stopping        wants_shut_down, until the controller has moved my leaderships
 
-The epoch is the offset of the registration in the metadata log.  Whatever a broker says carries it, so that nothing said
-in an earlier life counts in this one.  A broker that does not know why it stopped the last time registers with previous
-epoch -1, and the controller takes it out of every in-sync set: what its disk lost it must fetch again first (KIP-966).
+The broker epoch is the offset of the registration in the metadata log.  The broker's requests carry it, so that a
+request from an earlier run does not count in this one.  A broker whose last stop was not clean registers with the
+previous epoch -1.  The controller then removes it from every in-sync set, because it must first fetch what its disk has
+lost (KIP-966).
 
 Source: KIP-631; Kafka `BrokerLifecycleManager`.
 """
@@ -33,16 +34,16 @@ FATAL = {
 }
 ANSWER_S = 1.0
 EAGER_MS = 10
-"""Between heartbeats while something is awaited: to be unfenced, to be let go."""
+"""The pause between heartbeats while the broker waits to be unfenced, or for permission to stop."""
 
 
 class RegistrationRefused(Exception):
-    """The controller does not take this broker, and never will: `str()` says why."""
+    """The controller refuses this broker, and a retry cannot help.  The message says why."""
 
 
 @dataclass
 class Standing:
-    """What the controller says of us."""
+    """The state of this broker, as the controller last reported it."""
 
     epoch: int = -1
     fenced: bool = True
@@ -53,9 +54,9 @@ class Standing:
 class Lifecycle:
     """Registers broker `me` and keeps its session alive.
 
-    registration()      what to register, made anew for each try
-    applied_offset()    of the metadata
-    offline_dirs()      ids of log directories that failed
+    registration()      returns the request; it is called again for each attempt
+    applied_offset()    returns the offset up to which the metadata is applied
+    offline_dirs()      returns the ids of log directories that failed
     """
 
     def __init__(
@@ -83,7 +84,7 @@ class Lifecycle:
         return self.standing.epoch
 
     async def register(self, timeout_s: float) -> None:
-        """Until a controller takes us.  Raises RegistrationRefused, ControllerUnavailable."""
+        """Register until a controller accepts.  Raises RegistrationRefused, ControllerUnavailable or TimeoutError."""
         async with asyncio.timeout(timeout_s):
             while True:
                 answer = await self.channel.call(self.registration(), timeout_s, try_s=ANSWER_S)
@@ -95,12 +96,12 @@ class Lifecycle:
                 if error in FATAL and error is not ErrorCode.DUPLICATE_BROKER_REGISTRATION:
                     raise RegistrationRefused(FATAL[error])
                 if error is ErrorCode.DUPLICATE_BROKER_REGISTRATION:
-                    # Our own earlier life may hold the session for a moment yet.
+                    # The session of this broker's previous run may not have expired yet.
                     logger.warning("%s; trying again", FATAL[error])
                 await asyncio.sleep(self.interval_ms / 1000)
 
     async def keep_alive(self) -> None:
-        """Heartbeats for ever; what the controller answers is in `standing`."""
+        """Send heartbeats until the task is cancelled.  The controller's answers update `standing`."""
         while True:
             await self._heartbeat()
             waiting = self.wants_shut_down or (self.standing.fenced and not self.wants_fence)
@@ -132,7 +133,7 @@ class Lifecycle:
             return
         error = error_named(answer.error_code)
         if error in (ErrorCode.STALE_BROKER_EPOCH, ErrorCode.BROKER_ID_NOT_REGISTERED):
-            logger.warning("The controller does not know epoch %d of ours: registering again", self.standing.epoch)
+            logger.warning("The controller does not know our epoch %d: registering again", self.standing.epoch)
             await self.register(timeout_s=3600)
             return
         if error is not ErrorCode.NONE:
@@ -145,7 +146,7 @@ class Lifecycle:
         standing.changed.set()
 
     async def until(self, reached: Callable[[Standing], bool], timeout_s: float, silence_s: float = 3600) -> bool:
-        """Wait until the controller says so; False when it has not in time, or has said nothing for `silence_s`."""
+        """Wait until `reached(standing)`.  Return False after `timeout_s`, or after `silence_s` without an answer."""
         try:
             self.hurry()
             async with asyncio.timeout(timeout_s):

@@ -1,4 +1,4 @@
-"""The program: argv in, an exit code out.  Here alone the real clock, dice and disk are chosen."""
+"""The program: argv in, an exit code out.  Only this module chooses the real clock, random generator and disk."""
 
 from __future__ import annotations
 
@@ -33,8 +33,8 @@ if TYPE_CHECKING:
 
 USAGE = """Usage: mini kafka start [server.properties] [--override key=value ...]
 
-A Kafka broker and controller.  Every property of server.properties can stand in a file, in the environment
-(MINI_KAFKA_NODE_ID=2) or here; the later wins.  Without any it is a cluster of one: clients on 127.0.0.1:9092, data
+A Kafka broker and controller.  Every property of server.properties can be set in a file, in the environment
+(MINI_KAFKA_NODE_ID=2) or here; the last one wins.  By default it is a cluster of one: clients on 127.0.0.1:9092, data
 in ./data/kafka.  `mini kafka cluster` starts three.
 
 """
@@ -48,18 +48,16 @@ PROVIDERS = "config.providers"
 
 
 def known(given: Iterable[Given]) -> Iterator[Given]:
-    """As Kafka does, leave out properties that nobody knows, with a warning; and keep `mini.dial.<id>` apart.
+    """Yield the known properties, and warn of the others as Kafka does.  Store each `mini.dial.<id>` in `dial`.
 
-    Raises SettingError for what would mean something to Kafka that minikafka does not do.
+    Raises SettingError for a property that asks for a feature of Kafka which minikafka lacks.
     """
     for each in given:
         value = trimmed(" ".join(each.words))
         if match := DIAL.fullmatch(each.name):
             dial[int(match[1])] = parse_address(value, each.name)
         elif each.name == PROVIDERS and value:
-            reason = (
-                "minikafka looks no values up elsewhere: write the values themselves, and leave config.providers out"
-            )
+            reason = "minikafka has no config providers: write the values themselves, and leave config.providers out"
             raise SettingError(each.name, value, each.where, reason)
         elif OPTIONS.find(each.name) is not None:
             yield each
@@ -70,7 +68,7 @@ def known(given: Iterable[Given]) -> Iterator[Given]:
                 raise SettingError(each.name, "", each.where, str(error)) from None
             logger.warning("%s: %s is without effect here", each.where, each.name)
         else:
-            logger.warning("%s: nobody knows the property %s", each.where, each.name)
+            logger.warning("%s: unknown property %s", each.where, each.name)
 
 
 def read_file(text: str, file: str, include: Include) -> Iterable[Given]:
@@ -78,7 +76,7 @@ def read_file(text: str, file: str, include: Include) -> Iterable[Given]:
 
 
 def build(process: Process) -> Node:
-    """The node of this process.  Raises StartError."""
+    """Create the node of this process.  Raises StartError."""
     raise_file_limit()
     try:
         name_this_machine(process.settings, host_name)
@@ -101,7 +99,7 @@ def build(process: Process) -> Node:
 
 
 def host_name() -> str:
-    """The name of this machine, where it can be looked up; else the address by which it knows itself."""
+    """Return the name of this machine, or 127.0.0.1 if that name cannot be resolved."""
     name = socket.getfqdn()
     try:
         socket.getaddrinfo(name, None)
@@ -111,7 +109,7 @@ def host_name() -> str:
 
 
 def begin_collecting() -> None:
-    """Look for cycles from now on, and not among what is there by now: that stays."""
+    """Turn the garbage collector on.  It skips the objects that exist by now, because they are long-lived."""
     gc.freeze()
     gc.enable()
 
@@ -123,14 +121,14 @@ def make_admin(node: Node) -> Admin:
 
 
 def raise_file_limit() -> None:
-    """Segments and sockets are many: take what the system allows."""
+    """Raise the limit on open files as far as the system allows: a broker has many segments and sockets."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft < hard:
         resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
 
 
 def arguments_of(argv: Sequence[str]) -> list[str]:
-    """`--override key=value`, as kafka-server-start has it, to `--key value`."""
+    """Convert each `--override key=value`, the form of kafka-server-start, to `--key value`."""
     words: list[str] = []
     rest = iter(argv)
     for word in rest:
@@ -148,9 +146,9 @@ def arguments_of(argv: Sequence[str]) -> list[str]:
 
 def main(argv: Sequence[str]) -> int:
     """Run a node as `argv` says, until it ends."""
-    # Requests and records hold no cycles; looking for some less often leaves more time for them.
+    # Requests and records have no reference cycles, so the garbage collector can run less often.
     gc.set_threshold(70_000, 20, 100)
-    gc.disable()  # until the node is up: what a start makes is to stay, and to look at it all holds the loop for long
+    gc.disable()  # until the node is up: the start creates long-lived objects, and scanning them blocks the loop
     try:
         words = arguments_of(argv)
     except SettingError as error:

@@ -4,8 +4,8 @@ The controllers agree on the log among themselves; brokers only read it.  A brok
 it has applied and waits at the controller until there is more (long poll), as a consumer would; when the controller's
 log no longer reaches back that far, it is given a snapshot instead.
 
-What comes is committed, so there is nothing to undo; and nothing else moves a broker: not even a controller in the same
-process tells it anything but through here.
+All records that arrive are committed, so nothing has to be undone.  A broker gets metadata in no other way, not even
+from a controller in the same process.
 
 Source: KIP-631, "Metadata records"; Kafka `BrokerMetadataListener`, `MetadataLoader`.
 """
@@ -32,7 +32,7 @@ RECORDS_IN_A_TURN = 100
 
 
 class MetadataFollower:
-    """Keeps `image` at the controller's heels; `changed(image, delta)` is called after each batch, in order."""
+    """Keeps `image` up to date with the controller.  `changed(image, delta)` is called after each batch, in order."""
 
     def __init__(
         self, me: int, channel: ControllerChannel, changed: Callable[[MetadataImage, Delta], Awaitable[None]]
@@ -42,10 +42,10 @@ class MetadataFollower:
         self.changed = changed
         self.image = MetadataImage()
         self.epoch = -1
-        """The broker epoch to say with each fetch; a controller notes who has applied what."""
+        """The broker epoch to send with each fetch.  The controller notes how far each broker has read."""
 
     async def follow(self) -> None:
-        """For ever."""
+        """Fetch and apply metadata until the task is cancelled."""
         while True:
             try:
                 await self.fetch_once()
@@ -53,15 +53,15 @@ class MetadataFollower:
                 continue
 
     async def learn_cluster_id(self) -> str:
-        """What the controllers call their cluster; "" while the first of them has not named it."""
+        """Ask for the cluster id and return it.  It is "" until the first controller has chosen one."""
         answer = await self._ask(LONG_MAX, 0)
         return str(answer.cluster_id)
 
     async def catch_up(self, offset: int) -> None:
         """Read up to `offset`, our registration, then act on all of it at once.
 
-        What the log says of us before that is of an earlier life: a broker that led while it read would lead with a log
-        that may have lost its end.  Raises ControllerUnavailable.
+        The records before it are about an earlier run of this broker.  If the broker acted on them, it could lead with
+        a log that has lost its end.  Raises ControllerUnavailable.
         """
         while self.image.offset < offset:
             async for _ in self._fetch(CATCH_UP_WAIT_MS):
@@ -69,12 +69,12 @@ class MetadataFollower:
         await self.changed(self.image, everything(self.image))
 
     async def fetch_once(self, wait_ms: int = WAIT_MS) -> None:
-        """One question and its answer.  Raises ControllerUnavailable."""
+        """Send one fetch and apply its answer.  Raises ControllerUnavailable."""
         async for delta in self._fetch(wait_ms):
             await self.changed(self.image, delta)
 
     async def _fetch(self, wait_ms: int) -> AsyncIterator[Delta]:
-        """What one answer changes, batch by batch: the image has moved when the next delta is taken."""
+        """Send one fetch.  Apply its batches to the image one by one, and yield the delta after each."""
         answer = await self._ask(self.image.offset, wait_ms)
         if answer.error_code != ErrorCode.NONE:
             await asyncio.sleep(WAIT_MS / 1000)
@@ -106,7 +106,7 @@ class MetadataFollower:
 
 
 def everything(image: MetadataImage) -> Delta:
-    """As if all of it had just happened."""
+    """Return a delta in which everything in `image` is new."""
     return Delta(
         partitions={(topic.id, index): None for topic, index, _ in image.partitions()},
         created=list(image.topics),
@@ -117,7 +117,7 @@ def everything(image: MetadataImage) -> Delta:
 
 
 async def read_snapshot(snapshot: bytes, offset: int, epoch: int, turns: Turns) -> MetadataImage:
-    """The image that a snapshot holds."""
+    """Return the image that a snapshot holds."""
     image = MetadataImage()
     records = each_record(snapshot)
     while some := list(islice(records, RECORDS_IN_A_TURN)):
@@ -127,7 +127,7 @@ async def read_snapshot(snapshot: bytes, offset: int, epoch: int, turns: Turns) 
 
 
 def changes(before: MetadataImage, after: MetadataImage) -> Delta:
-    """What a snapshot changes: what is gone is deleted, all else is new."""
+    """Return the delta for a snapshot: topics missing in `after` are deleted, and all else counts as changed."""
     delta = everything(after)
     for topic_id, topic in before.topics.items():
         if topic_id not in after.topics:

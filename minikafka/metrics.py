@@ -1,7 +1,7 @@
-"""What `/metrics` shows of a node, as a table; read when somebody asks, never counted twice.
+"""The table of a node's `/metrics`.  Each value is read from the node's own state when it is requested.
 
-Without these a chaos report explains nothing: they say who was fenced, which in-sync sets shrank, what waited, and how late
-the loop was.
+A chaos report needs these values: they show which broker was fenced, which in-sync sets shrank, how many requests
+waited, and how late the event loop was.
 """
 
 from __future__ import annotations
@@ -17,12 +17,10 @@ if TYPE_CHECKING:
 
 
 def metrics_of(node: Node) -> list[Metric]:
-    """One row a figure."""
+    """Return the metrics for the roles of `node`."""
     return [
         *connection_metrics(node.server.connections),
-        Metric(
-            "loop_lag_seconds", "gauge", "How late the event loop was at its worst of late.", lambda: node.loop_lag_s
-        ),
+        Metric("loop_lag_seconds", "gauge", "The longest recent delay of the event loop.", lambda: node.loop_lag_s),
         *(broker_metrics(node) if node.is_broker else ()),
         *(controller_metrics(node) if node.is_controller else ()),
     ]
@@ -44,15 +42,15 @@ def broker_metrics(node: Node) -> list[Metric]:
     return [
         Metric("partitions", "gauge", "Replicas held here.", lambda: len(partitions())),
         Metric("leaders", "gauge", "Partitions led here.", leading(lambda _: True)),
-        Metric("under_replicated_partitions", "gauge", "Led here, with replicas out of sync.",
+        Metric("under_replicated_partitions", "gauge", "Partitions led here that have replicas out of sync.",
                leading(lambda each: len(each.isr) < len(each.replicas))),
-        Metric("under_min_isr_partitions", "gauge", "Led here, with too few in sync for acks=all.",
+        Metric("under_min_isr_partitions", "gauge", "Partitions led here with too few replicas in sync for acks=all.",
                leading(lambda each: each.under_min_isr)),
-        Metric("offline_partitions", "gauge", "Without any leader.", total(lambda each: each.leader < 0)),
+        Metric("offline_partitions", "gauge", "Partitions without a leader.", total(lambda each: each.leader < 0)),
         Metric("isr_shrinks", "counter", "In-sync sets that lost a member, while led here.",
                total(lambda each: each.isr_shrinks)),
-        Metric("isr_expands", "counter", "In-sync sets that gained one.", total(lambda each: each.isr_expands)),
-        Metric("high_watermark_lag_records", "gauge", "Records not committed yet, of partitions led here.",
+        Metric("isr_expands", "counter", "In-sync sets that gained a member.", total(lambda each: each.isr_expands)),
+        Metric("high_watermark_lag_records", "gauge", "Uncommitted records in partitions led here.",
                total(lambda each: each.log.log_end_offset - each.log.high_watermark if each.leading else 0)),
         Metric("waiting_requests", "gauge", "Produces and fetches that wait.", lambda: len(broker.deadlines)),
         Metric("fetch_sessions", "gauge", "Fetch sessions, of followers and consumers.", lambda: len(broker.sessions)),
@@ -63,7 +61,7 @@ def broker_metrics(node: Node) -> list[Metric]:
         Metric("replication_bytes_in", "counter", "Bytes copied from leaders.",
                lambda: sum(link.fetcher.bytes_in for link in broker.fetchers.links.values())),
         Metric("log_size_bytes", "gauge", "Bytes of all logs.", total(lambda each: each.log.size)),
-        Metric("metadata_offset", "gauge", "Of the metadata log, as applied here.", lambda: broker.image.offset),
+        Metric("metadata_offset", "gauge", "The last metadata offset applied here.", lambda: broker.image.offset),
     ]  # fmt: skip
 
 
@@ -72,17 +70,17 @@ def controller_metrics(node: Node) -> list[Metric]:
     assert quorum is not None
     return [
         Metric("active_controller", "gauge", "1 on the controller that decides.", lambda: int(quorum.is_active())),
-        Metric("controller_elections", "counter", "How often this one took over.", lambda: quorum.elections),
+        Metric("controller_elections", "counter", "How often this controller became active.", lambda: quorum.elections),
         Metric("quorum_term", "gauge", "Raft's term.", lambda: quorum.term),
-        Metric("quorum_committed_offset", "gauge", "Of the metadata log.", lambda: quorum.image.offset),
-        Metric("fenced_brokers", "gauge", "Registered and fenced.",
+        Metric("quorum_committed_offset", "gauge", "The last committed metadata offset.", lambda: quorum.image.offset),
+        Metric("fenced_brokers", "gauge", "Brokers that are registered and fenced.",
                lambda: sum(broker.fenced for broker in quorum.image.brokers.values())),
-        Metric("topics", "gauge", "Topics there are.", lambda: len(quorum.image.topics)),
+        Metric("topics", "gauge", "Topics in the cluster.", lambda: len(quorum.image.topics)),
     ]  # fmt: skip
 
 
 def admin_of(node: Node) -> Admin:
-    """The side door of `node`."""
+    """Create the server for the admin port of `node`."""
 
     def trouble() -> str | None:
         if not node.ready:

@@ -5,8 +5,8 @@
     stop    leaderships moved away (controlled shutdown) -> clients drained -> logs flushed, checkpoints, the clean
             marker last -> the controller hands over and ends
 
-Everything a node touches is handed to it: the settings, a clock, dice, a disk; the network is the running loop's.  So a
-whole cluster runs in one process under virtual time.
+A node gets its settings, clock, random generator and disk from its caller, and uses the network of the running event
+loop.  So a whole cluster can run in one process under virtual time.
 
 Source: Kafka `KafkaRaftServer`, `SharedServer`, `BrokerServer.startup`.
 """
@@ -92,10 +92,10 @@ class Node:
         self.directory_reports: DirectoryReports | None = None
         self.incarnation = random.randbytes(16)
         self._ports: dict[str, int] = {}
-        self.request_stop: Any = lambda exit_code=0: None  # the program's: end the process in good order
+        self.request_stop: Any = lambda exit_code=0: None  # set by main.py: stops the process cleanly
         self.on_ready: Callable[[], None] = lambda: None
-        self.make_admin: Callable[[Node], Any] | None = None  # /metrics and /health, where asked for
-        self.clean_apart: CleanApart | None = None  # the program's: compacts large logs in another process
+        self.make_admin: Callable[[Node], Any] | None = None  # creates /metrics and /health, if they are enabled
+        self.clean_apart: CleanApart | None = None  # set by main.py: compacts large logs in another process
         self.admin: Any = None
         self.ready = False
         self.loop_lag_s = 0.0
@@ -107,7 +107,7 @@ class Node:
     # -- start ------------------------------------------------------------------------------------------------------
 
     async def start(self) -> None:
-        """Returns when clients are served.  Raises StartError, ListenError."""
+        """Start the node, and return when it serves clients.  Raises StartError or ListenError."""
         try:
             await self.folders.open(partial(was_founded, self.disk) if self.is_controller else None)
             if self.is_controller:
@@ -154,12 +154,12 @@ class Node:
         self.quorum.start()
 
     def _metadata_log_failed(self, error: BaseException) -> None:
-        """Without its log a controller would be a liar: the node ends."""
+        """Stop the node: a controller that cannot write its log cannot keep its promises."""
         logger.critical("The metadata log cannot be written: %s", error)
         self.request_stop(1)
 
     def _folder_failed(self, folder: DataFolder) -> None:
-        """The controller hears of it, and moves what is led there; a node without any folder ends."""
+        """Report a failed folder to the controller, which moves its leaderships.  Stop if no folder is left."""
         if self.broker is not None:
             self.broker.folder_failed()
         if self.directory_reports is not None:
@@ -180,6 +180,7 @@ class Node:
         inter_broker = settings.inter_broker_listener_name or next(
             listener.name for listener in self.listeners if listener.role == "broker"
         )
+        # Create the parts of the broker.
         self.follower = MetadataFollower(self.me, self._channel(), self._metadata_changed)
         self.lifecycle = Lifecycle(
             self.me,
@@ -203,14 +204,17 @@ class Node:
         )
         self.broker.coordination = self.coordination = Coordination(self.broker)
         self.directory_reports = DirectoryReports(self.broker, self._channel())
+        # Listen first, because the registration names the ports.  Requests are held until the broker is ready.
         for listener in self.listeners:
             if listener.role == "broker":
                 tcp = Tcp(listener.host, listener.port)
                 self._ports[listener.name] = await self.server.listen(
                     listener.name, tcp, self.broker, "broker", held=True
                 )
+        # Load the logs and join the cluster.
         await self.folders.load()
         await self._join()
+        # Start the background work, then serve clients.
         self._start_ticks()
         if settings.log_cleaner_enable:
             self.background.start(Cleaner(self.broker, self.clean_apart).run(), "log cleaner")
@@ -220,7 +224,7 @@ class Node:
         self.server.open_gates()
 
     async def _join(self) -> None:
-        """Register, catch up with the metadata, be unfenced."""
+        """Register, catch up with the metadata, and wait to be unfenced."""
         assert self.lifecycle is not None and self.follower is not None and self.broker is not None
         timeout_s = self.settings.initial_broker_registration_timeout_ms / 1000
         try:
@@ -255,10 +259,10 @@ class Node:
         if not self.lifecycle.wants_fence:
             own = image.brokers.get(self.me)
             if own is not None and own.fenced:
-                self.lifecycle.hurry()  # the sooner the controller hears that we have caught up
+                self.lifecycle.hurry()  # so that the controller learns at once that we have caught up
 
     def port_of(self, listener: str) -> int:
-        """Where a listener listens, once it does; the kernel may have chosen."""
+        """Return the port that `listener` is bound to.  The kernel may have chosen it."""
         return self._ports[listener]
 
     # -- regular work -------------------------------------------------------------------------------------------------
@@ -313,7 +317,7 @@ class Node:
             self.broker.flush_then(due, lambda: None)
 
     def _watch_lag(self, expected: float) -> None:
-        """How late the loop comes back from what it does in between: the worst of late, forgotten slowly."""
+        """Measure how late the event loop runs this timer.  `loop_lag_s` is the recent maximum, and decays slowly."""
         now = self.loop.time()
         self.loop_lag_s = max(now - expected, self.loop_lag_s * 0.9)
         if self.ready:
@@ -322,7 +326,7 @@ class Node:
     # -- stop -------------------------------------------------------------------------------------------------------
 
     def _leaves_in_order(self) -> bool:
-        """Whether there may be a controller to move our leaderships."""
+        """Return whether to try a controlled shutdown.  It needs a controller that can move our leaderships."""
         if self.lifecycle is None or self.lifecycle.epoch < 0 or not self.settings.controlled_shutdown_enable:
             return False
         return self.quorum is None or not self.quorum.failed or any(voter != self.me for voter in self.voters)
@@ -335,8 +339,8 @@ class Node:
             silence_s = self.settings.broker_session_timeout_ms / 1000
             if not await self.lifecycle.until(
                 lambda standing: standing.may_stop, CONTROLLED_SHUTDOWN_S, silence_s
-            ):  # the others may be stopping, too
-                logger.warning("The controller has not moved our leaderships in time: stopping all the same")
+            ):  # the controllers may be stopping, too
+                logger.warning("The controller has not moved our leaderships in time: stopping anyway")
         self.server.stop_accepting()
         if self.coordination is not None:
             self.coordination.stop()

@@ -2,9 +2,9 @@
 
     link.call(request, answered)      answered(response), or answered(None) when the connection is lost first
 
-Brokers copy each other over these (replication/fetcher.py), and ask the controller over these (controller_channel.py).
+Brokers use these links to copy records (replication/fetcher.py) and to ask the controller (controller_channel.py).
 No task waits for an answer: a fetcher takes the records out of the buffer that they were received in, writes them, and
-sends its next fetch, all in one callback.  Between our own nodes every message goes in its newest version.
+sends its next fetch, all in one callback.  A message goes in its newest version, unless it is sent with `call_in`.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ FRAME_MAX = 100 * 1024 * 1024
 
 
 class PeerLink(FrameConnection):
-    """One open connection, as `connect` makes it.  `client_id` shows in the other node's log."""
+    """One open connection, created by `connect`.  `client_id` appears in the other node's log."""
 
     def __init__(self, connections: OpenConnections, client_id: str, on_lost: Callable[[PeerLink], None]) -> None:
         super().__init__(connections, Limits(slow_reader_bytes=0))
@@ -37,7 +37,7 @@ class PeerLink(FrameConnection):
         self._asked: deque[tuple[int, Api, int, Answered]] = deque()
 
     def __len__(self) -> int:
-        """Questions without an answer yet."""
+        """Return the number of unanswered requests."""
         return len(self._asked)
 
     def call(self, request: Any, answered: Answered) -> None:
@@ -92,7 +92,7 @@ LinkType = TypeVar("LinkType", bound=PeerLink)
 async def dial(
     kind: type[LinkType], host: str, port: int, client_id: str, on_lost: Callable[[PeerLink], None]
 ) -> LinkType:
-    """A link of that kind, open.  Raises OSError."""
+    """Connect, and return a link of the class `kind`.  Raises OSError."""
     connections = OpenConnections()
     _, link = await asyncio.get_running_loop().create_connection(
         lambda: kind(connections, client_id, on_lost), host, port

@@ -17,7 +17,7 @@ PLAINTEXT = 0
 
 
 def registration_request(node: Node) -> BrokerRegistrationRequest:
-    """As this process would register now."""
+    """Return the request with which `node` would register now."""
     return BrokerRegistrationRequest(
         broker_id=node.me,
         cluster_id=node.folders.cluster_id or node.settings.cluster_id,

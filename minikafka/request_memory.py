@@ -1,9 +1,11 @@
 """Memory for large requests, one bound for all connections (queued.max.request.bytes).
 
-A small request fits into its connection's own buffer.  A large one is given memory for all of it before it is read on: if
-several together had been read halfway when the memory ran out, none could ever be finished.  Who finds none waits in
-line, unread, and the kernel's buffers push back on the client.  As long as some is free the next one gets all it asks for,
-so that the bound may be passed by one request, and a request larger than the bound is served.
+A small request fits into its connection's own buffer.  A large request reserves all its memory before the rest of it is
+read.  Otherwise the memory could run out while several requests are half read, and none could finish.
+
+If no memory is free, the connection waits in a queue and is not read, which puts backpressure on the client.  If any
+memory is free, the next request gets all that it needs.  So one request may exceed the bound, and even a request larger
+than the bound is served.
 
 Source: Kafka `SimpleMemoryPool`, KIP-72.
 """
@@ -27,7 +29,7 @@ class Reader(Protocol):
 
 
 class RequestMemory:
-    """`maximum` bytes for those that read."""
+    """A budget of `maximum` bytes for the requests that are being read."""
 
     def __init__(self, maximum: int) -> None:
         self.maximum = maximum
@@ -35,7 +37,7 @@ class RequestMemory:
         self.waiting: dict[Reader, int] = {}
 
     def reserve(self, reader: Reader, size: int) -> bool:
-        """Whether `reader` may read a request of `size` bytes; else it is held, and resumed when it may."""
+        """Reserve `size` bytes and return True.  If no memory is free, hold `reader` until some is, and return False."""
         if reader.reserved:
             return True
         if self.used >= self.maximum:
@@ -47,7 +49,7 @@ class RequestMemory:
         return True
 
     def release(self, reader: Reader) -> None:
-        """Its request is worked on, or it is gone."""
+        """Free the memory of `reader` for the waiting readers, because its request has begun or its connection ended."""
         self.waiting.pop(reader, None)
         self.used -= reader.reserved
         reader.reserved = 0

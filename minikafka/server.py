@@ -1,4 +1,4 @@
-"""The shell: sockets around the broker and the controller.
+"""The sockets around the broker and the controller.
 
     bytes -> frame -> header (key, version, correlation id) -> declared message -> handler
                                                                      ... now, or when it may ...
@@ -11,8 +11,9 @@ it, because the protocol promises the order.  When too many requests wait, the c
 When `max.connections` clients are connected, the next client can connect, but its requests wait until another client has
 closed its connection.
 
-What closes a connection without an answer, as in Kafka: a key or version that is not served (but for ApiVersions, which
-answers with what is), a frame that is no request, one larger than `socket.request.max.bytes`.
+As in Kafka, a connection is closed without an answer if a frame is not a request, is larger than
+`socket.request.max.bytes`, or has an API key or version that is not served.  The exception is ApiVersions, which
+answers with its own versions.
 """
 
 from __future__ import annotations
@@ -54,13 +55,12 @@ CONTEXTS_MAX = 100
 WAITING_MAX = 1000  # requests of one connection without an answer
 WAITING_BYTES_MAX = 64 * 1024 * 1024  # answers of one connection that wait for an earlier one
 SMALLEST_HEADER = 8
-QUEUED_BYTES_MAX = (
-    512 * 1024 * 1024
-)  # for large requests while they are read, unless queued.max.request.bytes says else
+# The memory for large requests while they are read, unless queued.max.request.bytes is set.
+QUEUED_BYTES_MAX = 512 * 1024 * 1024
 
 
 class RequestContext:
-    """Who asks.  `listener` is the name of where it came in; `principal` is for when there is authentication."""
+    """The sender of a request.  `listener` names the listener that it used; `principal` is reserved for authentication."""
 
     __slots__ = ("_client", "api_version", "client_host", "client_id", "listener", "principal")
 
@@ -132,6 +132,7 @@ class Client(FrameConnection):
             self.server.memory.release(self)
 
     def frame_received(self, frame: Frame) -> None:
+        # Decode the request, unless it must wait for an earlier one or the fast path answers it.
         try:
             header = request_header(frame)
             served = self.served.get(header.api_key)
@@ -154,13 +155,14 @@ class Client(FrameConnection):
             logger.info("Closing the connection of %s: %s", self.host, error)
             self.abort(f"malformed request: {error}")
             return
+        # Reserve the answer's place in the order of the connection.
         slot = self.replies.reserve()
         correlation_id = header.correlation_id
         tagged = served.tagged[version]
         unfinished = False
 
         def reply(response: Any) -> None:
-            """Answer; None where no answer is to be sent (acks=0)."""
+            """Send `response`.  None means that the request gets no answer (acks=0)."""
             if response is None:
                 slot.fill(b"")
             elif served.carries_records:
@@ -172,12 +174,14 @@ class Client(FrameConnection):
             if self.held:
                 self._resume_in_order()
 
+        # The handler calls `reply` now or later.
         try:
             served.handle(self.listener.serves, request, self._context(version, header.client_id), reply)
         except Exception:
             logger.exception("A request failed: %r", request)
             self.abort("a request failed")
             return
+        # Later requests may have to wait for this one.  Stop reading if too many answers are waiting.
         if slot.data is None and served.changes_something:
             unfinished = True
             key = served.api.key
@@ -210,7 +214,7 @@ class Client(FrameConnection):
             self.close("the client closed")
 
     def eof_received(self) -> bool:
-        """Return whether to keep a connection that the client has closed: while a request of it is kept.
+        """Return whether to keep a connection that the client has closed.  It stays open while a request is kept.
 
         That request may be a LeaveGroup behind a commit.  If it were dropped, the group would wait for the member.
         """
@@ -218,7 +222,7 @@ class Client(FrameConnection):
         return self.kept is not None
 
     def _context(self, version: int, client_id: str | None) -> RequestContext:
-        """A client's requests are many and its versions few: one context for each."""
+        """Return the context for a version and a client id.  Contexts are cached, because a client needs only a few."""
         context = self.contexts.get((version, client_id))
         if context is None:
             if len(self.contexts) > CONTEXTS_MAX:
@@ -231,7 +235,7 @@ class Client(FrameConnection):
             self.loop.call_soon(self.resume, IN_ORDER)
 
     def _not_served(self, header: RequestHeader) -> None:
-        if header.api_key == API_VERSIONS:  # a newer client: it asks again within what this says
+        if header.api_key == API_VERSIONS:  # a newer client: it asks again in one of these versions
             own = ApiVersionsResponse.Api(api_key=API_VERSIONS, min_version=0, max_version=4)
             response = ApiVersionsResponse(error_code=ErrorCode.UNSUPPORTED_VERSION, api_keys=[own])
             self.replies.reserve().fill(response_frame(response, 0, header.correlation_id, tagged=False))
@@ -293,7 +297,7 @@ class Served:
         self.tagged = {version: bool(api.response_header_version(version)) for version in api.served}
 
     def decode(self, version: int) -> Callable[..., Any]:
-        """The function that reads a request's body."""
+        """Return the function that decodes a request's body in `version`."""
         found = self.decoders[version]
         if found is None:
             found = self.decoders[version] = decoder(self.api.request, version)
@@ -344,10 +348,10 @@ class Server:
         held: bool = False,
         peers: Callable[[], asyncio.Protocol] | None = None,
     ) -> int:
-        """Accept clients of `serves`, the broker or the controller; returns the port.  Raises ListenError.
+        """Accept clients of `serves`, which is the broker or the controller.  Return the port.  Raises ListenError.
 
-        held    make them wait until `open_gates`
-        peers   makes what talks to another voter of the quorum, where those may come in as well
+        held    make the clients wait until `open_gates` is called
+        peers   creates the protocol for another voter of the quorum, if voters use this port too
         """
         handlers = HANDLERS[role]
         served = {key: Served(APIS[key], handle) for key, handle in handlers.items()}
@@ -372,7 +376,7 @@ class Server:
         return several and name == broker.inter_broker
 
     def open_gates(self) -> None:
-        """The broker is ready: serve those who came early, too."""
+        """Start to serve clients, including those that connected before the broker was ready."""
         for named, _ in self.listeners:
             named.held = False
         for connection in self.connections:
@@ -383,6 +387,6 @@ class Server:
             listener.stop_accepting()
 
     async def stop(self, seconds: float) -> None:
-        """Let clients take what was written for them, then end their connections."""
+        """Give clients up to `seconds` to read their remaining answers, then close their connections."""
         self.stop_accepting()
         await self.connections.stop(seconds)

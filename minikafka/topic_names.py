@@ -1,6 +1,6 @@
 """What a topic may be called.
 
-A topic's partitions are folders of its name, and metrics are named after it: hence few letters, and not too many.
+Folders and metrics are named after a topic.  So only some characters are allowed, and the length is limited.
 
 Source: Kafka `org.apache.kafka.common.internals.Topic`.
 """
@@ -14,7 +14,7 @@ LEGAL_NAME = re.compile(r"[a-zA-Z0-9._-]+")
 
 
 def check_name(name: str) -> None:
-    """Raises KafkaError (17) if no topic may be called so."""
+    """Raise INVALID_TOPIC_EXCEPTION if `name` is not a legal topic name."""
 
     def refused(reason: str) -> KafkaError:
         return KafkaError(ErrorCode.INVALID_TOPIC_EXCEPTION, f"Topic name is invalid: {reason}")

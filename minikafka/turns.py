@@ -1,14 +1,14 @@
-"""Long work in short turns: whoever has much to do lets others run now and then.
+"""Long work in short slices, one for each turn of the event loop, so that other work can run in between.
 
     turns = Turns()
     for each in many:
         ...
         await turns.give()      goes on at once, until TURN_S have passed since it last let others run
 
-While one callback runs, nobody else is served: no heartbeat goes out, Raft does not tick.  The budget is that of one
-callback; two of them in a row still leave a heartbeat in time.
+While one callback runs, nothing else is served: no heartbeat goes out, and Raft does not tick.  TURN_S is the budget of
+one callback.  A heartbeat is still on time after two such callbacks in a row.
 
-Kafka has threads for this; an event loop has manners.
+Kafka uses threads for such work.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ TURN_S = 0.004
 
 
 class Turns:
-    """The turns of one piece of work, which begins now."""
+    """Divides one long job into slices.  The first slice begins now."""
 
     __slots__ = ("_began", "_loop")
 
@@ -28,7 +28,7 @@ class Turns:
         self._began = self._loop.time()
 
     async def give(self) -> None:
-        """Let others run, if this turn has lasted long enough."""
+        """Let other work run if this slice has lasted longer than TURN_S."""
         if self._loop.time() - self._began > TURN_S:
             await asyncio.sleep(0)
             self._began = self._loop.time()

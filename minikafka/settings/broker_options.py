@@ -1,14 +1,15 @@
-"""Settings of brokers as clients may change them while they run.
+"""Dynamic settings of brokers: those that clients may change while the brokers run.
 
-The table of server.properties (options.py) says what there is and what may change; the rows that topics follow
-(topic_options.py) say it in Kafka's words.  Names nobody knows are kept: a plugin of some broker may know them.
+The table of server.properties (options.py) says which settings exist and which may change.  A setting that topics
+follow is checked by its row in topic_options.py, with Kafka's error texts.  Unknown names are kept, because a plugin of
+some broker may know them.
 
     IncrementalAlterConfigs broker "" log.retention.ms=x    INVALID_REQUEST   Invalid value x for configuration ...
     IncrementalAlterConfigs broker "" node.id=7             INVALID_REQUEST   Cannot update these configs dynamically: ...
     IncrementalAlterConfigs broker "1" num.io.threads=100   INVALID_REQUEST   ... not be greater than double the current ...
 
-It is looked at twice.  The broker that is asked knows its file and what holds now (`check_change`); the controller, who
-writes the setting down, knows the table alone (`BrokerOptions`).
+A change is checked twice.  The broker that gets the request knows its file and the current values (`check_change`).
+The controller, which records the change, knows only the table (`BrokerOptions`).
 
 Source: KIP-226; Kafka `DynamicBrokerConfig`, `DynamicThreadPool`, `LogCleaner.validateReconfiguration`.
 """
@@ -31,10 +32,10 @@ if TYPE_CHECKING:
     from minikafka.settings.effective import Effective
 
 OF_A_LISTENER = re.compile(r"listener\.name\.[^.]*\.(.*)")
-"""A setting for one listener alone: its name, then that of the setting it takes the place of."""
+"""A setting for a single listener: the name of the listener, then the name of the setting that it overrides."""
 
 OF_EACH_BROKER = re.compile(r"(ssl|sasl)\..*|principal\.builder\.class|listeners|listener\.security\.protocol\.map")
-"""What differs from broker to broker, and cannot be set for all of them."""
+"""The settings that differ from broker to broker, and cannot be set for all of them."""
 
 THREADS = (
     "num.io.threads",
@@ -51,13 +52,13 @@ def invalid(reason: str) -> KafkaError:
 
 
 def base_option(table: Table, name: str) -> Option | None:
-    """The row of a setting, also where it is said for one listener: `listener.name.internal.max.connections`."""
+    """Return the row of a setting.  The name may have a listener's prefix: `listener.name.internal.max.connections`."""
     match = OF_A_LISTENER.fullmatch(name)
     return table.find(match[1] if match else name)
 
 
 def refuse_if_lacking(table: Table, name: str, text: str) -> None:
-    """Raises ValueError if a setting asks for a protection that this broker does not have, or only as a whole."""
+    """Raise ValueError if a setting asks for a protection that this broker lacks, or lacks for a single listener."""
     option = base_option(table, name)
     if option is None:
         return
@@ -67,13 +68,13 @@ def refuse_if_lacking(table: Table, name: str, text: str) -> None:
 
 
 class BrokerOptions:
-    """What the controller asks before it writes a broker's setting (`controller.state.Options`)."""
+    """The controller's checks before it records a broker's setting (`controller.state.Options`)."""
 
     def __init__(self, table: Table) -> None:
         self.table = table
 
     def validate(self, values: Mapping[str, str]) -> None:
-        """Raises KafkaError with INVALID_REQUEST."""
+        """Raise INVALID_REQUEST if one of `values` is invalid, or cannot change while the broker runs."""
         fixed = [name for name in values if self._is_fixed(name)]
         if fixed:
             raise invalid(f"Cannot update these configs dynamically: Set({', '.join(fixed)})")
@@ -112,9 +113,9 @@ class BrokerOptions:
 
 
 def check_change(effective: Effective, broker: str, after: Mapping[str, str]) -> None:
-    """Whether this broker can run with the dynamic settings `after`.  Raises KafkaError with INVALID_REQUEST.
+    """Raise INVALID_REQUEST unless this broker can run with the dynamic settings `after`.
 
-    broker   whose settings they are: this broker's id, or "" for those of all
+    broker   this broker's id, or "" if the settings are for all brokers
     """
     table = effective.settings.table
     BrokerOptions(table).validate(after)
@@ -145,7 +146,7 @@ def settings_of_each(table: Table, names: Iterable[str]) -> Iterable[str]:
 
 
 def check_threads(name: str, now: int, then: int) -> None:
-    """Threads are halved or doubled at most: a slip of the keyboard stops no broker.  Raises KafkaError."""
+    """Raise INVALID_REQUEST if a thread count is more than halved or doubled, so that a typo cannot stop a broker."""
     refused = f"Dynamic thread count update validation failed for {name}={then}, value should "
     if then < now // 2:
         raise invalid(f"{refused}be at least half the current value {now}")

@@ -1,4 +1,4 @@
-"""What a setting is for a topic, a group or a broker, out of all the places that may say so.
+"""The value in effect for a setting of a topic, a group or a broker, out of all the places that can set it.
 
     topic       its own setting                           kafka-configs --entity-type topics
     broker      a dynamic setting of this very broker     --entity-type brokers --entity-name 1
@@ -6,12 +6,12 @@
     file        server.properties, environment, arguments
     default     the table's
 
-The first that says something wins.  A topic's setting follows a broker's of another name, sometimes several in different
-units: `retention.ms` follows `log.retention.ms`, then minutes, then hours.
+The first place that has a value wins.  A topic's setting *follows* (falls back to) a broker's setting of another name.
+Some follow several, in different units: `retention.ms` follows `log.retention.ms`, then minutes, then hours.
 
-DescribeConfigs lists all that is said, in this order, as `synonyms`, with gaps of its own: of several units it begins
-with the name asked for, and of a topic's it asks for the first.  A retention by `log.retention.hours` alone so holds,
-and is told without saying whence.
+DescribeConfigs lists all these values in this order, as `synonyms`.  But its list only begins at the first value that
+has the requested name.  For a topic's setting, that is the first name that it follows.  So if only
+`log.retention.hours` is set, it takes effect, but DescribeConfigs does not say where the value came from.
 
 Source: Kafka `LogConfig`, `ConfigHelper`, `DynamicBrokerConfig`, `KafkaConfigSchema`.
 """
@@ -33,7 +33,7 @@ from serving.config import Settings
 
 
 class Said(NamedTuple):
-    """One place that says something.  `name` is the setting's there."""
+    """A value and the place that sets it.  `name` is the name of the setting in that place."""
 
     name: str
     value: str
@@ -41,11 +41,11 @@ class Said(NamedTuple):
 
 
 Layers = Sequence[tuple[Source, Mapping[str, str]]]
-"""Brokers' settings by who says them, the one that goes before first."""
+"""A broker's settings by their source, in order of precedence."""
 
 
 def broker_layers(image: MetadataImage, broker: int, file: Mapping[str, str]) -> Layers:
-    """What is said to one broker, but for the defaults.  `file`: what its own file says."""
+    """Return the layers of one broker, without the defaults.  `file` holds the settings of its own file."""
     return (
         (Source.BROKER, image.configs.get((ResourceType.BROKER, str(broker)), {})),
         (Source.ALL_BROKERS, image.configs.get((ResourceType.BROKER, ""), {})),
@@ -54,12 +54,12 @@ def broker_layers(image: MetadataImage, broker: int, file: Mapping[str, str]) ->
 
 
 def said(layers: Layers, *names: str) -> list[Said]:
-    """All that is said under these names, the one that holds first."""
+    """Return all values that are set under `names`, in order of precedence."""
     return [Said(name, values[name], source) for source, values in layers for name in names if name in values]
 
 
 def holding(option: TopicOption, own: Mapping[str, str], layers: Layers) -> Said:
-    """What holds for a topic whose own settings are `own`; the value in the topic's unit."""
+    """Return the value in effect for a topic whose own settings are `own`, converted to the unit of `option`."""
     if option.name in own:
         return Said(option.name, own[option.name], Source.TOPIC)
     factors = {follows.name: follows for follows in option.follows}
@@ -76,34 +76,34 @@ class Effective:
         self.layers = broker_layers(image, me, given(settings))
 
     def topic_value(self, topic: str, name: str) -> Any:
-        """The value that holds for a topic, with its type."""
+        """Return the parsed value in effect for a setting of a topic."""
         option = TOPIC_OPTIONS.options[name]
         return option.parse(self.of_topic(topic, option).value)
 
     def of_topic(self, topic: str, option: TopicOption) -> Said:
-        """What holds for a topic."""
+        """Return the value in effect for a setting of a topic, as text and with its source."""
         return holding(option, self._own(ResourceType.TOPIC, topic), self.layers)
 
     def of_group(self, group: str, option: TopicOption) -> Said:
-        """What holds for a group: its own setting, or a default that brokers may give."""
+        """Return the value in effect for a group: its own setting, or else a default, which brokers may set."""
         own = self._own(ResourceType.GROUP, group)
         value = holding(option, own, self.layers).value
         return Said(option.name, option.normal(value), Source.GROUP if option.name in own else Source.DEFAULT)
 
     def broker_value(self, name: str) -> Any:
-        """The value that holds for a setting of this broker, with its type."""
+        """Return the parsed value in effect for a setting of this broker."""
         option = self.settings.table.named[name]
         dynamic = said(self.layers, name)
         return option.parse([trimmed(dynamic[0].value)]) if dynamic else getattr(self.settings, option.attribute)
 
     def of_broker(self, name: str) -> str | None:
-        """The value that holds for a setting of this broker, as text in its normal form; None is null."""
+        """Return the value in effect for a setting of this broker as normalized text, or None for null."""
         option = self.settings.table.named[name]
         text = next((each.value for each in said(self.with_defaults, name)), None)
         return None if text is None else told(option.kind, option.parse([trimmed(text)]))
 
     def settings_with(self, broker: str, changed: Mapping[str, str]) -> Any:
-        """This broker's settings as they would be if the dynamic ones of `broker`, or with "" of all, were `changed`."""
+        """Return this broker's settings as they would be if the dynamic ones of `broker` ("" for all) were `changed`."""
         place = Source.BROKER if broker else Source.ALL_BROKERS
         then = copy(self.settings)
         for source, values in reversed(self.layers):
@@ -115,18 +115,18 @@ class Effective:
         return then
 
     def told_of_topic(self, topic: str, option: TopicOption) -> list[Said]:
-        """All that DescribeConfigs tells of a topic's setting."""
+        """Return the synonyms that DescribeConfigs lists for a topic's setting."""
         own = self._own(ResourceType.TOPIC, topic).get(option.name)
         first = [] if own is None else [Said(option.name, option.normal(own), Source.TOPIC)]
         return first + (self.told_of_broker(option.follows[0].name) if option.follows else [])
 
     def told_of_broker(self, name: str) -> list[Said]:
-        """All that DescribeConfigs tells of a setting of this broker."""
+        """Return the synonyms that DescribeConfigs lists for a setting of this broker."""
         everything = said(self.with_defaults, *TOGETHER.get(name, (name,)))
         return list(dropwhile(lambda each: each.name != name, everything))
 
     def set_while_running(self, broker: str) -> dict[str, Source]:
-        """The dynamic settings of this broker, or under the empty name of all, each with who it is of."""
+        """Return the source of each dynamic setting of this broker.  For "", return only those set for all brokers."""
         layers = [(source, values) for source, values in self.layers if source is not Source.FILE]
         if not broker:
             layers = [(source, values) for source, values in layers if source is Source.ALL_BROKERS]
@@ -134,7 +134,7 @@ class Effective:
 
     @cached_property
     def with_defaults(self) -> Layers:
-        """The layers, and the defaults beneath."""
+        """The layers, followed by the defaults."""
         return (*self.layers, (Source.DEFAULT, defaults(self.settings.table)))
 
     def _own(self, kind: ResourceType, name: str) -> Mapping[str, str]:

@@ -1,6 +1,6 @@
-"""Every setting a group may have, in the table of topic_options.py.  Rows and texts are those of Apache Kafka 4.1.1.
+"""Every setting a group may have, in a table like topic_options.py's.  Rows and errors are those of Apache Kafka 4.1.1.
 
-A group chooses its session and its heartbeat within limits that are settings of the brokers (`check_limits`).
+A group chooses its session timeout and heartbeat interval within limits that the brokers set (`check_limits`).
 """
 
 from __future__ import annotations
@@ -24,21 +24,21 @@ def auto_offset_reset(name: str, value: Any) -> None:
 # fmt: off
 GROUP_OPTIONS = OptionTable("group", [
     row("consumer.heartbeat.interval.ms", Type.INT, 5_000, at_least(1), "group.consumer.heartbeat.interval.ms",
-        "How often members of a consumer group (KIP-848) should be heard."),
+        "How often members of a consumer group (KIP-848) should send a heartbeat."),
     row("consumer.session.timeout.ms", Type.INT, 45_000, at_least(1), "group.consumer.session.timeout.ms",
         "How long a member of a consumer group (KIP-848) may be silent."),
     row("share.auto.offset.reset", Type.STRING, "latest", auto_offset_reset, "",
         "Where a share group begins."),
     row("share.heartbeat.interval.ms", Type.INT, 5_000, at_least(1), "group.share.heartbeat.interval.ms",
-        "How often members of a share group should be heard."),
+        "How often members of a share group should send a heartbeat."),
     row("share.isolation.level", Type.STRING, "read_uncommitted", one_of("read_committed", "read_uncommitted"), "",
         "Whether a share group sees records of open transactions."),
     row("share.record.lock.duration.ms", Type.INT, 30_000, at_least(1_000), "group.share.record.lock.duration.ms",
-        "How long a record of a share group is its taker's."),
+        "How long a record of a share group stays locked for the member that fetched it."),
     row("share.session.timeout.ms", Type.INT, 45_000, at_least(1), "group.share.session.timeout.ms",
         "How long a member of a share group may be silent."),
     row("streams.heartbeat.interval.ms", Type.INT, 5_000, at_least(1), "group.streams.heartbeat.interval.ms",
-        "How often members of a streams group should be heard."),
+        "How often members of a streams group should send a heartbeat."),
     row("streams.num.standby.replicas", Type.INT, 0, at_least(0), "group.streams.num.standby.replicas",
         "Spare copies of a streams task's state."),
     row("streams.session.timeout.ms", Type.INT, 45_000, at_least(1), "group.streams.session.timeout.ms",
@@ -57,11 +57,11 @@ LIMITED = {
     ),
     "streams.num.standby.replicas": ("", "group.streams.max.standby.replicas"),
 }
-"""A group's setting: the brokers' settings that say how small and how large it may be."""
+"""For each limited setting of a group: the brokers' settings that give its minimum and its maximum."""
 
 
 def check_limits(settings: Any, values: Mapping[str, str]) -> None:
-    """Whether a group may have these settings on a broker with `settings`.  Raises KafkaError with INVALID_CONFIG."""
+    """Raise INVALID_CONFIG if a group's `values` are outside of the limits in a broker's `settings`."""
     for name, (least, most) in LIMITED.items():
         if name not in values:
             continue

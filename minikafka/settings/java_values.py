@@ -37,12 +37,12 @@ BITS = {Type.SHORT: 16, Type.INT: 32, Type.LONG: 64}
 
 
 def trimmed(text: str) -> str:
-    """`text` without the blanks and control characters around it; a no-break space stays."""
+    """Return `text` without the blanks and control characters around it.  A no-break space stays."""
     return text.strip(BLANKS)
 
 
 def whole_number(text: str, type: Type) -> int:
-    """The number `text` spells in Java.  Raises ValueError with the reason."""
+    """Parse an integer as Java does.  Raises ValueError with the reason."""
     match, limit = NUMBER.fullmatch(text), 1 << (BITS[type] - 1)
     value = int(match[1] + match[2]) if match else limit
     if not -limit <= value < limit:
@@ -51,14 +51,14 @@ def whole_number(text: str, type: Type) -> int:
 
 
 def real_number(text: str) -> float:
-    """The number with a fraction that `text` spells in Java.  Raises ValueError with the reason."""
+    """Parse a floating-point number as Java does.  Raises ValueError with the reason."""
     if not DECIMAL.fullmatch(text):
         raise ValueError("Not a number of type DOUBLE")
     return float(text.rstrip("fFdD"))
 
 
 def real_text(value: float) -> str:
-    """A number with a fraction as Java prints it."""
+    """Format a floating-point number as Java does."""
     if value == 0 or 1e-3 <= abs(value) < 1e7:
         return repr(float(value))
     sign, digits, exponent = Decimal(repr(value)).normalize().as_tuple()

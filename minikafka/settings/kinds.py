@@ -1,12 +1,12 @@
-"""What values in server.properties can be, in Kafka's types, with Kafka's complaints.
+"""The kinds of values in server.properties, with Kafka's types and Kafka's error texts.
 
     Int("many")        Not a number of type INT
     Int("0")           Value must be at least 1                 where the row has minimum=1
     OneOf("GZIP")      String must be one of: gzip, producer    capitals count
-    Or(Long)           a number whose default is null: another property speaks instead
+    Or(Long)           a number whose default is null: another property applies instead
 
-DescribeConfigs tells each value as text, and the number of its type (`type_of`).  A text that is empty is null there,
-as none of Kafka's own settings makes a difference between the two but those of kind `EmptyText`.
+DescribeConfigs reports each value as text, with the number of its type (`type_of`).  It reports an empty text as null.
+Only lists and settings of the kind `EmptyText` distinguish between the two.
 
 Source: Kafka `ConfigDef.parseType` and its validators.
 """
@@ -22,11 +22,11 @@ from serving.kinds import Boolean as AnyBoolean
 from serving.kinds import Choice, CommaList, Integer, Kind, Real, Text
 
 CODECS = 5
-"""How many ways to compress records there are, counted from 0."""
+"""The number of compression codecs.  Their ids begin at 0."""
 
 
 def compression_codec(value: int) -> None:
-    """The check of a setting that names a codec by its number.  Raises ValueError."""
+    """Raise ValueError unless `value` is the id of a codec."""
     if not 0 <= value < CODECS:
         raise ValueError(f"Unknown compression type id: {value}")
 
@@ -62,7 +62,7 @@ class Long(Number):
 
 
 class Double(Real):
-    """A number with a fraction, as Java prints it."""
+    """A floating-point number, as Java reads and prints it."""
 
     type = Type.DOUBLE
 
@@ -118,7 +118,7 @@ class OneInAnyCase(Choice):
 
 
 class JavaList(CommaList):
-    """Words with commas between; nothing between two commas is an empty word, which most lists refuse."""
+    """A comma-separated list.  Two commas in a row give an empty element, which most lists refuse."""
 
     def read(self, text: str, option: Option) -> tuple[str, ...]:
         words = tuple(word.strip() for word in text.split(",")) if text else ()
@@ -141,7 +141,7 @@ class Roles(JavaList):
 
 
 class ListInText(CommaList):
-    """A list that Kafka's table calls a string: listeners, folders.  Nothing between two commas is skipped."""
+    """A list that Kafka's table calls a string: listeners, folders.  Empty elements are skipped."""
 
     type = Type.STRING
 
@@ -157,7 +157,7 @@ class ClassName(Text):
 
 
 class Password(Text):
-    """Text that is never told."""
+    """Text that is never shown to clients."""
 
     type = Type.PASSWORD
 
@@ -166,13 +166,13 @@ TYPES = {AnyBoolean: Type.BOOLEAN, CommaList: Type.LIST, Choice: Type.STRING, Te
 
 
 def type_of(kind: Kind) -> Type:
-    """The type of values of this kind, as Kafka names it."""
+    """Return Kafka's type for values of this kind."""
     found = getattr(kind, "type", None)
     return found or next(TYPES[ancestor] for ancestor in type(kind).__mro__ if ancestor in TYPES)
 
 
 def told(kind: Kind, value: Any) -> str | None:
-    """A value's text as DescribeConfigs tells it; None is null."""
+    """Return the text that DescribeConfigs reports for a value, or None for null."""
     if value is None:
         return None
     text = kind.text(value)

@@ -36,7 +36,7 @@ class PartitionSettings:
 
 
 def log_settings_of(effective: Effective, topic: str) -> LogSettings:
-    """What the logs of `topic` are to do."""
+    """Return the settings for the logs of `topic`."""
 
     def value(name: str) -> int:
         return int(effective.topic_value(topic, name))
@@ -69,7 +69,7 @@ def log_settings_of(effective: Effective, topic: str) -> LogSettings:
 
 
 def partition_settings_of(effective: Effective, topic: str) -> PartitionSettings:
-    """What partitions of `topic` are to do."""
+    """Return the settings for the partitions of `topic`."""
     return PartitionSettings(
         min_isr=int(effective.topic_value(topic, "min.insync.replicas")),
         flush_messages=int(effective.topic_value(topic, "flush.messages")),
@@ -78,7 +78,7 @@ def partition_settings_of(effective: Effective, topic: str) -> PartitionSettings
 
 
 class TopicSettings:
-    """Both kinds, as they are now, each topic's read once: its partitions are many."""
+    """The current log and partition settings of topics.  They are cached, because a topic has many partitions."""
 
     def __init__(self, effective: Effective) -> None:
         self.of_log = cache(partial(log_settings_of, effective))

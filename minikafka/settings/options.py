@@ -1,21 +1,22 @@
 """The properties of server.properties: name, type, default, bounds, meaning.
 
-A row says what may be said; `serving.config` reads files, the environment and arguments by it and prints `--help`.  All
-names are Kafka's, and so are types, bounds and what clients may change while the broker runs.  What Kafka 4.1 has and
-this broker has no use for stands apart (silent_options.py): it is accepted, so that anyone's file starts this broker.
+Each row declares one property.  `serving.config` uses the rows to read files, the environment and arguments, and to
+print `--help`.  The names, types and bounds are Kafka's, and so is the choice of what clients may change while the
+broker runs.  Properties of Kafka 4.1 that this broker does not need are in silent_options.py.  They are accepted, so
+that an existing file starts this broker.
 
 Defaults that differ from Kafka's, and why:
 
     listeners                     loopback only: nobody's laptop becomes a server by accident
     log.dir                       ./data/kafka
     broker.session.timeout.ms     2500 instead of 9000, and its heartbeat 500 instead of 2000: partitions of a dead
-    broker.heartbeat.interval.ms  broker are led again in three seconds, not ten
+    broker.heartbeat.interval.ms  broker get new leaders in three seconds, not ten
     controller.quorum.election.timeout.ms   500 (drawn from 500 to 1000) instead of 1000, for the same reason
-    offsets.topic.replication.factor        3, but when nobody says so 1 for a lone broker, which could never have three
+    offsets.topic.replication.factor        3, but 1 if it is not set and the cluster has only one broker
     transaction.state.log.replication.factor   the same
 
 Kafka also changes `listeners` and `max.connections` while it runs; here they are read once.
-Each row says what its own property may be.  Rules between several properties are in setting_rules.py and addresses.py.
+Each row checks only its own property.  Rules between properties are in setting_rules.py and minikafka/addresses.py.
 `OPTIONS.load` checks all of them, so no node is ever built from settings that contradict each other.
 
 Source: Apache Kafka 4.1 `KafkaConfig`, `ServerConfigs`, `ReplicationConfigs`, `GroupCoordinatorConfig`, `KRaftConfigs`.
@@ -42,12 +43,12 @@ INT_MAX, LONG_MAX = 2**31 - 1, 2**63 - 1
 
 
 def fixed(name: str, kind: Kind | type[Kind], default: Any, doc: str, **more: Any) -> Option:
-    """A property that is read once, at start."""
+    """Declare a property that is read once, at the start."""
     return Option(name, kind, default, doc, mutable=False, check=as_of_topics(name), **more)
 
 
 def dynamic(name: str, kind: Kind | type[Kind], default: Any, doc: str, **more: Any) -> Option:
-    """A property that clients may change."""
+    """Declare a property that clients may change while the broker runs."""
     return Option(name, kind, default, doc, check=as_of_topics(name), **more)
 
 
@@ -59,11 +60,15 @@ IDENTITY = [
         "What this process is: broker, controller, or both.",
         choices=("broker", "controller"),
     ),
-    fixed("node.id", Int, 1, "This node's number, different for each.", minimum=0),
+    fixed("node.id", Int, 1, "This node's number, unique in the cluster.", minimum=0),
     fixed("broker.id", Int, -1, "The older name of node.id."),
-    fixed("broker.rack", Text, "", "Where this broker stands; replicas are spread over racks."),
+    fixed("broker.rack", Text, "", "The rack of this broker; replicas are spread over racks."),
     fixed(
-        "cluster.id", Text, "", "The cluster to found or to join; made by the first controller when empty.", ours=True
+        "cluster.id",
+        Text,
+        "",
+        "The cluster to create or join; if empty, the first controller names it.",
+        ours=True,
     ),
 ]
 
@@ -72,7 +77,7 @@ NETWORK = [
         "listeners",
         ListInText,
         "PLAINTEXT://127.0.0.1:9092,CONTROLLER://127.0.0.1:9093",
-        "Where to listen: NAME://host:port, comma between; host empty means every address.",
+        "Where to listen: NAME://host:port, comma-separated; an empty host means every address.",
     ),
     fixed(
         "advertised.listeners",
@@ -85,20 +90,20 @@ NETWORK = [
         "listener.security.protocol.map",
         Text,
         "SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT",
-        "NAME:protocol, comma between, for listeners of other names; this broker speaks PLAINTEXT alone.",
+        "NAME:protocol, comma-separated, for listeners of other names; this broker speaks only PLAINTEXT.",
     ),
-    fixed("inter.broker.listener.name", Text, "", "Which listener brokers use among themselves; else the first."),
+    fixed("inter.broker.listener.name", Text, "", "Which listener brokers use among themselves; if unset, PLAINTEXT."),
     fixed(
         "controller.quorum.voters",
         JavaList,
         "",
-        "The controllers: id@host:port, comma between.  Empty on a node that is both: itself alone.",
+        "The controllers: id@host:port, comma-separated.  If empty, this node is the only controller.",
     ),
     fixed("controller.quorum.bootstrap.servers", JavaList, "", "Controllers to ask first: host:port."),
     fixed("socket.request.max.bytes", Int, 100 * 1024 * 1024, "The largest request that is read.", minimum=1),
     fixed("socket.listen.backlog.size", Int, 50, "Connections waiting to be accepted.", minimum=1),
     fixed("max.connections", Int, INT_MAX, "How many clients may be connected.", minimum=0),
-    fixed("connections.max.idle.ms", Long, 600_000, "A connection this long without a request is closed."),
+    fixed("connections.max.idle.ms", Long, 600_000, "A connection that is idle for this long is closed."),
     fixed(
         "queued.max.request.bytes",
         Long,
@@ -108,18 +113,18 @@ NETWORK = [
 ]
 
 TOPICS = [
-    fixed("num.partitions", Int, 1, "Partitions of a topic that does not say.", minimum=1),
-    fixed("default.replication.factor", Int, 1, "Replicas of a topic that does not say.", minimum=1),
+    fixed("num.partitions", Int, 1, "The default number of partitions of a topic.", minimum=1),
+    fixed("default.replication.factor", Int, 1, "The default number of replicas of a topic.", minimum=1),
     dynamic("min.insync.replicas", Int, 1, "Replicas that must have a record before acks=all is answered.", minimum=1),
-    fixed("auto.create.topics.enable", Boolean, "true", "Whether asking for a topic that is not there creates it."),
+    fixed("auto.create.topics.enable", Boolean, "true", "Whether asking for a topic that does not exist creates it."),
     fixed("delete.topic.enable", Boolean, "true", "Whether topics can be deleted."),
-    dynamic("unclean.leader.election.enable", Boolean, "false", "Rather lose records than have no leader."),
-    dynamic("message.max.bytes", Int, 1_048_588, "The largest batch that is taken, as sent.", minimum=0),
+    dynamic("unclean.leader.election.enable", Boolean, "false", "Whether to lose records rather than have no leader."),
+    dynamic("message.max.bytes", Int, 1_048_588, "The largest batch that is accepted, as sent.", minimum=0),
     dynamic(
         "compression.type",
         OneOf,
         "producer",
-        "How batches are stored; `producer`, as they come, is all this broker does.",
+        "The codec in which batches are stored; `producer` keeps them as they come.",
         choices=("uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"),
     ),
     dynamic(
@@ -130,46 +135,46 @@ TOPICS = [
         choices=("CreateTime", "LogAppendTime"),
     ),
     dynamic("log.message.timestamp.before.max.ms", Long, LONG_MAX, "How old a record may claim to be.", minimum=0),
-    dynamic("log.message.timestamp.after.max.ms", Long, 3_600_000, "How far ahead it may be.", minimum=0),
+    dynamic("log.message.timestamp.after.max.ms", Long, 3_600_000, "How far ahead a timestamp may be.", minimum=0),
     fixed("max.request.partition.size.limit", Int, 2000, "Partitions described in one answer.", minimum=1),
 ]
 
 LOG = [
     fixed("log.dir", Text, "./data/kafka", "The folder of the data, unless log.dirs names several."),
-    fixed("log.dirs", ListInText, "", "Folders of the data, comma between."),
-    fixed("metadata.log.dir", Text, "", "The folder of the metadata log: another disk, perhaps."),
+    fixed("log.dirs", ListInText, "", "Folders of the data, comma-separated."),
+    fixed("metadata.log.dir", Text, "", "The folder of the metadata log, which may be on another disk."),
     dynamic("log.segment.bytes", Int, 2**30, "Size at which a new segment begins.", minimum=1_048_576, maximum=INT_MAX),
-    dynamic("log.roll.ms", Or(Long), None, "Age at which a new segment begins; before log.roll.hours."),
-    fixed("log.roll.hours", Int, 168, "The same in hours.", minimum=1),
-    dynamic("log.roll.jitter.ms", Or(Long), None, "How much earlier, at random; before log.roll.jitter.hours."),
-    fixed("log.roll.jitter.hours", Int, 0, "The same in hours.", minimum=0),
+    dynamic("log.roll.ms", Or(Long), None, "Age at which a new segment begins; overrides log.roll.hours."),
+    fixed("log.roll.hours", Int, 168, "log.roll.ms in hours.", minimum=1),
+    dynamic("log.roll.jitter.ms", Or(Long), None, "Begin segments up to this much earlier, at random."),
+    fixed("log.roll.jitter.hours", Int, 0, "log.roll.jitter.ms in hours; used if that is unset.", minimum=0),
     dynamic(
-        "log.retention.ms", Or(Long), None, "Age at which segments are deleted, -1 never; before minutes and hours."
+        "log.retention.ms", Or(Long), None, "Age at which segments are deleted, -1 never; overrides minutes and hours."
     ),
-    fixed("log.retention.minutes", Or(Int), None, "The same in minutes."),
-    fixed("log.retention.hours", Int, 168, "The same in hours."),
-    dynamic("log.retention.bytes", Long, -1, "Size of a partition at which its oldest segments go; -1 none."),
-    fixed("log.retention.check.interval.ms", Long, 300_000, "How often to look.", minimum=1),
+    fixed("log.retention.minutes", Or(Int), None, "log.retention.ms in minutes."),
+    fixed("log.retention.hours", Int, 168, "log.retention.ms in hours."),
+    dynamic("log.retention.bytes", Long, -1, "Partition size above which old segments are deleted; -1: no limit."),
+    fixed("log.retention.check.interval.ms", Long, 300_000, "How often retention is checked.", minimum=1),
     dynamic("log.segment.delete.delay.ms", Long, 60_000, "How long a deleted file stays, renamed.", minimum=0),
     dynamic("log.index.interval.bytes", Int, 4096, "Bytes of log between two entries of an index.", minimum=0),
     dynamic("log.index.size.max.bytes", Int, 10 * 2**20, "Size of an index at which a new segment begins.", minimum=4),
     dynamic("log.flush.interval.messages", Long, LONG_MAX, "Records after which a partition is fsynced.", minimum=1),
-    dynamic("log.flush.interval.ms", Or(Long), None, "Milliseconds after which it is; before the next."),
-    fixed("log.flush.scheduler.interval.ms", Long, LONG_MAX, "The same."),
-    fixed("log.flush.offset.checkpoint.interval.ms", Int, 60_000, "How often recovery points are kept.", minimum=0),
+    dynamic("log.flush.interval.ms", Or(Long), None, "Milliseconds after which a partition is fsynced."),
+    fixed("log.flush.scheduler.interval.ms", Long, LONG_MAX, "Used if log.flush.interval.ms is unset."),
+    fixed("log.flush.offset.checkpoint.interval.ms", Int, 60_000, "How often recovery points are saved.", minimum=0),
     dynamic("log.cleanup.policy", JavaList, "delete", "delete, compact, or both."),
     dynamic("producer.id.expiration.ms", Int, 86_400_000, "How long a silent producer is remembered.", minimum=1),
-    fixed("producer.id.expiration.check.interval.ms", Int, 600_000, "How often to look.", minimum=1, hidden=True),
+    fixed("producer.id.expiration.check.interval.ms", Int, 600_000, "How often ids expire.", minimum=1, hidden=True),
 ]
 
 CLEANER = [
     fixed("log.cleaner.enable", Boolean, "true", "Whether logs with cleanup.policy=compact are compacted."),
-    dynamic("log.cleaner.backoff.ms", Long, 15_000, "The pause between two looks at all logs.", minimum=0),
+    dynamic("log.cleaner.backoff.ms", Long, 15_000, "The pause between two checks of all logs.", minimum=0),
     dynamic("log.cleaner.dedupe.buffer.size", Long, 134_217_728, "Memory for the keys of one cleaning."),
     dynamic("log.cleaner.io.max.bytes.per.second", Double, DOUBLE_MAX, "How fast a cleaning may read and write."),
     dynamic("log.cleaner.min.cleanable.ratio", Double, 0.5, "How much of a log must be new.", minimum=0, maximum=1),
     dynamic("log.cleaner.min.compaction.lag.ms", Long, 0, "How long a record is safe from the cleaner.", minimum=0),
-    dynamic("log.cleaner.max.compaction.lag.ms", Long, LONG_MAX, "How long it may wait for the cleaner.", minimum=1),
+    dynamic("log.cleaner.max.compaction.lag.ms", Long, LONG_MAX, "How long a record may stay uncleaned.", minimum=1),
     dynamic("log.cleaner.delete.retention.ms", Long, 86_400_000, "How long tombstones and markers stay.", minimum=0),
 ]
 
@@ -178,7 +183,7 @@ REPLICATION = [
         "unclean.leader.election.interval.ms",
         Long,
         300_000,
-        "How often to look for partitions that may have a leader out of sync.",
+        "How often to look for partitions that may elect an out-of-sync leader.",
         minimum=1,
         hidden=True,
     ),
@@ -186,46 +191,46 @@ REPLICATION = [
     fixed("replica.fetch.max.bytes", Int, 1_048_576, "Bytes of one partition in a follower's fetch.", minimum=0),
     fixed("replica.fetch.response.max.bytes", Int, 10_485_760, "Bytes of a follower's fetch.", minimum=0),
     fixed("replica.fetch.min.bytes", Int, 1, "Bytes for which a follower's fetch waits."),
-    fixed("replica.fetch.wait.max.ms", Int, 500, "How long it waits."),
+    fixed("replica.fetch.wait.max.ms", Int, 500, "How long a follower's fetch waits."),
     fixed("replica.fetch.backoff.ms", Int, 1000, "Pause of a partition that cannot be fetched.", minimum=0),
-    fixed("replica.high.watermark.checkpoint.interval.ms", Long, 5000, "How often high watermarks are kept."),
+    fixed("replica.high.watermark.checkpoint.interval.ms", Long, 5000, "How often high watermarks are saved."),
     fixed("auto.leader.rebalance.enable", Boolean, "true", "Whether leaders go back to the preferred replica."),
-    fixed("leader.imbalance.check.interval.seconds", Long, 300, "How often to look.", minimum=1),
-    fixed("fetch.max.bytes", Int, 57_671_680, "Bytes of any fetch.", minimum=1024),
+    fixed("leader.imbalance.check.interval.seconds", Long, 300, "How often preferred leaders are checked.", minimum=1),
+    fixed("fetch.max.bytes", Int, 57_671_680, "The most bytes in any fetch.", minimum=1024),
     fixed("max.incremental.fetch.session.cache.slots", Int, 1000, "Fetch sessions kept.", minimum=0),
 ]
 
 CONTROLLER = [
-    fixed("broker.heartbeat.interval.ms", Int, 500, "How often a broker says that it lives."),
-    fixed("broker.session.timeout.ms", Int, 2500, "Silence after which it is fenced."),
+    fixed("broker.heartbeat.interval.ms", Int, 500, "How often a broker sends a heartbeat."),
+    fixed("broker.session.timeout.ms", Int, 2500, "Silence after which a broker is fenced."),
     fixed("initial.broker.registration.timeout.ms", Int, 60_000, "How long a start may wait for a controller."),
     fixed("controlled.shutdown.enable", Boolean, "true", "Whether leaders move before a broker stops."),
-    fixed("controller.quorum.election.timeout.ms", Int, 500, "Silence after which controllers elect anew.", minimum=0),
-    fixed("metadata.log.max.record.bytes.between.snapshots", Long, 20_971_520, "Bytes of metadata log.", minimum=1),
+    fixed("controller.quorum.election.timeout.ms", Int, 500, "Silence after which an election begins.", minimum=0),
+    fixed("metadata.log.max.record.bytes.between.snapshots", Long, 20_971_520, "Bytes between snapshots.", minimum=1),
     fixed("request.timeout.ms", Int, 30_000, "How long an admin call waits for its effect."),
 ]
 
 GROUPS = [
     fixed("group.initial.rebalance.delay.ms", Int, 3000, "How long a new group waits for more members."),
     fixed("group.min.session.timeout.ms", Int, 6000, "The shortest session a member may ask for."),
-    fixed("group.max.session.timeout.ms", Int, 1_800_000, "The longest."),
-    fixed("group.max.size", Int, INT_MAX, "Members of a group.", minimum=1),
-    fixed("offset.metadata.max.bytes", Int, 4096, "Text that may be committed with an offset."),
+    fixed("group.max.session.timeout.ms", Int, 1_800_000, "The longest session a member may ask for."),
+    fixed("group.max.size", Int, INT_MAX, "The most members of a group.", minimum=1),
+    fixed("offset.metadata.max.bytes", Int, 4096, "Bytes of text that may be committed with an offset."),
     fixed("offsets.commit.timeout.ms", Int, 5000, "How long a commit waits for the replicas.", minimum=1),
     fixed("offsets.retention.minutes", Int, 10_080, "How long an empty group's offsets stay.", minimum=1),
-    fixed("offsets.retention.check.interval.ms", Long, 600_000, "How often to look.", minimum=1),
+    fixed("offsets.retention.check.interval.ms", Long, 600_000, "How often expired offsets are removed.", minimum=1),
     fixed("offsets.topic.num.partitions", Int, 50, "Partitions of __consumer_offsets.", minimum=1),
-    fixed("offsets.topic.replication.factor", Short, 3, "Its replicas: 3, or 1 for a lone broker.", minimum=1),
-    fixed("offsets.topic.segment.bytes", Int, 104_857_600, "Its segments.", minimum=1),
+    fixed("offsets.topic.replication.factor", Short, 3, "Replicas; by default 1 on a lone broker.", minimum=1),
+    fixed("offsets.topic.segment.bytes", Int, 104_857_600, "Segment size of __consumer_offsets.", minimum=1),
 ]
 
 TRANSACTIONS = [
     fixed("transaction.max.timeout.ms", Int, 900_000, "The longest timeout that a producer may ask for.", minimum=1),
     fixed("transactional.id.expiration.ms", Int, 604_800_000, "How long an unused id is remembered.", minimum=1),
     fixed("transaction.state.log.num.partitions", Int, 50, "Partitions of __transaction_state.", minimum=1),
-    fixed("transaction.state.log.replication.factor", Short, 3, "Its replicas: 3, or 1 for a lone broker.", minimum=1),
-    fixed("transaction.state.log.min.isr", Int, 2, "Its min.insync.replicas.", minimum=1),
-    fixed("transaction.state.log.segment.bytes", Int, 104_857_600, "The size of its segments.", minimum=1),
+    fixed("transaction.state.log.replication.factor", Short, 3, "Replicas; by default 1 on a lone broker.", minimum=1),
+    fixed("transaction.state.log.min.isr", Int, 2, "min.insync.replicas of __transaction_state.", minimum=1),
+    fixed("transaction.state.log.segment.bytes", Int, 104_857_600, "Segment size of __transaction_state.", minimum=1),
 ]
 
 
@@ -233,7 +238,7 @@ class KafkaTable(Table):
     """A table whose settings are checked together, and trimmed, as Java trims what it reads."""
 
     def load(self, *sources: Iterable[Given]) -> Settings:
-        """The settings after all that was given, in order.  Raises SettingError, which names file and line."""
+        """Apply `sources` in order, and return the checked settings.  Raises SettingError, which names file and line."""
         settings = super().load(*(map(without_blanks, source) for source in sources))
         one_node_id(settings)
         check_rules(settings)
@@ -242,7 +247,7 @@ class KafkaTable(Table):
 
 
 def one_node_id(settings: Any) -> None:
-    """Let broker.id and node.id be one setting, whichever of them somebody gave."""
+    """If only one of broker.id and node.id is set, give the other the same value."""
     if "broker.id" not in settings.where:
         settings.broker_id = settings.node_id
     elif "node.id" not in settings.where:
@@ -252,7 +257,7 @@ def one_node_id(settings: Any) -> None:
 
 
 def without_blanks(given: Given) -> Given:
-    """What was given, without the blanks around its value."""
+    """Return `given` without the blanks around its value."""
     return given._replace(words=[trimmed(word) for word in given.words])
 
 
@@ -275,18 +280,18 @@ OPTIONS = KafkaTable(
 )
 
 ASSUMED = ("process.roles", "node.id", "controller.listener.names")
-"""What Kafka must be told and we take for granted: it counts as said."""
+"""Properties that Kafka requires and that have a default here.  They are reported as if the file had set them."""
 
 
 def given(settings: Settings) -> dict[str, str]:
-    """What this node's file, environment and arguments say, by Kafka's names; not what is ours alone, and no null."""
+    """Return the values from this node's file, environment and arguments, without nulls and our own properties."""
     said = [settings.table.named[name.lower()] for name in {**dict.fromkeys((*ASSUMED, "broker.id")), **settings.where}]
     texts = {option.name: told(option.kind, getattr(settings, option.attribute)) for option in said if not option.ours}
     return {name: text for name, text in texts.items() if text is not None}
 
 
 def defaults(table: Table) -> dict[str, str]:
-    """What holds of Kafka's properties when nobody says anything; not where that is null."""
+    """Return the defaults of Kafka's properties, except those that are null."""
     listed = [option for option in table.options if not option.ours and option.name not in ASSUMED]
     texts = {option.name: told(option.kind, option.default) for option in listed}
     return {name: text for name, text in texts.items() if text is not None}

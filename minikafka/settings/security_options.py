@@ -1,8 +1,8 @@
-"""Settings that protect a broker: TLS, logins, rights, limits for clients.  This broker has none of these protections.
+"""Settings that protect a broker: TLS, logins, ACLs, limits for clients.  This broker has none of these protections.
 
-    authorizer.class.name=...                     refuses the start: whoever asks for rights relies on them
-    listeners=SSL://:9093                         refuses the start, see addresses.py
-    ssl.keystore.location=..., all listeners in plain text      taken: Apache Kafka does not look at it either
+    authorizer.class.name=...                     refuses the start: an operator who asks for ACLs relies on them
+    listeners=SSL://:9093                         refuses the start, see minikafka/addresses.py
+    ssl.keystore.location=..., all listeners in plain text      accepted: Apache Kafka does not look at it either
 
 A setting that protects by itself is `lacking` here: it refuses the start with a sentence that says what to do.  Others only
 describe a protection that another setting turns on.  They are without effect, as in an Apache Kafka where it is off.
@@ -46,7 +46,7 @@ NO_LIMIT = "minikafka limits connections only as a whole; leave the setting out,
 def lacking(
     name: str, kind: Kind | type[Kind], default: Any, sentence: str, *, mutable: bool = False, **more: Any
 ) -> Option:
-    """A property that protects something in Apache Kafka.  Any value but the default refuses the start with `sentence`."""
+    """Declare a property that turns on a protection.  Any value but the default refuses the start with `sentence`."""
     return Option(name, kind, default, "", mutable=mutable, lacking=sentence, **more)
 
 

@@ -1,11 +1,11 @@
-"""What several settings must be together.  A row names them, says when they agree, and what to do if they do not.
+"""Rules between several settings.  A row names the settings, says when they agree, and what to do if they do not.
 
     log.retention.hours=0                       refused: every record would be deleted at once
     node.id=1, broker.id=2                      refused: two names of one number
-    group.min.session.timeout.ms above its max  taken, as Apache Kafka takes it
+    group.min.session.timeout.ms above its max  accepted, as by Apache Kafka
 
-The rules hold at the start, where the complaint names the line that said it, and for what clients change while the broker
-runs (handlers/configs.py).  Addresses have rules of their own (addresses.py).
+The rules are checked at the start, where the error names the offending line.  They are also checked when clients change
+settings (minikafka/handlers/configs.py).  Addresses have rules of their own (minikafka/addresses.py).
 
 Source: Kafka `KafkaConfig.validateValues`, and the constructors of `GroupCoordinatorConfig` and `ShareGroupConfig`.
 """
@@ -23,10 +23,10 @@ MEBIBYTE = 2**20
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """One row.
+    """One rule.
 
-    names     the settings concerned; the complaint names the first that somebody gave
-    agree     whether these settings can be
+    names     the settings concerned; the error names the first of them that was set
+    agree     returns whether the settings obey the rule
     reason    what is wrong and what to do
     """
 
@@ -36,7 +36,7 @@ class Rule:
 
 
 def retention_ms(settings: Any) -> int:
-    """How long records stay, by the first of the three settings that says something; below zero is for ever."""
+    """Return how long records are kept, from the first of the three settings that is set.  Negative means forever."""
     if settings.log_retention_ms is not None:
         return int(settings.log_retention_ms)
     if settings.log_retention_minutes is not None:
@@ -58,7 +58,7 @@ RULES = [
     Rule(
         ("log.retention.ms", "log.retention.minutes", "log.retention.hours"),
         lambda now: retention_ms(now) != 0,
-        "would delete every record at once: say at least 1, or -1 to keep records for ever",
+        "would delete every record at once: set at least 1, or -1 to keep records forever",
     ),
     Rule(("log.roll.ms",), lambda now: now.log_roll_ms is None or now.log_roll_ms >= 1, "must be at least 1"),
     Rule(
@@ -69,7 +69,7 @@ RULES = [
     Rule(
         ("log.dirs", "log.dir"),
         lambda now: bool(now.log_dirs or ("log.dirs" not in now.where and now.log_dir)),
-        "names no folder for the data: say one, or leave the setting out",
+        "names no folder for the data: name one, or leave the setting out",
     ),
     Rule(
         ("log.dirs",),
@@ -105,7 +105,7 @@ RULES = [
 
 
 def ordered(lower: str, upper: str) -> Rule:
-    """`lower` must not exceed `upper`."""
+    """Return the rule that `lower` must not exceed `upper`."""
     return Rule((lower, upper), lambda now: value(now, lower) <= value(now, upper), f"{lower} must not exceed {upper}")
 
 
@@ -114,7 +114,7 @@ def value(settings: Any, name: str) -> Any:
 
 
 def of_groups(kind: str) -> Iterable[Rule]:
-    """The limits of sessions and heartbeats, for groups of one kind: consumer, share or streams."""
+    """Yield the rules for the sessions and heartbeats of one kind of group: consumer, share or streams."""
     for what in ("session.timeout.ms", "heartbeat.interval.ms"):
         yield ordered(f"group.{kind}.min.{what}", f"group.{kind}.{what}")
         yield ordered(f"group.{kind}.{what}", f"group.{kind}.max.{what}")
@@ -135,13 +135,13 @@ RULES += [
 
 
 def check_rules(settings: Any) -> None:
-    """Raises SettingError for the first rule that `settings` break."""
+    """Raise SettingError for the first rule that `settings` break."""
     for rule in RULES:
         if not rule.agree(settings):
             raise complaint(settings, rule.names, rule.reason)
 
 
 def complaint(settings: Any, names: tuple[str, ...], reason: str) -> SettingError:
-    """The error that blames the first of `names` that somebody gave, with its value and its line."""
+    """Return the error for the first of `names` that was set, with its value and its line."""
     name = next((name for name in names if name in settings.where), names[0])
     return SettingError(name, settings.text(name), settings.where.get(name, ""), reason)

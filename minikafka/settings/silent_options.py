@@ -1,4 +1,4 @@
-"""Properties that many a server.properties says and nothing here depends on: thread pools, buffers, fine tuning.
+"""Common properties of server.properties that have no effect here: thread pools, buffers, fine tuning.
 
 They are accepted, so that anyone's file starts this broker, and clients may ask for them and change them as in Kafka;
 the log says once which lines of a file changed nothing.  Properties that protect something are in security_options.py, those
@@ -20,7 +20,7 @@ INT_MAX, LONG_MAX, DOUBLE_MAX = 2**31 - 1, 2**63 - 1, 1.7976931348623157e308
 
 
 def silent(name: str, kind: Kind | type[Kind], default: Any, mutable: bool = False, **more: Any) -> Option:
-    """A row.  `mutable`: clients may change it."""
+    """Declare a property that has no effect.  If it is `mutable`, clients may change it."""
     check = more.pop("check", None) or as_of_topics(name)
     return Option(name, kind, default, "", mutable=mutable, effect=False, check=check, **more)
 
@@ -127,14 +127,14 @@ INTERNAL = [
     silent("unstable.feature.versions.enable", Boolean, "false", hidden=True),
     silent("server.max.startup.time.ms", Long, LONG_MAX, hidden=True, minimum=0),
 ]
-"""Kafka's own table has these, and keeps them to itself."""
+"""Kafka has these properties, but does not list them."""
 
 GONE = [
     silent("zookeeper.connect", Text, "", hidden=True),
     silent("auto.include.jmx.reporter", Boolean, "true", hidden=True),
     silent("leader.imbalance.per.broker.percentage", Int, 10, hidden=True),
 ]
-"""Kafka 4 has forgotten these; older files have not."""
+"""Kafka 4 has removed these properties, but older files still have them."""
 # fmt: on
 
 SILENT_OPTIONS = [

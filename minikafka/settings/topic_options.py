@@ -1,14 +1,14 @@
 """Every setting a topic may have: name, type, default, range, what the broker calls it.
 
-    TOPIC_OPTIONS.validate({"retention.ms": "abc"})    KafkaError 40: Invalid value abc for configuration retention.ms: ...
+    TOPIC_OPTIONS.validate({"retention.ms": "abc"})    INVALID_CONFIG: Invalid value abc for configuration retention.ms: ...
     TOPIC_OPTIONS.parse("cleanup.policy", "compact, delete")   ["compact", "delete"]
 
 A topic's value is its own setting, else a broker's setting under another name (`follows`, with the factor between
 their units), else the default.  All values travel as text; `parse` gives them their type.
 
-This is a table apart from the server's (serving/config.py), because clients see its every word: types by number,
-synonyms in order, and complaints that tools show to people.  Rows, ranges and texts are those of Apache Kafka 4.1.1,
-asked one by one.
+This table is separate from the server's (serving/config.py), because clients see every detail of it: the numbers of
+types, the order of synonyms, and the error texts.  Rows, ranges and error texts were compared one by one with Apache
+Kafka 4.1.1.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ Check = Callable[[str, Any], None]
 
 
 def invalid(name: str, value: object, reason: str) -> KafkaError:
-    """The error for a setting that cannot have this value, in Kafka's words."""
+    """Return the error for a setting that cannot have this value, in Kafka's words."""
     value = real_text(value) if isinstance(value, float) else value
     return KafkaError(ErrorCode.INVALID_CONFIG, f"Invalid value {value} for configuration {name}: {reason}")
 
@@ -51,7 +51,7 @@ def between(minimum: int, maximum: int | None) -> Check:
 
 
 def one_of(*choices: str) -> Check:
-    """For a list: each of its elements."""
+    """Return a check that the value is one of `choices`.  For a list, each element is checked."""
 
     def check(name: str, value: Any) -> None:
         for word in value if isinstance(value, list) else [value]:
@@ -87,9 +87,9 @@ def no_tiers(name: str, value: Any) -> None:
 
 @dataclass(frozen=True, slots=True)
 class Follows:
-    """A broker's setting that a topic's follows; a topic's value is the broker's times `factor`.
+    """A broker's setting that a topic's setting falls back to.  The topic's value is the broker's times `factor`.
 
-    least   a broker may say less, and means this: any retention below zero is no limit
+    least   smaller values are raised to this one: every negative retention means -1, no limit
     """
 
     name: str
@@ -97,7 +97,7 @@ class Follows:
     least: int | None = None
 
     def converted(self, text: str) -> str:
-        """The topic's value for the broker's."""
+        """Convert the broker's value to the topic's unit."""
         if self.factor == 1 and self.least is None:
             return text
         value = int(trimmed(text)) * self.factor
@@ -106,7 +106,7 @@ class Follows:
 
 @dataclass(frozen=True, slots=True)
 class TopicOption:
-    """One row.  `default` is text, as all values; `follows` in order of precedence."""
+    """One setting.  `default` is text, like all values.  `follows` is in order of precedence."""
 
     name: str
     type: Type
@@ -116,14 +116,14 @@ class TopicOption:
     doc: str
 
     def parse(self, text: str) -> Any:
-        """The value `text` spells: bool, str, int, float or a list of str.  Raises KafkaError (40)."""
+        """Parse `text` into a bool, str, int, float or list of str.  Raises INVALID_CONFIG."""
         value = self._typed(trimmed(text))
         if self.check is not None:
             self.check(self.name, value)
         return value
 
     def normal(self, text: str) -> str:
-        """`text` as DescribeConfigs tells it: without blanks around it, and numbers as Java prints them."""
+        """Return `text` as DescribeConfigs reports it: without blanks around it, and numbers as Java prints them."""
         value = self.parse(text)
         match value:
             case bool():
@@ -163,19 +163,19 @@ class OptionTable:
     def __init__(
         self, kind: str, options: Iterable[TopicOption], together: Callable[[Any], None] | None = None
     ) -> None:
-        """`kind`: "topic" or "group", as complaints call it.  `together`: checks values against each other."""
+        """Create a table.  `kind` is "topic" or "group", for error texts.  `together` checks values against each other."""
         self.kind, self.together = kind, together
         self.options = {option.name: option for option in options}
 
     def parse(self, name: str, text: str) -> Any:
-        """Raises KafkaError (40) for an unknown name too."""
+        """Parse the value of the setting `name`.  Raises INVALID_CONFIG for a bad value or an unknown name."""
         option = self.options.get(name)
         if option is None:
             raise KafkaError(ErrorCode.INVALID_CONFIG, f"Unknown {self.kind} config name: {name}")
         return option.parse(text)
 
     def validate(self, values: Mapping[str, str]) -> None:
-        """Whether a resource may have these settings, all at once.  Raises KafkaError (40)."""
+        """Raise INVALID_CONFIG unless a resource may have all these settings together."""
         for name in values:
             if name not in self.options:
                 raise KafkaError(ErrorCode.INVALID_CONFIG, f"Unknown {self.kind} config name: {name}")
@@ -198,7 +198,7 @@ def row(
     follows: str | tuple[str | Follows, ...],
     doc: str,
 ) -> TopicOption:
-    """A row as it stands in the tables: one broker setting, several, or "" for none."""
+    """Declare one row of a table.  `follows` is one broker setting, several, or "" for none."""
     names = (follows,) if isinstance(follows, str) else follows
     synonyms = tuple(Follows(synonym) if isinstance(synonym, str) else synonym for synonym in names if synonym)
     return TopicOption(name, type, str(default), check, synonyms, doc)
@@ -235,11 +235,11 @@ TOPIC_OPTIONS = OptionTable("topic", [
     row("delete.retention.ms", Type.LONG, DAY_MS, ANY_COUNT, "log.cleaner.delete.retention.ms",
         "How long tombstones stay in a compacted topic, so that readers from the start see what was deleted."),
     row("file.delete.delay.ms", Type.LONG, 60_000, ANY_COUNT, "log.segment.delete.delay.ms",
-        "From when a segment is renamed to when its file goes."),
+        "How long the renamed file of a deleted segment stays on the disk."),
     row("flush.messages", Type.LONG, LONG_MAX, at_least(1), "log.flush.interval.messages",
-        "Force the log to disk after so many records; 1 after each batch. Replication is the cheaper safety."),
+        "Sync the log after this many records; 1: after each batch. Replication is a cheaper way to be safe."),
     row("flush.ms", Type.LONG, LONG_MAX, ANY_COUNT, ("log.flush.interval.ms", "log.flush.scheduler.interval.ms"),
-        "Force the log to disk when the oldest record not yet forced is this old."),
+        "Sync the log if it has unsynced records and the last sync is this old."),
     row("follower.replication.throttled.replicas", Type.LIST, "", throttled_replicas, "",
         "Replicas whose copying is throttled at the follower: partition:broker pairs, or * for all."),
     row("index.interval.bytes", Type.INT, 4_096, ANY_COUNT, "log.index.interval.bytes",
@@ -253,7 +253,7 @@ TOPIC_OPTIONS = OptionTable("topic", [
     row("max.compaction.lag.ms", Type.LONG, LONG_MAX, at_least(1), "log.cleaner.max.compaction.lag.ms",
         "The longest a record may wait for compaction."),
     row("max.message.bytes", Type.INT, 1_048_588, ANY_COUNT, "message.max.bytes",
-        "The largest batch taken, as it is sent: compressed, with its header."),
+        "The largest batch that is accepted, as it is sent: compressed, with its header."),
     row("message.timestamp.after.max.ms", Type.LONG, HOUR_MS, ANY_COUNT, "log.message.timestamp.after.max.ms",
         "How far ahead of the broker's clock a record's timestamp may be; not with LogAppendTime."),
     row("message.timestamp.before.max.ms", Type.LONG, LONG_MAX, ANY_COUNT, "log.message.timestamp.before.max.ms",
@@ -264,11 +264,11 @@ TOPIC_OPTIONS = OptionTable("topic", [
     row("min.cleanable.dirty.ratio", Type.DOUBLE, 0.5, between(0, 1), "log.cleaner.min.cleanable.ratio",
         "The part of a compacted log that must be new before it is compacted again."),
     row("min.compaction.lag.ms", Type.LONG, 0, ANY_COUNT, "log.cleaner.min.compaction.lag.ms",
-        "The shortest a record stays before compaction may take it."),
+        "The shortest time that a record stays before compaction may remove it."),
     row("min.insync.replicas", Type.INT, 1, at_least(1), "min.insync.replicas",
-        "Replicas in sync below which acks=all is refused and the high watermark stands still."),
+        "With fewer replicas in sync than this, acks=all is refused and the high watermark does not move."),
     row("preallocate", Type.BOOLEAN, "false", None, "log.preallocate",
-        "Reserve a segment's file at its full size when it is made."),
+        "Reserve a segment's file at its full size when it is created."),
     row("remote.log.copy.disable", Type.BOOLEAN, "false", None, "",
         "With tiered storage: copy no further segments away."),
     row("remote.log.delete.on.disable", Type.BOOLEAN, "false", None, "",
@@ -276,22 +276,22 @@ TOPIC_OPTIONS = OptionTable("topic", [
     row("remote.storage.enable", Type.BOOLEAN, "false", no_tiers, "",
         "Tiered storage, which these brokers do not have."),
     row("retention.bytes", Type.LONG, -1, None, "log.retention.bytes",
-        "The size of a partition beyond which its oldest segments go; -1: no limit."),
+        "The size of a partition beyond which its oldest segments are deleted; -1: no limit."),
     row("retention.ms", Type.LONG, 7 * DAY_MS, at_least(-1),
         (Follows("log.retention.ms", 1, -1), Follows("log.retention.minutes", MINUTE_MS, -1),
          Follows("log.retention.hours", HOUR_MS, -1)),
-        "The age beyond which segments go, by their largest timestamp; -1: no limit."),
+        "The age beyond which segments are deleted, by their largest timestamp; -1: no limit."),
     row("segment.bytes", Type.INT, 1_073_741_824, at_least(1_048_576), "log.segment.bytes",
         "The size at which a new segment is begun; retention and compaction work by whole segments."),
     row("segment.index.bytes", Type.INT, 10_485_760, at_least(4), "log.index.size.max.bytes",
         "The largest index of a segment; a full one ends the segment."),
     row("segment.jitter.ms", Type.LONG, 0, ANY_COUNT,
         ("log.roll.jitter.ms", Follows("log.roll.jitter.hours", HOUR_MS)),
-        "At most so much, at random, off segment.ms, lest all partitions begin new segments at once."),
+        "Shortens segment.ms by a random time up to this, so that partitions do not all begin new segments at once."),
     row("segment.ms", Type.LONG, 7 * DAY_MS, at_least(1), ("log.roll.ms", Follows("log.roll.hours", HOUR_MS)),
-        "The age at which a new segment is begun, be the old one full or not."),
+        "The age at which a new segment is begun, even if the old one is not full."),
     row("unclean.leader.election.enable", Type.BOOLEAN, "false", None, "unclean.leader.election.enable",
-        "Rather a leader that may lack acknowledged records than none."),
+        "Whether a replica that may lack acknowledged records is elected if no other can lead."),
 ], together=lag_bounds)
 # fmt: on
 
@@ -302,18 +302,18 @@ FOLLOWED: dict[str, TopicOption] = {
     for follows in option.follows
     if follows.factor == 1
 }
-"""Brokers' settings that are a topic's under another name: of the same type, within the same bounds."""
+"""The brokers' settings that topics follow.  Each has the type and the bounds of the topic's setting."""
 
 TOGETHER: dict[str, tuple[str, ...]] = {
     follows.name: tuple(each.name for each in option.follows)
     for option in TOPIC_OPTIONS.options.values()
     for follows in option.follows
 }
-"""Brokers' settings that say the same in several units, the one that goes before first, by each of their names."""
+"""For each broker setting that topics follow: all settings for the same value in any unit, in order of precedence."""
 
 
 def as_of_topics(name: str) -> Callable[[Any], None] | None:
-    """A check of a broker's setting at start: one that topics follow may be only what a topic's may be."""
+    """Return a check that gives a broker's setting the bounds of the topic setting that follows it, or None."""
     row = FOLLOWED.get(name)
     if row is None or row.check is None:
         return None
@@ -338,4 +338,4 @@ class Source(IntEnum):
     ALL_BROKERS = 3  # set for all brokers while they ran
     FILE = 4  # the broker's own file
     DEFAULT = 5
-    GROUP = 8  # 6 and 7 are of loggers and of clients' metrics
+    GROUP = 8  # 6 and 7 are for loggers and clients' metrics

@@ -1,4 +1,4 @@
-"""A broker of ours in a process of its own, for tests that speak with it as anyone would."""
+"""One of our brokers in its own process, for tests that talk to it as any client would."""
 
 import socket
 from collections.abc import Iterator
@@ -21,12 +21,12 @@ def kafka() -> Iterator[Kafka]:
 
 
 def client(kafka: Kafka, **options) -> Cluster:
-    """To be entered: a client of `kafka`, with dice that fall the same way each time."""
+    """Return a client of `kafka` with a seeded random generator.  Use it as a context manager."""
     return Cluster(parse_bootstrap(kafka.bootstrap), Random(7), timeouts=Timeouts(5.0, 10.0, 15.0), **options)
 
 
 def ask(kafka: Kafka, request: Any, version: int) -> bytes:
-    """The bytes of the answer to `request`, without their length, over a connection of its own."""
+    """Send `request` over a new connection.  Return the bytes of the answer, without their length."""
     with (
         socket.create_connection(("127.0.0.1", kafka.port), timeout=10) as connection,
         connection.makefile("rb") as file,

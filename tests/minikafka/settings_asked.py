@@ -1,6 +1,6 @@
-"""Settings beside a complete server.properties, and whether Apache Kafka 4.1.1 takes them.
+"""Settings added to a complete server.properties, and whether Apache Kafka 4.1.1 accepts them.
 
-Each line is what a file says besides `STANDING`, properties with " | " between; `!name` leaves one of STANDING out.
+Each line lists properties to add to `STANDING`, separated by " | "; `!name` leaves one of STANDING out.
 tests/java/test_settings.py asks Apache Kafka itself for every line, so the tables cannot drift from it.
 """
 
@@ -74,7 +74,7 @@ REFUSED = {
     "node.id=-1": "Value must be at least 0",
     "broker.id=2": "broker.id is the older name of node.id, and they differ: keep one of them",
     "!node.id | broker.id=-1": "must be at least 0",
-    "log.retention.hours=0": "would delete every record at once: say at least 1, or -1 to keep records for ever",
+    "log.retention.hours=0": "would delete every record at once: set at least 1, or -1 to keep records forever",
     "log.retention.minutes=0": "would delete every record at once",
     "log.retention.ms=0": "would delete every record at once",
     "log.roll.ms=-1": "must be at least 1",
@@ -114,17 +114,17 @@ REFUSED = {
     "advertised.listeners=CONTROLLER://127.0.0.1:9093": "no listener of the broker is advertised",
     "advertised.listeners=PLAINTEXT://host:1,PLAINTEXT://host:2": "each listener is advertised once",
     "advertised.listeners=127.0.0.1:9092": "expected NAME://host:port",
-    "controller.quorum.voters=2@localhost:1": "node 1 is a controller, and not in it",
+    "controller.quorum.voters=2@localhost:1": "node 1 is a controller, but is not listed",
     "controller.quorum.voters=1@localhost": "expected id@host:port",
     "controller.quorum.voters=1@localhost:9093,": "expected id@host:port",
     "controller.quorum.voters=1@localhost:99999": "expected id@host:port",
     "controller.quorum.bootstrap.servers=localhost": "expected host:port",
-    "process.roles=broker | listeners=PLAINTEXT://127.0.0.1:9092": "node 1 is no controller (process.roles), but in it",
-    "process.roles=broker | node.id=2": "this node is no controller",
+    "process.roles=broker | listeners=PLAINTEXT://127.0.0.1:9092": "node 1 is listed, but is not a controller",
+    "process.roles=broker | node.id=2": "this node is not a controller",
     f"{BROKER} | !controller.quorum.voters": "a broker must know its controllers",
-    "process.roles=controller": "this node is no broker",
+    "process.roles=controller": "this node is not a broker",
 }
-"""With a part of what we say to it."""
+"""The lines that are refused, each with a part of our error message."""
 
 REFUSED_HERE = {
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer": "minikafka checks no rights",
@@ -133,11 +133,11 @@ REFUSED_HERE = {
     "remote.log.storage.system.enable=true": "minikafka has no tiered storage",
     "!controller.quorum.voters | controller.quorum.bootstrap.servers=one:9093,two:9093": "name each in controller.quorum",
 }
-"""What Apache Kafka takes, and could be relied on where this broker does not have it."""
+"""The lines that Apache Kafka accepts and we refuse, because an operator could rely on a feature that we lack."""
 
 
 def said(line: str) -> dict[str, str]:
-    """The properties of a file that says `line`."""
+    """Return the properties of a file that has the settings of `line`."""
     properties = dict(STANDING)
     for each in line.split(" | "):
         if each.startswith("!"):

@@ -1,4 +1,4 @@
-"""Whole nodes on simulated machines: their network, disks and time are the test's to bend.
+"""Whole nodes on simulated machines.  The test controls their network, disks and time.
 
 in_world(story, nodes=3)    runs `async def story(cluster)` in virtual time; the same every time
 """
@@ -39,24 +39,24 @@ QUICK = {
 
 
 class Client:
-    """A connection to a node, on which bytes are written and read as anyone may."""
+    """A connection to a node, on which a test can write and read any bytes."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.reader, self.writer = reader, writer
         self.asked = 0
 
     def send(self, request: Any, version: int) -> int:
-        """Returns the correlation id."""
+        """Send `request` and return its correlation id."""
         self.asked += 1
         self.writer.write(request_frame(request, version, self.asked))
         return self.asked
 
     async def frame(self) -> bytes:
-        """The next answer, its size left off.  Raises IncompleteReadError when the connection is over."""
+        """Return the next answer without its size.  Raises IncompleteReadError if the connection has ended."""
         return await self.reader.readexactly(int.from_bytes(await self.reader.readexactly(4), "big"))
 
     async def ask(self, request: Any, version: int) -> Any:
-        """A request and its answer."""
+        """Send `request` and return its answer."""
         asked = self.send(request, version)
         frame = await self.frame()
         assert int.from_bytes(frame[:4], "big") == asked, "answers come in the order of their requests"
@@ -64,7 +64,7 @@ class Client:
         return decode(api.response, version, frame, 4 + api.response_header_version(version))[0]
 
     async def produce(self, topic: str, *values: bytes, acks: int = -1, index: int = 0) -> Any:
-        """One batch, to one partition; its part of the answer."""
+        """Produce one batch to one partition, and return that partition's answer."""
         records = build_batch([Record(None, value) for value in values], timestamp_ms=1)
         asked = ProduceRequest.Topic.Partition(index=index, records=records)
         topics = [ProduceRequest.Topic(name=topic, partition_data=[asked])]
@@ -80,7 +80,7 @@ class Client:
         assert answer.topics[0].error_code == 0, answer
 
     async def is_closed(self) -> bool:
-        """Whether the other side ends the connection, without another word."""
+        """Return whether the node closes the connection without sending anything more."""
         try:
             return await self.reader.read(1) == b""
         except ConnectionError:
@@ -102,7 +102,7 @@ class Nodes:
             self.world.start(f"n{id}", partial(self._software, id))
 
     async def up(self, *ids: int) -> Node:
-        """Until these, or all, serve; the last of them."""
+        """Wait until the nodes `ids`, or all nodes, serve clients.  Return the last of them."""
         await self.until(lambda: all(id in self.node and self.node[id].ready for id in ids or self.ids))
         return self.node[(ids or self.ids)[-1]]
 
@@ -152,7 +152,7 @@ class Nodes:
         return self.world.host(f"n{id}").exit_code
 
     async def stop(self, id: int = 1) -> int | None:
-        """SIGTERM; the exit code."""
+        """Stop a node with SIGTERM and return its exit code."""
         self.world.signal(f"n{id}", signal.SIGTERM)
         await self.until(lambda: not self.running(id))
         return self.exit_code(id)
@@ -165,7 +165,7 @@ class Nodes:
         return self.exit_code(id)
 
     async def until(self, reached: Callable[[], bool], seconds: float = 60) -> None:
-        """Look again and again, in virtual time."""
+        """Poll in virtual time until `reached()` is true."""
         async with asyncio.timeout(seconds):
             while not reached():  # noqa: ASYNC110 — nobody would set an event
                 await asyncio.sleep(0.01)
@@ -177,7 +177,7 @@ class Nodes:
 def in_world(
     story: Callable[[Nodes], Awaitable[T]], nodes: int = 1, *, started: bool = True, seed: int = 1, **settings: Any
 ) -> T:
-    """Run `story`; names of settings with _ for the dots."""
+    """Run `story`.  In the names of settings, `_` replaces the dots."""
     world = World(seed, network=NetworkOptions(), disk=DiskOptions(stall=0.0))
     cluster = Nodes(world, nodes, {name.replace("_", "."): value for name, value in settings.items()})
 

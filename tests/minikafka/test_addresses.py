@@ -13,7 +13,7 @@ def load(line: str) -> Settings:
 
 
 def told(settings: Settings) -> dict[str, tuple[str, int]]:
-    """What clients are told of each of the broker's listeners."""
+    """Return the advertised address of each of the broker's listeners."""
     return {
         each.name: (each.advertised_host, each.advertised_port)
         for each in listeners_of(settings)

@@ -1,4 +1,4 @@
-"""Topics that are made because somebody asked for them."""
+"""Topics that are created because a client asked for them."""
 
 from minikafka.handlers.internal_topics import GROUP_OFFSETS, SHARE_GROUPS, TRANSACTIONS
 from minikafka.wire.messages.groups import FindCoordinatorRequest

@@ -1,4 +1,4 @@
-"""What a broker does by itself, asked by nobody."""
+"""What a broker does by itself, without a request."""
 
 from minikafka.records.batch import build_batch
 from minikafka.records.record import Record

@@ -54,7 +54,7 @@ ALL, ME = "", "1"
 
 
 def refusal(broker: str, **after: str) -> str | None:
-    """What broker 1 says to the dynamic settings `after`, with `_` for `.`; None if it takes them."""
+    """Return broker 1's error for the dynamic settings `after` (with `_` for `.`), or None if it accepts them."""
     image = MetadataImage()
     image.configs[ResourceType.BROKER, "1"] = {"num.io.threads": "10"}
     try:

@@ -169,7 +169,7 @@ def in_cluster(kafka, work):
 
 
 def stored_codec(kafka, topic) -> int:
-    """Of the first batch in the log: a broker leaves batches as they came."""
+    """Return the codec of the first batch in the log.  A broker leaves batches as they came."""
     segment = next((kafka.nodes[0].data / f"{topic}-0").glob("*.log"))
     return segment.read_bytes()[22] & 0x07
 
@@ -182,7 +182,7 @@ class Members:
 
     def __init__(self, kafka, group: str) -> None:
         self.kafka, self.group = kafka, group
-        self.seen: list[tuple[str, int, int]] = []  # who, partition, offset
+        self.seen: list[tuple[str, int, int]] = []  # member, partition, offset
         self._ends: dict[str, threading.Event] = {}
         self._threads: dict[str, threading.Thread] = {}
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
@@ -316,7 +316,7 @@ def members(kafka) -> Iterator[Members]:
 
 
 def shares(kafka, group) -> list[int] | None:
-    """The partitions of all members together, sorted; None while they rebalance."""
+    """Return the partitions of all members together, sorted, or None while they rebalance."""
     described = in_cluster(kafka, lambda cluster: admin.describe_group(cluster, group))
     if described.group_state != "Stable":
         return None
@@ -363,7 +363,7 @@ def test_all_clients_share_one_group_and_go_on_when_members_come_leave_and_die(k
     write_to_all(kafka, 10)
     until(all_read(range(20)), "everything is read by those who stayed")
 
-    members.processes["kcat"].kill()  # it says no goodbye: its session must run out
+    members.processes["kcat"].kill()  # it sends no LeaveGroup, so its session must expire
     until(settled(3), "the others have taken over from the dead")
     write_to_all(kafka, 10)
     until(all_read(range(30)), "everything is read by the living")

@@ -23,12 +23,12 @@ QUESTION = AllocateProducerIdsRequest(broker_id=9, broker_epoch=3)
 
 
 def block(start: int):
-    """Who answers with the producer ids from `start` on."""
+    """Return a function that answers with the producer ids from `start` on."""
     return lambda request: AllocateProducerIdsResponse(producer_id_start=start, producer_id_len=1000)
 
 
 class Own:
-    """A controller in the same process, without a mind."""
+    """A stub of a controller in the same process."""
 
     def __init__(self, active: bool = True) -> None:
         self.active = active
@@ -56,7 +56,7 @@ def test_an_answer_of_nobody_says_not_controller_outside_of_what_it_holds():
     assert wrap_answer(None) == EnvelopeResponse(error_code=ErrorCode.NOT_CONTROLLER, response_data=None)
 
 
-# -- who is asked -------------------------------------------------------------------------------------------------------
+# -- which controller is asked ------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("active", [1, 2, 3])
@@ -248,7 +248,7 @@ def test_a_question_that_must_not_be_asked_twice_waits_for_its_answer():
 
 
 def test_an_answer_that_comes_after_the_try_answers_nothing():
-    """It stands on a connection that was given up: the next question is not mistaken for it."""
+    """The late answer is on an aborted connection, so it is not mistaken for the answer to the next request."""
 
     async def story(voters: Voters) -> tuple[list[int], int]:
         voters.lead(1, silence)
@@ -264,7 +264,7 @@ def test_an_answer_that_comes_after_the_try_answers_nothing():
 
 
 def test_an_answer_to_a_question_that_was_given_up_for_good_answers_nothing():
-    """No try was set, so the connection lives on, and its answers still come in the order of their questions."""
+    """Without `try_s` the connection stays open, and its answers still come in the order of their requests."""
 
     async def story(voters: Voters) -> tuple[list[int], int]:
         voters.lead(1, silence)
@@ -282,7 +282,7 @@ def test_an_answer_to_a_question_that_was_given_up_for_good_answers_nothing():
 
 
 def test_one_that_is_cut_off_does_not_hold_the_question_up():
-    """Nothing closes: the bytes only stop to arrive."""
+    """The connection is not closed; the bytes just stop arriving."""
 
     async def story(voters: Voters) -> int:
         voters.lead(1, block(1))
@@ -295,7 +295,7 @@ def test_one_that_is_cut_off_does_not_hold_the_question_up():
     assert with_voters(story) == 2
 
 
-# -- who is told besides ------------------------------------------------------------------------------------------------
+# -- standbys -----------------------------------------------------------------------------------------------------------
 
 
 def test_standbys_are_told_what_the_active_controller_is_asked():
@@ -304,7 +304,7 @@ def test_standbys_are_told_what_the_active_controller_is_asked():
         channel = voters.channel()
         await channel.call(QUESTION, 5.0)
         before = voters.asked()
-        channel.tell_standbys(QUESTION)  # of those that are not connected yet this begins to be
+        channel.tell_standbys(QUESTION)  # this starts to dial the standbys that are not connected yet
         await asyncio.sleep(0.1)
         for _ in range(3):
             channel.tell_standbys(QUESTION)

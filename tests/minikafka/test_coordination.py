@@ -33,7 +33,7 @@ ALONE = {"isr": (1,), "replicas": (1,)}
 
 
 class Broker:
-    """As much of a broker as coordination looks at."""
+    """The parts of a broker that coordination uses."""
 
     def __init__(self) -> None:
         self.loop = asyncio.get_running_loop()
@@ -67,7 +67,7 @@ class Broker:
 
 
 class Shop:
-    """Broker 1 and its coordination; `group` is one whose partition is at hand."""
+    """Broker 1 and its coordination.  `group` is a group whose partition this broker holds."""
 
     def __init__(self) -> None:
         self.broker = Broker()
@@ -77,7 +77,7 @@ class Shop:
         self.epoch = 0
 
     async def lead(self, **more: Any) -> None:
-        """The next reign of this broker, and the coordinator has read the log."""
+        """Let this broker lead in the next leader epoch, and wait until the coordinator has read the log."""
         self.begin(**more)
         await self.rest()
 
@@ -97,7 +97,7 @@ class Shop:
     # -- what clients ask ------------------------------------------------------------------------------------------------
 
     def commit(self, offset: int, topic: str = "orders", group: str = "g") -> list[ErrorCode]:
-        """The answers to come: none yet, or one."""
+        """Commit an offset.  Return a list that is empty until the answer comes."""
         answers: list[ErrorCode] = []
         try:
             held = self.coordination.find(group)
@@ -121,7 +121,7 @@ class Shop:
         return answers
 
     def offsets(self, group: str = "g") -> dict[str, int] | ErrorCode:
-        """What OffsetFetch tells of the group."""
+        """Return what OffsetFetch answers for the group."""
         try:
             held = self.coordination.find(group)
         except KafkaError as error:
@@ -135,7 +135,7 @@ class Shop:
         return {topic.name: part.committed_offset for topic in answer.topics for part in topic.partitions}
 
     def keys(self) -> list[tuple[str, bool]]:
-        """What the log says, in order: (topic of a commit or "the group", whether it has a value)."""
+        """Return for each record of the log: (the topic of a commit or "the group", whether it has a value)."""
         log, records = self.partition.log, []
         while len(records) < log.log_end_offset:  # a read ends with its segment
             data = memoryview(log.read(len(records), 1 << 20, log.log_end_offset).records)
@@ -154,7 +154,7 @@ def offsets_partition(index: int) -> Partition:
 
 
 def in_time(story: Callable[[Shop], Any]) -> Any:
-    """`story(shop)` in virtual time."""
+    """Run `story(shop)` in virtual time."""
 
     async def scenario(world: World) -> Any:
         return await world.spawn("n1", told())
@@ -165,7 +165,7 @@ def in_time(story: Callable[[Shop], Any]) -> Any:
     return World(1).run(scenario, until=1_000_000.0)
 
 
-# -- who coordinates ----------------------------------------------------------------------------------------------------
+# -- which broker coordinates -------------------------------------------------------------------------------------------
 
 
 def test_a_leader_of_the_offsets_coordinates_their_groups():
@@ -275,7 +275,7 @@ def test_what_is_to_be_flushed_by_count_is_flushed():
     assert in_time(story) == [0, 1]
 
 
-# -- another reign ------------------------------------------------------------------------------------------------------
+# -- another leader epoch -----------------------------------------------------------------------------------------------
 
 
 def test_whoever_waits_when_another_leads_is_sent_there():
@@ -315,7 +315,7 @@ def test_what_was_written_by_another_broker_meanwhile_is_read_too():
 
 
 def test_what_is_not_committed_yet_is_not_coordinated_from():
-    """The next leader may not have it: a member told its share from there would meet another who holds it too."""
+    """The next leader may lack these records.  If a member got its assignment from them, another could get it too."""
 
     async def story(shop: Shop) -> Any:
         shop.move(2)
@@ -333,14 +333,14 @@ def test_what_is_not_committed_yet_is_not_coordinated_from():
 
 
 def theirs(offset: int, committed: int) -> bytes:
-    """A commit of group g by the leader of epoch 2."""
+    """Return a commit of group g, written by the leader of epoch 2."""
     batch = build_batch([Record(*commit_of("g", committed))], base_offset=offset, timestamp_ms=WALL)
     batch[12:16] = (2).to_bytes(4, "big")
     return bytes(batch)
 
 
 def test_led_again_without_a_break_it_is_a_new_coordinator():
-    """An election that came back to the same broker: between the two another may have led."""
+    """The leadership has come back to this broker, but another broker may have led in between."""
 
     async def story(shop: Shop) -> Any:
         await shop.lead()
@@ -366,7 +366,7 @@ def test_between_a_new_reign_and_its_coordinator_nobody_answers():
 
 
 def test_what_the_next_reign_commits_answers_nobody_of_the_one_before():
-    """Here the watermark passes the offset as soon as the next reign begins, with nobody else in sync."""
+    """The watermark passes the offset as soon as the next leader epoch begins, because no other replica is in sync."""
 
     async def story(shop: Shop) -> Any:
         await shop.lead()
@@ -379,7 +379,7 @@ def test_what_the_next_reign_commits_answers_nobody_of_the_one_before():
 
 
 def test_a_coordinator_of_an_earlier_reign_writes_nothing_into_the_next():
-    """What it wants by the clock is of what it knew, and others may have led since."""
+    """The old coordinator's timers act on its old state, and other brokers may have led since."""
 
     async def story(shop: Shop) -> Any:
         await shop.lead(**ALONE)
@@ -443,7 +443,8 @@ def test_a_partition_that_is_held_no_more_has_no_coordinator():
     async def story(shop: Shop) -> Any:
         await shop.lead()
         answers = shop.commit(5)
-        shop.coordination.partition_dropped(offsets_partition(shop.partition.index))  # an earlier one of that number
+        # an earlier replica with the same index
+        shop.coordination.partition_dropped(offsets_partition(shop.partition.index))
         before = list(answers)
         shop.coordination.partition_dropped(shop.partition)
         return before, answers, shop.commit(6)
@@ -455,7 +456,7 @@ def test_a_partition_that_is_held_no_more_has_no_coordinator():
 
 
 def test_a_log_that_cannot_be_read_is_coordinated_by_nobody(caplog):
-    """As Kafka's, which then says NOT_COORDINATOR: a client may as well ask again, and an operator can see it."""
+    """Kafka also answers NOT_COORDINATOR then.  A client can ask again, and an operator can see the problem."""
 
     async def story(shop: Shop) -> Any:
         await shop.lead(**ALONE)
@@ -470,14 +471,14 @@ def test_a_log_that_cannot_be_read_is_coordinated_by_nobody(caplog):
 
 
 def damage(partition: Partition) -> None:
-    """The first batch says of itself that it is compressed, which it is not."""
+    """Mark the first batch as compressed, although it is not."""
     log = partition.log
     written = log.disk._names[log.active.path].written  # type: ignore[attr-defined]
     written[22] |= 1
 
 
 def test_others_have_their_turn_while_it_reads(monkeypatch):
-    """One slice of the log after another, each as long as TURN_S at most; here every one counts as too long."""
+    """The log is read in slices of at most TURN_S.  In this test every slice counts as too long."""
     monkeypatch.setattr("minikafka.turns.TURN_S", -1.0)
 
     async def story(shop: Shop) -> Any:

@@ -1,4 +1,4 @@
-"""Where a setting's value comes from, and what DescribeConfigs tells of it: asked of Apache Kafka 4.1.1."""
+"""Where a setting's value comes from, and what DescribeConfigs reports.  The expected values are Apache Kafka 4.1.1's."""
 
 import pytest
 
@@ -15,7 +15,7 @@ DAY_MS = 86_400_000
 
 
 def effective(*dynamic, **file):
-    """As broker 1 sees it.  `dynamic`: (type, resource, name, value); `file`: properties with `_` for `.`."""
+    """Return the settings of broker 1.  `dynamic`: (type, resource, name, value); `file`: properties with `_` for `.`."""
     image = MetadataImage()
     for type, resource, name, value in dynamic:
         image.configs.setdefault((type, resource), {})[name] = value

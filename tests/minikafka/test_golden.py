@@ -1,4 +1,4 @@
-"""What Apache Kafka answered, byte for byte, held against our codec, against kio's, and against our own broker.
+"""Apache Kafka's recorded answers, compared byte for byte with our codec, with kio's, and with our own broker.
 
 The golden files are made by `make record-kafka`; neither Java nor Apache Kafka is needed here.
 """
@@ -64,7 +64,7 @@ def has_no_start_time(step: Step) -> bool:
 
 
 def read_by_kio(schema, data: bytes, position: int) -> int:
-    """Where the message ends."""
+    """Decode a message with kio, and return the position at which it ends."""
     _, size = entity_reader(schema)(memoryview(data)[position:].toreadonly(), 0)
     return position + size
 

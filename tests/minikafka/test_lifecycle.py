@@ -22,19 +22,20 @@ INTERVAL_MS = 100
 
 
 class Controller:
-    """Says what the test tells it to, to heartbeats and registrations; in place of a ControllerChannel.
+    """A stub of a ControllerChannel that answers heartbeats and registrations as the test says.
 
-    None for an answer: nobody answers in time.
+    An answer of None means that no controller answers in time.
     """
 
     def __init__(self) -> None:
-        self.registrations: list[Any] = [BrokerRegistrationResponse(broker_epoch=10)]  # in turn; the last one for ever
+        # used in order; the last one is repeated
+        self.registrations: list[Any] = [BrokerRegistrationResponse(broker_epoch=10)]
         self.fenced = False
         self.may_stop = False
         self.error = ErrorCode.NONE
         self.absent = False
         self.asked: list[tuple[float, Any]] = []
-        self.told: list[tuple[float, Any]] = []  # the same, to those who are not active
+        self.told: list[tuple[float, Any]] = []  # what was sent to the standbys
 
     async def call(self, request: Any, timeout_s: float, *, try_s: float | None = None) -> Any:
         self.asked.append((now(), request))
@@ -55,7 +56,7 @@ class Controller:
         return [request for _, request in self.asked if isinstance(request, BrokerHeartbeatRequest)]
 
     def pauses(self) -> list[float]:
-        """Seconds between heartbeats."""
+        """Return the seconds between the heartbeats."""
         times = [when for when, request in self.asked if isinstance(request, BrokerHeartbeatRequest)]
         return [round(later - earlier, 2) for earlier, later in itertools.pairwise(times)]
 
@@ -90,7 +91,7 @@ def now() -> float:
 
 
 def in_time(story: Callable[[Broker], Any]) -> Any:
-    """`story(broker)` in virtual time."""
+    """Run `story(broker)` in virtual time."""
 
     async def scenario(world: World) -> Any:
         return await world.spawn("broker", told())
@@ -102,7 +103,7 @@ def in_time(story: Callable[[Broker], Any]) -> Any:
 
 
 def refusing(*errors: ErrorCode) -> list[BrokerRegistrationResponse]:
-    """These errors in turn, then epoch 12."""
+    """Return answers with these errors, followed by one that accepts with epoch 12."""
     refused = [BrokerRegistrationResponse(error_code=error) for error in errors]
     return [*refused, BrokerRegistrationResponse(broker_epoch=12)]
 
@@ -143,7 +144,7 @@ def test_a_registration_that_will_never_be_taken_is_not_tried_again(error, why):
 
 
 def test_an_earlier_life_of_its_own_is_waited_for():
-    """Its session ends a little later: until then the controller takes us for another broker with the same id."""
+    """Until the session of the previous run expires, the controller takes us for another broker with the same id."""
 
     async def story(broker: Broker) -> tuple[int, int, float]:
         broker.controller.registrations = refusing(*[ErrorCode.DUPLICATE_BROKER_REGISTRATION] * 3)
@@ -201,7 +202,7 @@ def test_a_heartbeat_says_who_it_is_how_far_it_has_come_and_what_it_lacks():
 
 
 def test_every_heartbeat_is_told_to_the_standbys_as_well():
-    """Also while the active controller does not answer: one of them takes over then."""
+    """Standbys get heartbeats even while the active controller does not answer, because one of them will take over."""
 
     async def story(broker: Broker) -> tuple[list[Any], int]:
         await broker.lifecycle.register(1.0)
@@ -220,9 +221,9 @@ def test_every_heartbeat_is_told_to_the_standbys_as_well():
     ("fenced", "wants_fence", "wants_shut_down", "pause_s"),
     [
         (False, False, False, 0.1),
-        (True, False, False, 0.01),  # to be unfenced
-        (False, False, True, 0.01),  # to be let go
-        (True, True, False, 0.1),  # it is as it wants to be
+        (True, False, False, 0.01),  # it waits to be unfenced
+        (False, False, True, 0.01),  # it waits for permission to stop
+        (True, True, False, 0.1),  # it asked to be fenced, and is
     ],
 )
 def test_it_is_eager_while_it_waits_for_the_controllers_word(fenced, wants_fence, wants_shut_down, pause_s):
@@ -315,7 +316,7 @@ async def broker_is(broker: Broker, reached: Callable[[], bool]) -> None:
             await asyncio.sleep(0.001)
 
 
-# -- waiting for the controller's word ----------------------------------------------------------------------------------
+# -- waiting for the controller's answer --------------------------------------------------------------------------------
 
 
 def test_it_waits_until_it_may_stop():

@@ -1,4 +1,4 @@
-"""The program as a shell sees it: what is wrong is one line and an exit code; what it kept is there again."""
+"""The program as a shell sees it: an error is one line and an exit code, and data survives a restart."""
 
 import json
 import signal
@@ -39,7 +39,7 @@ def command(*arguments: str) -> list[str]:
         (["--override"], "arguments: '--override': expected key=value"),
         (["--override", "mini.dial.2=nowhere"], "'mini.dial.2 nowhere': expected host:port"),
         (["--override", "log.retention.hours=0"], "--log.retention.hours: 'log.retention.hours 0': would delete every"),
-        (["--override", "config.providers=env"], "'config.providers env': minikafka looks no values up elsewhere"),
+        (["--override", "config.providers=env"], "'config.providers env': minikafka has no config providers"),
         (["--override", "listener.name.internal.max.connections=5"], "minikafka limits connections only as a whole"),
         (["no-such.properties"], "'no-such.properties': No such file or directory"),
     ],
@@ -74,7 +74,7 @@ def test_help_lists_every_property_with_its_default(capfd):
 
 
 def failed(tmp_path: Path, *arguments: str) -> tuple[int, str]:
-    """Exit code and output of a start that fails."""
+    """Return the exit code and the output of a start that fails."""
     given = ["--log.dirs", str(tmp_path / "data"), "--listeners", FREE, *arguments]
     done = subprocess.run(command(*given), cwd=ROOT, capture_output=True, text=True, timeout=30)
     return done.returncode, done.stdout + done.stderr
@@ -91,7 +91,7 @@ def test_a_taken_port_is_one_line_and_exit_code_2(tmp_path):
         port = taken.getsockname()[1]
         code, output = failed(tmp_path, "--listeners", f"PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:0")
     assert code == 2
-    # its controller may have got to work meanwhile
+    # its controller may have started already
     errors = [line for line in output.splitlines() if " error " in line]
     assert [f"127.0.0.1:{port}" in line for line in errors] == [True] and "Traceback" not in output
 
@@ -114,7 +114,7 @@ class Running:
             return file.read(int.from_bytes(file.read(4), "big"))
 
     def produce(self, value: bytes) -> int:
-        """The offset."""
+        """Produce `value` and return its offset."""
         records = build_batch([Record(None, value)], timestamp_ms=1)
         partition = ProduceRequest.Topic.Partition(index=0, records=records)
         topics = [ProduceRequest.Topic(name="orders", partition_data=[partition])]
@@ -142,7 +142,7 @@ def running(folder: Path, *arguments: str) -> Iterator[Running]:
 
 def test_what_was_acknowledged_outlives_kill_9_and_sigterm(tmp_path):
     with running(tmp_path) as broker:
-        broker.ask(MetadataRequest(topics=[MetadataRequest.Topic(name="orders")]), 4)  # makes it
+        broker.ask(MetadataRequest(topics=[MetadataRequest.Topic(name="orders")]), 4)  # this creates the topic
         until(lambda: broker.produce(b"first") >= 0)
         last = broker.produce(b"second")
         assert broker.end(signal.SIGKILL) == -signal.SIGKILL
@@ -168,7 +168,7 @@ def test_an_unknown_property_of_a_file_is_a_warning_with_its_line(tmp_path):
     with running(tmp_path, str(tmp_path / "server.properties")) as broker:
         assert broker.end(signal.SIGTERM) == 0
     output = (tmp_path / "output").read_text()
-    assert "server.properties, line 2: nobody knows the property no.such.property" in output
+    assert "server.properties, line 2: unknown property no.such.property" in output
     assert "server.properties, line 3: listener.name.internal.ssl.keystore.location is without effect here" in output
     assert "Without effect here: ssl.client.auth\n" in output
 

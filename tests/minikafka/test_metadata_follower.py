@@ -60,7 +60,7 @@ class Controller:
 
 
 class Follower:
-    """A follower, what it was asked for, and what it told: (offset of the image at that time, delta)."""
+    """A metadata follower, its requests, and the changes that it reported: (offset of the image at that time, delta)."""
 
     def __init__(self, cluster: Cluster) -> None:
         self.controller = Controller(cluster)
@@ -77,7 +77,7 @@ class Follower:
 
 
 def in_time(story: Callable[[Follower], Any], cluster: Cluster | None = None) -> Any:
-    """`story(follower)` of a cluster with the brokers 0, 1, 2 in virtual time."""
+    """Run `story(follower)` in virtual time, in a cluster with the brokers 0, 1 and 2."""
 
     async def scenario(world: World) -> Any:
         return await world.spawn("broker", told())
@@ -175,7 +175,7 @@ def test_it_follows_on_when_there_was_no_controller_for_a_while():
 
 
 def test_what_could_not_be_acted_upon_ends_it():
-    """A broker that went on would lead and follow by something else than what it has read."""
+    """If the broker went on, its roles would differ from the metadata that it has read."""
 
     async def story(follower: Follower) -> None:
         async def broken(image: MetadataImage, delta: Delta) -> None:
@@ -245,7 +245,7 @@ def test_catching_up_ends_when_nobody_answers():
 def fallen_behind(
     cluster: Cluster, then: Callable[[Cluster], None], *, whole: bool = True
 ) -> tuple[Any, MetadataImage]:
-    """What a follower is told that had read `cluster`, missed `then`, and is given a snapshot: (deltas, its image).
+    """Let a follower read `cluster`, miss `then`, and get a snapshot.  Return its deltas and its image.
 
     whole   False: the snapshot was made before `then`'s last decision, which follows as an entry
     """
@@ -264,7 +264,7 @@ def fallen_behind(
 
 
 def earlier(cluster: Cluster) -> MetadataImage:
-    """As it was before the last decision."""
+    """Return the image as it was before the last decision."""
     image = MetadataImage()
     for offset, records in enumerate(cluster.log[:-1]):
         image.apply(decode_records(encode_records(records)), offset, TERM)

@@ -1,4 +1,4 @@
-"""Disks that are missing when a broker starts, and are there again later: no record is hidden, and none is cut elsewhere."""
+"""Disks that are missing when a broker starts, and come back later: no record is hidden, and no replica truncates any."""
 
 import pytest
 
@@ -11,7 +11,7 @@ TWO_FOLDERS = {"log_dirs": "one,two", "metadata_log_dir": "quorum"}
 
 
 def ends(nodes: Nodes, id: int = 1) -> dict[int, int]:
-    """Log end offsets of the partitions of "orders", by number."""
+    """Return the log end offset of each partition of "orders"."""
     return {each.index: each.log.log_end_offset for each in nodes.node[id].broker.partitions.values()}
 
 
@@ -20,7 +20,7 @@ def registered(nodes: Nodes, id: int = 1, index: int = 0) -> Partition:
 
 
 def folder_of(nodes: Nodes, id: int, index: int = 0) -> str:
-    """In which folder of broker `id` the partition lies."""
+    """Return the folder of broker `id` that holds the partition."""
     (path,) = (folder.path for folder in nodes.node[id].folders.folders if ("orders", index) in folder.logs)
     return path
 
@@ -75,7 +75,7 @@ def test_the_only_broker_without_one_of_its_folders_keeps_what_lies_there_for_la
 
 
 async def with_two_replicas(nodes: Nodes) -> tuple[int, int]:
-    """ "orders" with 5 records on two brokers; returns the leader and the follower."""
+    """Create "orders" with 5 records on two brokers.  Return the leader and the follower."""
     client = await nodes.connect()
     await client.create("orders", replicas=2)
     await nodes.until(lambda: registered(nodes).leader >= 0 and all(map(any, registered(nodes).directories)))

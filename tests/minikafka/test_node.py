@@ -1,4 +1,4 @@
-"""A node from start to stop on a machine that is not always kind."""
+"""A node from start to stop, on a machine that sometimes fails."""
 
 import asyncio
 import errno
@@ -17,7 +17,7 @@ TWO_FOLDERS = {"log_dirs": "one,two", "metadata_log_dir": "quorum"}
 
 
 def ends(node: Node) -> dict[str, int]:
-    """Log end offsets, by name."""
+    """Return the log end offsets, by name."""
     return {f"{each.topic}-{each.index}": each.log.log_end_offset for each in node.broker.partitions.values()}
 
 
@@ -25,7 +25,7 @@ def ends(node: Node) -> dict[str, int]:
 
 
 def refusal(prepare, **settings) -> str:
-    """Why a node does not start on a disk that `prepare(disk)` has had before it; it ends with exit code 1."""
+    """Return why a node refuses to start after `prepare(disk)`.  The node must end with exit code 1."""
 
     async def story(nodes: Nodes) -> str:
         prepare(nodes.disk())
@@ -218,7 +218,7 @@ def test_a_partition_that_cannot_be_made_in_one_folder_is_made_in_another():
 
 
 def cannot_be_read(disk: SimulatedDisk, folder: str) -> None:
-    """From now on."""
+    """Make `folder` unreadable from now on."""
     listdir = disk.listdir
 
     def failing(path: str) -> list[str]:
@@ -270,7 +270,7 @@ def test_a_flush_that_fails_takes_its_folder_offline():
 
 
 def test_a_log_whose_folder_failed_is_not_flushed_again():
-    """What should have been flushed by count never will be: to try on and on would hold everything else up."""
+    """The fsync can never succeed, and endless retries would block all other work."""
 
     async def story(nodes: Nodes) -> tuple[int, list[bool]]:
         client = await nodes.connect()
@@ -328,7 +328,7 @@ def test_the_only_controller_without_its_log_waits_for_no_controlled_shutdown():
 
 
 def test_a_controller_without_its_log_has_the_next_one_move_what_it_leads():
-    """In the time of an election, not of a session."""
+    """The move takes as long as an election, not as long as a session timeout."""
 
     async def story(nodes: Nodes) -> float:
         client = await nodes.connect()
@@ -376,7 +376,7 @@ def test_leaders_move_away_from_a_folder_that_failed():
 
 
 async def outage_s(nodes: Nodes, victims: set[int]) -> float:
-    """Seconds from a kill of `victims`, all at once, until each partition of a topic is led by another."""
+    """Kill all `victims` at once.  Return the seconds until other brokers lead each partition of a topic."""
     began = asyncio.get_running_loop().time()
     for id in victims:
         await nodes.kill(id)
@@ -392,7 +392,7 @@ async def outage_s(nodes: Nodes, victims: set[int]) -> float:
 
 @pytest.mark.parametrize("seed", range(1, 5))
 def test_a_leader_that_is_killed_with_the_controller_is_missed_no_longer_than_alone(seed):
-    """Its last heartbeat came at most an interval before, and every controller has heard it."""
+    """The leader's last heartbeat came at most one interval earlier, and every controller received it."""
 
     async def story(nodes: Nodes) -> float:
         client = await nodes.connect()
@@ -407,7 +407,7 @@ def test_a_leader_that_is_killed_with_the_controller_is_missed_no_longer_than_al
 
 
 def test_nobody_is_fenced_where_everyone_stands_still_for_a_second():
-    """A busy machine: all processes of it are late alike."""
+    """On a busy machine, all processes are equally late."""
 
     async def story(nodes: Nodes) -> int:
         client = await nodes.connect()

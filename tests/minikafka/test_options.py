@@ -22,10 +22,10 @@ OTHERWISE = {
 }
 """Defaults that are not Kafka's."""
 NOT_IN_ITS_TABLE = {
-    "zookeeper.connect",  # Kafka 4 has forgotten this and the next two
+    "zookeeper.connect",  # Kafka 4 has removed this and the next two
     "auto.include.jmx.reporter",
     "leader.imbalance.per.broker.percentage",
-    "super.users",  # this and the next are its authorizer's
+    "super.users",  # this and the next belong to Kafka's authorizer
     "allow.everyone.if.no.acl.found",
 }
 

@@ -40,7 +40,7 @@ def latest(topic: str) -> tuple[ListOffsetsRequest, int]:
 
 
 def fetch(topic: str) -> tuple[FetchRequest, int]:
-    """Of what is there, without waiting."""
+    """Return a fetch that does not wait, and its version."""
     part = FetchRequest.Topic.Partition(partition=0, fetch_offset=0, partition_max_bytes=1_000_000)
     topics = [FetchRequest.Topic(topic=topic, partitions=[part])]
     return FetchRequest(max_wait_ms=0, min_bytes=1, max_bytes=1_000_000, topics=topics), 11
@@ -58,7 +58,7 @@ def committed(group: str) -> tuple[OffsetFetchRequest, int]:
 
 
 async def coordinator(nodes: Nodes, group: str) -> Client:
-    """A connection to the coordinator of `group`, when there is one that is ready."""
+    """Wait until the coordinator of `group` is ready, and return a connection to it."""
     client = await nodes.connect()
     while True:
         found = (await client.ask(FindCoordinatorRequest(key=group, key_type=0), 3)).node_id
@@ -97,7 +97,7 @@ def test_the_end_of_a_partition_includes_what_was_produced_before_on_the_same_co
 
 
 async def leader(nodes: Nodes, topic: str) -> Client:
-    """A connection to the leader of a new topic with three replicas, all in sync."""
+    """Return a connection to the leader of a new topic with three replicas, all in sync."""
     client = await nodes.connect()
     await client.create(topic, replicas=3)
     image = nodes.node[1].broker.image
@@ -156,7 +156,7 @@ def join(group: str, member_id: str) -> tuple[JoinGroupRequest, int]:
 
 
 def test_a_heartbeat_behind_a_join_is_about_the_generation_that_was_joined():
-    """Answered while the members are called together it would say REBALANCE_IN_PROGRESS: the client would join again."""
+    """An answer during the rebalance would be REBALANCE_IN_PROGRESS, and the client would join again."""
 
     async def story(nodes: Nodes) -> tuple[int, int]:
         client = await coordinator(nodes, "readers")

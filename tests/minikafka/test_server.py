@@ -1,4 +1,4 @@
-"""The sockets of a node: what is no request, what is too much of it, and in which order it is answered."""
+"""The sockets of a node: malformed requests, limits, and the order of the answers."""
 
 import asyncio
 import struct
@@ -223,7 +223,7 @@ def test_of_large_requests_only_as_many_are_read_at_once_as_there_is_memory_for(
         assert (memory.used, len(memory.waiting)) == (200_000, 2)
         for client, rest in halves:
             client.writer.write(rest)
-            assert await client.frame()  # as Kafka, bytes behind the body are not looked at
+            assert await client.frame()  # bytes after the body are ignored, as in Kafka
         await nodes.until(lambda: (memory.used, len(memory.waiting)) == (0, 0))
 
     in_world(story, queued_max_request_bytes=150_000, socket_request_max_bytes=150_000)

@@ -1,4 +1,4 @@
-"""Which settings a start takes and refuses: as Apache Kafka 4.1.1, but for protections that are not there."""
+"""The start accepts and refuses the same settings as Apache Kafka 4.1.1, except for protections that we lack."""
 
 import re
 

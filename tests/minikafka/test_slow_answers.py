@@ -17,7 +17,7 @@ class Line:
 
 
 def received(pieces: int, of: int) -> str:
-    """An answer in `of` pieces, one a second, of which so many come; a second and a half of silence is borne."""
+    """Wait for an answer in `of` pieces, of which `pieces` arrive, one a second.  The limit for silence is 1.5 s."""
 
     async def story(world: World) -> str:
         line, answer = Line(), asyncio.get_running_loop().create_future()

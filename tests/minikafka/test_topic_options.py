@@ -1,4 +1,4 @@
-"""Topic settings: rows, ranges and complaints, as Apache Kafka 4.1.1's `LogConfig.validate` was asked one by one."""
+"""Topic settings: rows, ranges and error texts, compared one by one with Apache Kafka 4.1.1's `LogConfig.validate`."""
 
 import pytest
 
@@ -147,5 +147,5 @@ def test_a_group_chooses_within_the_limits_of_the_brokers(name, value, complaint
     ],
 )
 def test_a_value_has_one_normal_form_however_it_was_written(name, text, normal):
-    """As DescribeConfigs of Apache Kafka 4.1.1 tells it."""
+    """DescribeConfigs of Apache Kafka 4.1.1 reports the same forms."""
     assert TOPIC_OPTIONS.options[name].normal(text) == normal

@@ -1,4 +1,4 @@
-"""Controllers that say what the test tells them to: the Envelope's bytes on simulated machines, and nothing behind them.
+"""Stub controllers on simulated machines.  They speak real Envelopes, and answer as the test says.
 
 with_voters(story, voters=3)    runs `async def story(voters)` in virtual time; the same every time
 """
@@ -43,7 +43,7 @@ class Voter:
         self.asked: list[Any] = []
         self.connections = 0
         self.unanswered: list[Callable[[Any], None]] = []
-        """Of the questions met with SILENCE: calling it answers, late."""
+        """A function for each request that got SILENCE.  Calling it sends a late answer."""
 
     @property
     def host(self) -> str:
@@ -98,16 +98,16 @@ class Voters:
         return ControllerChannel({id: (voter.host, PORT) for id, voter in self.voter.items()}, me, local)
 
     def lead(self, active: int | None, answer: Callable[[Any], Any] = not_the_controller) -> None:
-        """From now on voter `active` answers, and the others say that they are not the controller."""
+        """Let voter `active` answer from now on.  The others say NOT_CONTROLLER."""
         for id, voter in self.voter.items():
             voter.answer = answer if id == active else not_the_controller
 
     def asked(self) -> dict[int, int]:
-        """How many questions each has had."""
+        """Return how many requests each voter has received."""
         return {id: len(voter.asked) for id, voter in self.voter.items()}
 
     async def until(self, reached: Callable[[], bool], seconds: float = 60) -> None:
-        """Look again and again, in virtual time."""
+        """Poll in virtual time until `reached()` is true."""
         async with asyncio.timeout(seconds):
             while not reached():  # noqa: ASYNC110 — nobody would set an event
                 await asyncio.sleep(0.001)

@@ -1,4 +1,4 @@
-"""Records deleted below an offset, as Apache Kafka 4.1.1 deletes and refuses to."""
+"""DeleteRecords deletes and refuses as Apache Kafka 4.1.1 does."""
 
 from collections.abc import Iterator
 
@@ -16,7 +16,7 @@ OFFSET_OUT_OF_RANGE, UNKNOWN_TOPIC_OR_PARTITION, POLICY_VIOLATION = 1, 3, 44
 
 @pytest.fixture(scope="module")
 def topics(kafka: Kafka) -> Iterator[None]:
-    """Topics `plain`, `compacted` and `both`, called after their cleanup.policy, with three records each."""
+    """Create the topics `plain`, `compacted` and `both`, named after their cleanup.policy, with three records each."""
     policies = {"plain": "delete", "compacted": "compact", "both": "compact,delete"}
     admin = kafka_python.KafkaAdminClient(bootstrap_servers=kafka.bootstrap)
     admin.create_topics(
@@ -35,7 +35,7 @@ def topics(kafka: Kafka) -> Iterator[None]:
 
 
 def delete(kafka: Kafka, topic: str, partition: int, offset: int) -> tuple[int, int]:
-    """The low watermark and the error."""
+    """Send a DeleteRecords.  Return the low watermark and the error."""
     asked = Topic(name=topic, partitions=[Topic.Partition(partition_index=partition, offset=offset)])
     answer = ask(kafka, DeleteRecordsRequest(topics=[asked], timeout_ms=10_000), 1)
     told = decode(DeleteRecordsResponse, 1, answer, 4)[0].topics[0].partitions[0]

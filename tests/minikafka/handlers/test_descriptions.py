@@ -25,7 +25,7 @@ ACLS = kafka_python.admin.ACLFilter(
 
 @pytest.fixture(scope="module")
 def admin(kafka: Kafka) -> Iterator[kafka_python.KafkaAdminClient]:
-    """An admin client, beside topics `red` of two partitions and `blue` of three; `red` holds one record of a producer."""
+    """Yield an admin client.  Topic `red` has two partitions and one record of a producer; `blue` has three partitions."""
     client = kafka_python.KafkaAdminClient(bootstrap_servers=kafka.bootstrap)
     NewTopic = kafka_python.admin.NewTopic
     client.create_topics([NewTopic("red", 2, 1), NewTopic("blue", 3, 1)])
@@ -102,7 +102,7 @@ Page = list[tuple[str, int, list[int]]]
 
 
 def page(kafka: Kafka, *names: str, limit: int = 2000, at: tuple[str, int] | None = None) -> tuple[Page, object]:
-    """Name, error and partitions of each topic in a page, and where the next page begins."""
+    """Return the name, error and partitions of each topic in a page, and where the next page begins."""
     cursor = None if at is None else Request.Cursor(topic_name=at[0], partition_index=at[1])
     topics = [Request.Topic(name=name) for name in names]
     answer = ask(kafka, Request(topics=topics, response_partition_limit=limit, cursor=cursor), 0)

@@ -16,7 +16,7 @@ Topic = FetchRequest.Topic
 
 
 def fetch(*places: tuple[str, int, int], **settings: int) -> FetchRequest:
-    """Of (topic, partition, offset)."""
+    """Return a fetch for `places`, each a (topic, partition, offset)."""
     topics = [
         Topic(topic=topic, partitions=[Topic.Partition(partition=index, fetch_offset=at, partition_max_bytes=1 << 20)])
         for topic, index, at in places
@@ -25,7 +25,7 @@ def fetch(*places: tuple[str, int, int], **settings: int) -> FetchRequest:
 
 
 def codes(response: FetchResponse) -> dict[tuple[str, int], tuple[int, bool]]:
-    """(error, whether there are records) of each partition."""
+    """Return (error, whether there are records) for each partition."""
     return {
         (topic.topic, answer.partition_index): (answer.error_code, bool(answer.records))
         for topic in response.responses
@@ -34,7 +34,7 @@ def codes(response: FetchResponse) -> dict[tuple[str, int], tuple[int, bool]]:
 
 
 async def timed(client: Client, request: FetchRequest, version: int) -> tuple[int, FetchResponse]:
-    """(tenths of a second, answer)."""
+    """Send `request`.  Return how long it took in tenths of a second, and the answer."""
     loop = asyncio.get_running_loop()
     began = loop.time()
     answer = await client.ask(request, version)

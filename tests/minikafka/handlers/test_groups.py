@@ -12,7 +12,7 @@ from minikafka.wire.messages.groups import ListGroupsRequest, ListGroupsResponse
 
 
 def coordinating(group: str, *, current: bool = True, phase: Phase = Phase.ACTIVE) -> SimpleNamespace:
-    """One partition of __consumer_offsets, with one group."""
+    """Return one partition of __consumer_offsets, with one group."""
 
     def listed(*filters: object) -> list[ListGroupsResponse.Group]:
         if phase is Phase.LOADING:
@@ -24,7 +24,7 @@ def coordinating(group: str, *, current: bool = True, phase: Phase = Phase.ACTIV
 
 @pytest.fixture
 def answered() -> Callable[..., tuple[int, list[str]]]:
-    """Error and groups."""
+    """Return a function that sends ListGroups and returns the error and the groups."""
 
     def ask(*held: SimpleNamespace) -> tuple[int, list[str]]:
         answers: list[ListGroupsResponse] = []

@@ -15,7 +15,7 @@ from tests.minikafka.replication.replicas import WALL, registration, replica
 
 @pytest.fixture
 def new_leader() -> Partition:
-    """It has four records, a second apart, and knows of two that they are committed."""
+    """Return a new leader with four records, a second apart.  It knows that two of them are committed."""
     partition = replica()
     partition.update(registration(leader=2), now_ms=0)
     for offset in range(4):
@@ -28,7 +28,7 @@ def new_leader() -> Partition:
 
 
 def asked(partition: Partition, timestamp: int, version: int = 7, replica_id: int = -1) -> tuple[int, int]:
-    """Error and offset."""
+    """Return the error and the offset that ListOffsets answers."""
     answers = []
     broker, context = SimpleNamespace(partition_named=lambda *_: partition), SimpleNamespace(api_version=version)
     part = ListOffsetsRequest.Topic.Partition(partition_index=0, timestamp=timestamp)

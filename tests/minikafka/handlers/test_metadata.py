@@ -16,7 +16,7 @@ def registered(broker: int, *listeners: str, fenced: bool = False) -> Broker:
 
 @pytest.fixture
 def image() -> MetadataImage:
-    """Broker 1 has both listeners, broker 2 not the outer one, and broker 3 is fenced."""
+    """Return an image in which broker 1 has both listeners, broker 2 lacks the outer one, and broker 3 is fenced."""
     image = MetadataImage()
     image.brokers = {
         1: registered(1, "INNER", "OUTER"),
@@ -27,7 +27,7 @@ def image() -> MetadataImage:
 
 
 def seen(image: MetadataImage, leader: int, version: int, listener: str = "OUTER") -> tuple[int, int, list, list, list]:
-    """Error, leader, replicas, in-sync ones, offline ones."""
+    """Return what a client sees: the error, the leader, and all, in-sync and offline replicas."""
     partition = Partition(replicas=(1, 2, 3), directories=(bytes(16),) * 3, isr=(1, 2), leader=leader)
     told = describe_partition(image, 0, partition, SimpleNamespace(api_version=version, listener=listener))
     return told.error_code, told.leader_id, told.replica_nodes, told.isr_nodes, told.offline_replicas

@@ -75,7 +75,7 @@ def test_of_a_partition_named_twice_the_last_records_are_written():
 
 
 async def to_a_leader_without_followers(nodes: Nodes) -> tuple[Client, Partition]:
-    """A connection to the leader of "orders", and that leader; its two followers hear nothing of it for a minute."""
+    """Return a connection to the leader of "orders", and that leader.  Its two followers are cut off for a minute."""
     client = await nodes.connect()
     await client.create("orders", replicas=3)
     leader = nodes.node[1].broker.image.topic("orders").partitions[0].leader
@@ -100,7 +100,7 @@ def test_a_produce_that_was_not_copied_in_time_keeps_its_offset():
 
 
 def test_a_produce_that_waits_when_another_broker_is_elected_is_told_which():
-    """KIP-951, also for what was appended before."""
+    """KIP-951 also applies to a batch that was appended before the election."""
 
     async def story(nodes: Nodes) -> tuple[int, int, int, list[int]]:
         client, partition = await to_a_leader_without_followers(nodes)

@@ -1,4 +1,4 @@
-"""The short way and the long way answer with the same bytes, and what is unusual takes the long way."""
+"""The fast path and the general path answer with the same bytes, and unusual requests take the general path."""
 
 from types import SimpleNamespace
 
@@ -16,7 +16,7 @@ Part = ProduceRequest.Topic.Partition
 
 
 def lone_broker(isr=(1,), replicas=(1,)):
-    """A broker that leads partition 0 of "orders"."""
+    """Return a broker that leads partition 0 of "orders"."""
     partition = replica(min_isr=1)
     partition.update(registration(isr=isr, replicas=replicas), now_ms=0)
     return SimpleNamespace(

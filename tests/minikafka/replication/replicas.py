@@ -18,7 +18,7 @@ NO_DIRECTORY = bytes(16)
 
 @dataclass
 class Brokers:
-    """Who is registered with which epoch; all of them may join an in-sync set, but for `barred`."""
+    """The registered brokers and their epochs.  All may join an in-sync set, except those in `barred`."""
 
     epochs: dict[int, int] = field(default_factory=lambda: {1: 11, 2: 12, 3: 13})
     barred: set[int] = field(default_factory=set)
@@ -49,7 +49,7 @@ def registration(
 
 
 def replica(me: int = 1, *, min_isr: int = 2, lag_time_ms: int = 1000, flush_counts: bool = False) -> Partition:
-    """One that belongs to nobody yet; what it proposes is in `wanted`."""
+    """Return a replica that has no role yet.  Its proposals are collected in `wanted`."""
     disk = SimulatedDisk(Random(me), DiskOptions(fsync_s=(0, 0), stall=0))
     log = PartitionLog.open(disk, "data/t-0", topic_id=TOPIC_ID, settings=LogSettings(), now_ms=WALL)
     partition = Partition(
@@ -68,7 +68,7 @@ def replica(me: int = 1, *, min_isr: int = 2, lag_time_ms: int = 1000, flush_cou
 
 
 def leader(**arguments: int | bool) -> Partition:
-    """Broker 1 leads, 2 and 3 are in sync."""
+    """Return the replica of broker 1, which leads.  Brokers 2 and 3 are in sync."""
     partition = replica(**arguments)  # type: ignore[arg-type]
     partition.update(registration(), now_ms=0)
     return partition
@@ -79,11 +79,11 @@ def batch(*values: str) -> bytes:
 
 
 def append(partition: Partition, *values: str, acks: int = -1, now_ms: int = 0) -> int:
-    """Returns the base offset."""
+    """Append `values` and return the base offset."""
     return partition.append(batch(*(values or ("v",))), acks, now_ms, WALL).base_offset
 
 
 def fetched(partition: Partition, broker: int, offset: int, now_ms: int = 0, epoch: int | None = None) -> None:
-    """A fetch of `broker` from `offset`."""
+    """Let `broker` fetch from `offset`."""
     known = {1: 11, 2: 12, 3: 13}[broker] if epoch is None else epoch
     partition.follower_fetched(broker, known, offset, 0, now_ms)

@@ -29,7 +29,7 @@ def part(index, *, watermark=5, log_start=0, records=b"", **more):
 
 
 def told(session, *answers):
-    """Of these answers the partitions that are sent."""
+    """Return the partitions of `answers` that the session sends."""
     return [index for (_, index), _ in session.news([(("t", answer.partition_index), answer) for answer in answers])]
 
 

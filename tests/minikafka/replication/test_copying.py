@@ -131,7 +131,7 @@ def test_a_session_that_the_leader_lost_is_begun_anew(pair):
 
 
 def test_where_logs_part_the_follower_cuts_its_own(pair):
-    """It led epoch 0 with a record that nobody else took; then 1 led epoch 1."""
+    """The follower led epoch 0 and wrote a record that nobody copied.  Then broker 1 led epoch 1."""
     append(pair.leader, "a")
     pair.exchange()
     pair.follower.update(registration(leader=2, leader_epoch=1, partition_epoch=1), now_ms=0)
@@ -191,7 +191,7 @@ def test_a_partition_that_cannot_be_read_rests_for_the_backoff(pair):
 
 
 def asked_at(pair, *times_ms):
-    """How many topics a fetch names at each of these times."""
+    """Return how many topics a fetch names at each of these times."""
     asked = []
     for pair.now_ms in times_ms:
         request, _ = pair.exchange()

@@ -1,4 +1,4 @@
-"""When a follower's link to its leader asks for more: with `flush_counts` not before all it claims is on the platter."""
+"""When a follower sends its next fetch.  With `flush_counts`, all that the fetch acknowledges must be durable first."""
 
 from dataclasses import dataclass, field
 from typing import Any
@@ -13,7 +13,7 @@ from tests.minikafka.replication.replicas import TOPIC_ID, append, batch, regist
 
 @dataclass
 class Owner:
-    """What a link is told by the broker it copies for; flushes end when the test says so."""
+    """A stub of the link's owner.  Flushes end when the test says so."""
 
     me: int = 2
     settings: FetchSettings = field(default_factory=FetchSettings)
@@ -46,7 +46,7 @@ class Owner:
 
 @dataclass
 class Wire:
-    """The connection: what was asked, and who waits for the answer."""
+    """A stub of the connection.  It records each request and its callback."""
 
     asked: list[FetchRequest] = field(default_factory=list)
     answered: Any = None
@@ -59,7 +59,7 @@ class Wire:
         pass
 
     def offsets(self) -> list[list[int]]:
-        """From where each fetch asked."""
+        """Return the offsets of each fetch."""
         return [[part.fetch_offset for topic in fetch.topics for part in topic.partitions] for fetch in self.asked]
 
 
@@ -69,7 +69,7 @@ def owner():
 
 
 async def following(owner, partition):
-    """A link over which `partition` is to be copied from broker 1."""
+    """Return a link that copies `partition` from broker 1."""
     partition.update(registration(leader=1, leader_epoch=2, partition_epoch=2), now_ms=0)
     link = LeaderLink(owner, 1)
     link.link = Wire()
@@ -107,7 +107,7 @@ async def test_what_was_taken_while_leading_is_flushed_before_it_is_claimed(owne
     partition.update(registration(leader=2, leader_epoch=1, partition_epoch=1), now_ms=0)
     append(partition, "a", acks=1)
     link = await following(owner, partition)
-    link.fetch()  # whoever else asks for it meanwhile
+    link.fetch()  # another caller asks for a fetch during the fsync
     assert (link.link.offsets(), len(owner.flushing)) == ([], 1)
     await owner.flushed()
     assert link.link.offsets() == [[1]]

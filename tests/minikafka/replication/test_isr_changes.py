@@ -1,4 +1,4 @@
-"""A leader's proposals and the answers of controllers, of those that were replaced too."""
+"""A leader's proposals and the answers of controllers, including controllers that were replaced."""
 
 import asyncio
 from typing import Any
@@ -17,7 +17,7 @@ Topic = AlterPartitionResponse.Topic
 
 
 class Controller:
-    """Answers, one after the other: an error of the partition, or of the request, or nobody; then what was asked for."""
+    """A stub that first gives its prepared answers (a partition's error, a request's error, or none), then accepts."""
 
     def __init__(self, *answers: AlterPartitionResponse | None) -> None:
         self.answers = list(answers)
@@ -34,13 +34,13 @@ class Controller:
 
 
 def about(error: ErrorCode = ErrorCode.NONE, **fields: Any) -> AlterPartitionResponse:
-    """An answer about the one partition."""
+    """Return an answer about the only partition."""
     outcome = Topic.Partition(partition_index=0, error_code=error, leader_id=1, leader_epoch=0, **fields)
     return AlterPartitionResponse(topics=[Topic(topic_id=TOPIC_ID, partitions=[outcome])])
 
 
 def after(controller: Controller, seconds: float = 1.0) -> Partition:
-    """The leader of an ISR of 1 and 2 some time after broker 3 has caught up."""
+    """Return a leader whose ISR was 1 and 2, `seconds` after broker 3 has caught up."""
 
     async def story(world: World) -> Partition:
         changes = IsrChanges(1, controller, lambda: 11, lambda: 0)  # type: ignore[arg-type]
@@ -73,7 +73,7 @@ def test_a_proposal_that_is_taken_is_the_set_from_then_on():
     ],
 )
 def test_a_controller_that_knows_less_than_we_do_is_asked_again(answer):
-    """It was replaced while it stood still, and nothing will come of its answer through the metadata log."""
+    """The controller was replaced while it was paused, so the metadata log will bring no decision."""
     controller = Controller(answer, answer)
     partition = after(controller)
     assert (partition.isr, partition.proposal) == ((1, 2, 3), None)

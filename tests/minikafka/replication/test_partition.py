@@ -1,4 +1,4 @@
-"""What a leader may count on, and when; Kafka's `Partition.scala` and KIP-101, 497, 841, 903, 966 by rule."""
+"""What a leader may count on, and when: the rules of Kafka's `Partition.scala` and KIP-101, 497, 841, 903, 966."""
 
 import pytest
 
@@ -44,7 +44,7 @@ def test_min_insync_replicas_above_the_number_of_replicas_counts_as_that_number(
 
 
 def test_too_few_in_sync_refuses_acks_all_takes_acks_1_and_keeps_the_watermark():
-    """KIP-966: what is taken with acks=1 meanwhile stays invisible."""
+    """KIP-966: records that are accepted with acks=1 during this time stay invisible."""
     partition = leader()
     partition.update(registration(isr=(1,), partition_epoch=1), now_ms=0)
     with pytest.raises(KafkaError) as refused:
@@ -130,7 +130,7 @@ def test_who_may_not_join_is_not_proposed(bar):
 def test_fetches_of_an_earlier_life_count_for_nothing():
     partition = leader()
     append(partition)
-    fetched(partition, 3, 0, epoch=14)  # its broker tells it before the metadata does
+    fetched(partition, 3, 0, epoch=14)  # the fetch shows the new epoch before the metadata does
     for epoch in (13, 12, 0):
         with pytest.raises(KafkaError) as refused:
             fetched(partition, 3, 1, epoch=epoch)
@@ -171,7 +171,7 @@ def test_a_new_leader_writes_its_epoch_down_before_its_first_record():
 
 
 def test_a_new_leader_knows_nothing_of_its_followers():
-    """What they had fetched from another may have been cut off since."""
+    """The records that the followers fetched from another leader may have been truncated since."""
     partition = leader()
     append(partition)
     fetched(partition, 2, 1)
@@ -220,7 +220,7 @@ def test_a_follower_cuts_its_log_where_the_leaders_departs_and_never_at_the_wate
 
 
 def test_the_leader_counts_itself_only_up_to_what_is_flushed_where_every_flush_counts():
-    """Profile B: log.flush.interval.messages=1."""
+    """The setting for this is log.flush.interval.messages=1."""
     partition = leader(flush_counts=True)
     append(partition)
     fetched(partition, 2, 1)
@@ -240,7 +240,7 @@ def test_a_followers_watermark_never_passes_its_own_end():
 
 
 def stamped(*values: str, epoch: int, base_offset: int = 0) -> bytes:
-    """A batch as a leader of `epoch` has written it."""
+    """Return a batch as a leader of `epoch` would write it."""
     data = bytearray(batch(*values))
     data[0:8] = base_offset.to_bytes(8, "big")
     data[12:16] = epoch.to_bytes(4, "big")

@@ -12,7 +12,7 @@ from tests.minikafka.replication.replicas import WALL, batch, registration, repl
 
 @pytest.fixture
 def follower():
-    """It has two batches of a record each; the watermark it knows of is behind the first."""
+    """Return a follower with two batches of one record each.  Its high watermark is between them."""
     partition = replica(me=2)
     partition.update(registration(leader=1), now_ms=0)
     for offset, value in enumerate("ab"):

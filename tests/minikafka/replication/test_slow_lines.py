@@ -1,4 +1,4 @@
-"""Copying over lines that are slow, or dead."""
+"""Replication over links that are slow or dead."""
 
 from tests.minikafka.simulated_nodes import Nodes, in_world
 
@@ -7,7 +7,7 @@ MISSED_BYTES = 200_000
 
 
 def trickle(nodes: Nodes, bytes_a_second: int) -> None:
-    """Every line carries no more from now on."""
+    """Limit every link to `bytes_a_second` from now on."""
     network = nodes.world.network
     network.split = lambda data: [data[at : at + PIECE_BYTES] for at in range(0, len(data), PIECE_BYTES)]
     network.gap = lambda: PIECE_BYTES / bytes_a_second
@@ -19,7 +19,7 @@ def in_sync(nodes: Nodes, id: int) -> bool:
 
 
 def test_a_follower_takes_in_an_answer_that_needs_longer_than_its_patience_with_a_silent_leader():
-    """What it missed comes in 20 s, in one answer: given up and asked for again, it would never be whole."""
+    """The missed records come in one answer that takes 20 s.  A follower that gave up and asked again would never get it."""
 
     async def story(nodes: Nodes) -> None:
         client = await nodes.connect()
