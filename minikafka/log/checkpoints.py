@@ -1,16 +1,18 @@
-"""The small text files of a data folder: what a broker knows of its logs before it opens one.
+"""The small text files of a data folder: what a broker knows about its logs before it opens one.
 
-    recovery-point-offset-checkpoint     up to where each log is durable                version 0
-    replication-offset-checkpoint        high watermarks                                how many entries
-    log-start-offset-checkpoint          where logs begin that do not with a segment    topic partition offset
-    cleaner-offset-checkpoint            how far each is compacted                      ...
+    recovery-point-offset-checkpoint     up to where each log is durable
+    replication-offset-checkpoint        high watermarks
+    log-start-offset-checkpoint          where each log begins, which may be inside a segment
+    cleaner-offset-checkpoint            up to where each log is compacted
 
-    meta.properties         node.id, cluster.id, directory.id: whose folder this is
-    .kafka_cleanshutdown    {"version":0,"brokerEpoch":1684}: stopped in good order; removed at the start
+A checkpoint holds its version (0), the number of entries, and one line "topic partition offset" for each entry.
+
+    meta.properties         node.id, cluster.id, directory.id: the owner of this folder
+    .kafka_cleanshutdown    {"version":0,"brokerEpoch":1684}: the last stop was clean; removed at the start
     <topic>-<n>/partition.metadata       version: 0, topic_id: <base64>
 
-All but partition.metadata are replaced whole and durably (durable/replace_file.py): a crash leaves the old one or the new.
-A partition's own is written with a thousand others when topics are made, and can be written again.
+These files are replaced atomically and durably (durable/replace_file.py): a crash leaves the old file or the new one.
+Only partition.metadata is not synced, because a thousand may be created at once and a lost one can be written again.
 
 Source: Kafka's `CheckpointFile.java`, `OffsetCheckpointFile.java`, `MetaProperties.java`, `CleanShutdownFileHandler.java`.
 """
@@ -38,7 +40,7 @@ Offsets = dict[tuple[str, int], int]
 
 
 class BadCheckpoint(ValueError):
-    """A file of another version, or damaged."""
+    """A checkpoint is damaged or has another version."""
 
 
 def write_offsets(disk: Disk, path: str, offsets: Mapping[tuple[str, int], int]) -> None:
@@ -47,19 +49,19 @@ def write_offsets(disk: Disk, path: str, offsets: Mapping[tuple[str, int], int])
 
 
 def offsets_text(offsets: Mapping[tuple[str, int], int]) -> bytes:
-    """What a checkpoint of these offsets says."""
+    """Return the content of a checkpoint with these offsets."""
     lines = [f"{topic} {partition} {offset}\n" for (topic, partition), offset in offsets.items()]
     return f"0\n{len(lines)}\n{''.join(lines)}".encode()
 
 
 def read_offsets(disk: Disk, path: str) -> Offsets:
-    """The offsets in a checkpoint; none when there is no file.  Raises OSError, BadCheckpoint."""
+    """Return the offsets in a checkpoint, or no offsets if the file is missing.  Raises OSError, BadCheckpoint."""
     try:
         content = disk.read(path).decode()
     except FileNotFoundError:
         return {}
     if not content:
-        return {}  # as Kafka leaves the one of its cleaner
+        return {}  # Kafka leaves the checkpoint of its cleaner empty
     offsets: Offsets = {}
     try:
         version, count, *lines = content.splitlines()
@@ -73,17 +75,20 @@ def read_offsets(disk: Disk, path: str) -> Offsets:
     return offsets
 
 
-# -- whose folder this is ---------------------------------------------------------------------------------------------
+# -- the owner of the folder ------------------------------------------------------------------------------------------
 
 
 def write_meta_properties(disk: Disk, folder: str, properties: Mapping[str, str]) -> None:
-    """Kafka writes `version` (1), `cluster.id`, `node.id` and `directory.id`; ids as url-safe base64."""
+    """Replace meta.properties.
+
+    Kafka writes `version` (1), `cluster.id`, `node.id` and `directory.id`, with the uuids in URL-safe base64.
+    """
     lines = [f"{key}={value}\n" for key, value in properties.items()]
     replace_file(disk, join(folder, META_PROPERTIES), f"#\n{''.join(lines)}".encode())
 
 
 def read_meta_properties(disk: Disk, folder: str) -> dict[str, str] | None:
-    """None for a folder that has not been formatted."""
+    """Return the entries of meta.properties, or None if the folder has not been formatted."""
     try:
         content = disk.read(join(folder, META_PROPERTIES)).decode()
     except FileNotFoundError:
@@ -93,17 +98,20 @@ def read_meta_properties(disk: Disk, folder: str) -> dict[str, str] | None:
     return {key.strip(): value.strip() for key, _, value in pairs}
 
 
-# -- how it was left --------------------------------------------------------------------------------------------------
+# -- the marker of a clean stop ---------------------------------------------------------------------------------------
 
 
 def mark_clean_shutdown(disk: Disk, folder: str, broker_epoch: int) -> None:
-    """The last thing a broker writes."""
+    """Write the marker of a clean stop.  This is the last thing that a broker writes."""
     content = json.dumps({"version": 0, "brokerEpoch": broker_epoch}, separators=(",", ":"))
     replace_file(disk, join(folder, CLEAN_SHUTDOWN), content.encode())
 
 
 def take_clean_shutdown(disk: Disk, folder: str) -> int | None:
-    """The broker epoch at a clean stop, and the mark is gone, durably; None after any other end.  -1: not recorded."""
+    """Remove the marker of a clean stop durably, and return the broker epoch in it.
+
+    Returns None if there is no marker, and -1 if the marker holds no epoch.
+    """
     path = join(folder, CLEAN_SHUTDOWN)
     try:
         content = disk.read(path)
@@ -120,7 +128,7 @@ def take_clean_shutdown(disk: Disk, folder: str) -> int | None:
 
 
 def write_partition_metadata(disk: Disk, path: str, topic_id: bytes) -> None:
-    """`topic_id` are the 16 bytes of the uuid.  Not durable by itself: a torn one is written again."""
+    """Write the 16-byte `topic_id` to partition.metadata without a sync: recovery rewrites a torn file."""
     text = urlsafe_b64encode(topic_id).rstrip(b"=").decode()
     aside = path + ".new"
     file = disk.open(aside, "w")
@@ -132,9 +140,9 @@ def write_partition_metadata(disk: Disk, path: str, topic_id: bytes) -> None:
 
 
 def read_partition_metadata(disk: Disk, path: str) -> bytes:
-    """The topic id.  Raises FileNotFoundError, and ValueError for a damaged file.
+    """Return the topic id.  Raises FileNotFoundError, and ValueError for a damaged file.
 
-    The newline at the end, which Kafka leaves out, tells a torn file from a whole one.
+    The newline at the end is optional, because Kafka leaves it out.
     """
     content = disk.read(path)
     found = PARTITION_METADATA.fullmatch(content)
@@ -144,7 +152,7 @@ def read_partition_metadata(disk: Disk, path: str) -> bytes:
 
 
 def made_by_kafka(disk: Disk, path: str) -> bool:
-    """Whether an Apache Kafka wrote this partition.metadata, and so the log beside it: it leaves out the last newline."""
+    """Return whether Apache Kafka wrote this partition.metadata and its log.  Kafka leaves out the last newline."""
     return (
         disk.exists(path)
         and PARTITION_METADATA.fullmatch(content := disk.read(path)) is not None

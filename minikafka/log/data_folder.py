@@ -1,15 +1,15 @@
-"""One of the data folders of a broker (log.dirs): locked, read, and written as a whole.
+"""One data folder of a broker (log.dirs): its lock, its identity and its checkpoints.
 
     <folder>/meta.properties                    node.id, directory.id, cluster.id: folder_identity.py
     <folder>/.lock                              one process at a time
     <folder>/<topic>-<partition>/               a log: see partition_log.py; other names: folder_names.py
     <folder>/replication-offset-checkpoint      high watermarks, every 5 s
-    <folder>/recovery-point-offset-checkpoint   what is on the platter for sure, every minute
+    <folder>/recovery-point-offset-checkpoint   up to where logs are durable, every minute
     <folder>/log-start-offset-checkpoint
     <folder>/cleaner-offset-checkpoint          up to where logs are compacted
     <folder>/.kafka_cleanshutdown               the last stop was clean; holds the broker's epoch
 
-Next: data_folders.py, all of them together.
+Next: data_folders.py manages all folders together.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ class DataFolder:
     """One folder of log.dirs.  Its methods raise OSError; data_folders.py decides what a failing disk means.
 
     online     False from the first I/O error on
-    left_by    the epoch of this broker that left it in good order; None after any other end
+    left_by    the broker epoch at the last stop; None if that stop was not clean
     meta       what meta.properties says; empty for a folder that could not be read at the start
     logs       by topic and partition
     """
@@ -56,7 +56,7 @@ class DataFolder:
         self.left_by: int | None = None
         self.meta: Meta = {}
         self.lock: Lock | None = None
-        self.writing = asyncio.Lock()  # one checkpoint at a time: they share the name that is written aside
+        self.writing = asyncio.Lock()  # one checkpoint at a time: two writers would share a temporary file
         self.logs: dict[tuple[str, int], PartitionLog] = {}
         self.watermarks: Offsets = {}
         self.recovery_points: Offsets = {}
@@ -65,11 +65,11 @@ class DataFolder:
 
     @property
     def id(self) -> bytes:
-        """Its directory.id, by which the metadata log knows it; empty for a folder that could not be read at the start."""
+        """The directory.id, which names the folder in the metadata log; empty if it could not be read at the start."""
         return uuid_bytes(self.meta["directory.id"]) if self.meta else b""
 
     def take(self, node_id: int) -> None:
-        """Make the folder if it is not there, lock it, and read whose it is.  Raises FolderError, OSError."""
+        """Create the folder if it is missing, lock it, and read its identity.  Raises FolderError, OSError."""
         self.disk.mkdir(self.path)
         try:
             self.lock = self.disk.lock(join(self.path, ".lock"))
@@ -78,20 +78,20 @@ class DataFolder:
         self.meta = read_identity(self.disk, self.path, node_id)
 
     def complete_identity(self, node_id: int, random: Random) -> None:
-        """Write meta.properties where it, or the directory.id in it, is missing."""
+        """Write meta.properties if the file is missing or has no directory.id."""
         if "directory.id" not in self.meta:
             meta = self.meta or {"version": "1", "node.id": str(node_id)}
             self.meta = {**meta, "directory.id": uuid_text(random.randbytes(16))}
             write_meta_properties(self.disk, self.path, self.meta)
 
     def join_cluster(self, cluster_id: str) -> None:
-        """Write down to which cluster the folder belongs from now on."""
+        """Record the cluster id in meta.properties, unless the folder already has one."""
         if not self.meta.get("cluster.id"):
             self.meta["cluster.id"] = cluster_id
             write_meta_properties(self.disk, self.path, self.meta)
 
     def release(self) -> None:
-        """Let others have the folder."""
+        """Unlock the folder."""
         if self.lock is not None:
             self.lock.close()
             self.lock = None
@@ -99,14 +99,14 @@ class DataFolder:
     # -- checkpoints --------------------------------------------------------------------------------------------------
 
     def read_checkpoints(self) -> None:
-        """What the last broker here knew of its logs."""
+        """Read the checkpoints that the last run of the broker left."""
         self.watermarks = self._checkpoint(HIGH_WATERMARK)
         self.recovery_points = self._checkpoint(RECOVERY_POINT)
         self.starts = self._checkpoint(LOG_START)
         self.cleaned = self._checkpoint(CLEANER)
 
     def _checkpoint(self, name: str) -> Offsets:
-        """A checkpoint only spares work: one that cannot be read is as good as none."""
+        """Read one checkpoint.  A damaged one counts as empty, because a checkpoint only saves work."""
         try:
             return read_offsets(self.disk, join(self.path, name))
         except BadCheckpoint as error:
@@ -118,7 +118,7 @@ class DataFolder:
         await self._write(HIGH_WATERMARK, self.watermarks)
 
     async def checkpoint_recovery_points(self) -> None:
-        """With them goes where the logs begin."""
+        """Write the checkpoints of the recovery points and of the log start offsets."""
         points = self.recovery_points = {key: log.recovery_point for key, log in self.logs.items()}
         self.starts = {key: log.log_start_offset for key, log in self.logs.items() if log.log_start_offset}
         await self._write(RECOVERY_POINT, points, lambda: self.recovery_points is points)
@@ -136,14 +136,14 @@ class DataFolder:
             await replace_file_soon(self.disk, join(self.path, name), offsets_text(offsets), wanted=wanted)
 
     def lower_recovery_points(self) -> None:
-        """Replace the checkpoint now if it says of any log that more is durable than there is."""
+        """Replace the checkpoint now if it holds a recovery point above the true one of any log."""
         if any(self.recovery_points.get(key, 0) > log.recovery_point for key, log in self.logs.items()):
             self.recovery_points = {key: log.recovery_point for key, log in self.logs.items()}
             path = join(self.path, RECOVERY_POINT)
             replace_file(self.disk, path, offsets_text(self.recovery_points), temporary=f"{RECOVERY_POINT}.cut.new")
 
     def forget(self, partition: tuple[str, int]) -> None:
-        """Its log is not here any more."""
+        """Forget a partition whose log has left this folder."""
         del self.logs[partition]
         for offsets in (self.watermarks, self.recovery_points, self.starts):
             offsets.pop(partition, None)

@@ -1,19 +1,19 @@
-"""All data folders of a broker (log.dirs): which logs lie where, how they are found again, how they go.
+"""The logs in all data folders of a broker (log.dirs): how they are placed, found again and removed.
 
-A new partition goes to the folder with the fewest.  An I/O error takes a folder offline: its logs refuse, the controller
-hears of it with the next heartbeat, and moves what is led there; a broker without any folder left cannot go on.
+A new partition goes to the folder with the fewest logs.  An I/O error takes a folder offline, and its logs refuse all
+requests.  The next heartbeat informs the controller, which elects other leaders.  A broker with no folder left stops.
 
-Records go only when somebody has asked for it: the topic was deleted while this broker knew it, or the retention is over.
-What is merely not known is set aside under a name that ends in `-stray`, and kept:
+Records are deleted only on purpose: the topic was deleted while this broker knew it, or their retention has ended.  A
+log that is merely unknown is *set aside*: it is kept under a name that ends in `-stray`.
 
-    a log whose topic the cluster does not have, or does not have here        set aside
-    a log of an earlier topic of the same name, by the topic's id             set aside
-    two logs of one partition, in two folders                                 the one the metadata names counts
-    no log, and its directory.id is of no folder here (a disk is missing)     none is made, unless another broker leads
-                                                                              and it can be copied from there
+    a log of a partition that does not exist, or has no replica here   set aside
+    a log of an earlier topic with the same name but another id        set aside
+    two logs of one partition, in two folders                          the one that the metadata names counts
+    no log, and no folder has its directory.id (a disk is missing)     no log is created, unless another broker leads
+                                                                       and the records can be copied from there
 
-The marker of a clean stop is removed before anything is appended, and written last of all: a start without it looks through
-the segments above the recovery point, and registers as one that may have lost what it had (KIP-966).
+The marker of a clean stop is removed before the first append, and is written last of all.  A broker that starts without
+it checks the segments above the recovery point, and registers as a broker that may have lost records (KIP-966).
 
 Source: Kafka `LogManager`, `CleanShutdownFileHandler`; KIP-858.
 """
@@ -48,7 +48,7 @@ logger = logging.getLogger("minikafka.log")
 
 PARTITION_METADATA = "partition.metadata"
 CLOSERS = 16
-"""Logs of one folder that are flushed side by side when the broker stops."""
+"""How many logs of one folder are flushed concurrently when the broker stops."""
 
 
 class DataFolders(FolderSet):
@@ -62,7 +62,7 @@ class DataFolders(FolderSet):
         random: Random,
         on_failed: Callable[[DataFolder], None] = lambda folder: None,
     ) -> None:
-        """on_failed  called once for each folder that goes offline"""
+        """Set up the folders.  `on_failed` is called once for each folder that goes offline."""
         super().__init__(settings, disk, random, on_failed)
         self.clock = clock
         self.files = OpenFiles(disk)
@@ -70,7 +70,7 @@ class DataFolders(FolderSet):
         self._topic_ids: dict[PartitionLog, bytes | None] = {}
         self._doomed: list[tuple[int, str]] = []  # (when, folder) of deleted logs
         self._unreadable: dict[tuple[str, int], str] = {}
-        """Logs that are whole and yet cannot be read here, and why."""
+        """The logs that are undamaged but cannot be read by this broker, each with the reason."""
 
     # -- start ------------------------------------------------------------------------------------------------------
 
@@ -102,8 +102,11 @@ class DataFolders(FolderSet):
             raise FolderError("none of log.dirs can be read")
 
     async def _keep_recovery_points(self, folder: DataFolder) -> None:
-        """After a clean stop all that was found counts, also a log that was put here by hand: it is written down at once, so
-        that nobody doubts it when the next stop is not clean."""
+        """Checkpoint the recovery points at once if loading has raised any.
+
+        After a clean stop every log is trusted, even one that was copied here by hand.  The checkpoint keeps these logs
+        trusted if the next stop is not clean.
+        """
         points = folder.recovery_points
         if folder.online and any(log.recovery_point > points.get(key, 0) for key, log in folder.logs.items()):
             try:
@@ -117,7 +120,7 @@ class DataFolders(FolderSet):
         except (NotADirectoryError, FileNotFoundError):
             return False
         except OSError:
-            return True  # opening it will tell what is wrong
+            return True  # opening it will report the error
         return True
 
     def _topic_id_of(self, path: str) -> bytes | None:
@@ -147,14 +150,15 @@ class DataFolders(FolderSet):
             self._offline(folder, error)
             return None
         log.high_watermark = max(log.log_start_offset, min(folder.watermarks.get(partition, 0), log.log_end_offset))
-        if (cleaned := folder.cleaned.get(partition, 0)) <= log.active.base_offset:  # else it is of an earlier log
+        # a higher offset belongs to an earlier log
+        if (cleaned := folder.cleaned.get(partition, 0)) <= log.active.base_offset:
             log.first_dirty_offset = cleaned
         folder.logs[partition] = log
         self._folder_of[log] = folder
         self._topic_ids[log] = topic_id
         return log
 
-    # -- logs come and go ----------------------------------------------------------------------------------------------
+    # -- creating and removing logs ------------------------------------------------------------------------------------
 
     def open_or_create(
         self,
@@ -165,13 +169,13 @@ class DataFolders(FolderSet):
         directory: bytes = b"",
         led_elsewhere: bool = True,
     ) -> PartitionLog:
-        """The log of a partition that is ours.
+        """Return the log of a partition that has a replica on this broker.  Create the log if there is none.
 
-        directory      id of the folder that it lies in, as the metadata has it; zeros or nothing: that was not said yet
-        led_elsewhere  another broker leads the partition: what a missing log held can be copied from there
+        directory      the id of the log's folder in the metadata; zeros or empty if it has not been reported yet
+        led_elsewhere  another broker leads the partition, so the records of a missing log can be copied from there
 
-        Raises KafkaError with KAFKA_STORAGE_ERROR when no folder is left for it, or the one that it lies in is offline or
-        missing: an empty log in another would pass for the one that the controller knows to be in sync.
+        Raises KAFKA_STORAGE_ERROR if no folder is left, or if the log's folder is offline or missing.  An empty log in
+        another folder would be mistaken for the replica that the controller believes to be in sync.
         """
         log = self._find(topic, index, topic_id, directory)
         if log is not None:
@@ -184,10 +188,10 @@ class DataFolders(FolderSet):
         if any(directory) and directory not in self.online_ids() and not led_elsewhere:
             raise KafkaError(
                 ErrorCode.KAFKA_STORAGE_ERROR,
-                f"it lies in the log directory with id {uuid_text(directory)}, and none of log.dirs has that id: "
+                f"it is in the log directory with id {uuid_text(directory)}, and none of log.dirs has that id: "
                 "is a disk missing?",
             )
-        while online := self._online():  # one that fails now is not asked again
+        while online := self._online():  # a folder that fails now is not tried again
             roomiest = min(online, key=lambda folder: len(folder.logs))
             made = self._open(roomiest, (topic, index), topic_id, settings)
             if made is not None:
@@ -195,9 +199,9 @@ class DataFolders(FolderSet):
         raise KafkaError(ErrorCode.KAFKA_STORAGE_ERROR, "no log directory is left")
 
     def _find(self, topic: str, index: int, topic_id: bytes, directory: bytes) -> PartitionLog | None:
-        """The log of the partition, wherever it lies; others of that name are set aside.
+        """Return the partition's log from any folder, and set aside other logs with the same name.
 
-        A log that does not say its topic's id, as its small file was lost, is taken for the one of that name.
+        A log that has lost its partition.metadata has no topic id, so it is matched by name.
         """
         found = [log for folder in self.folders if (log := folder.logs.get((topic, index))) is not None]
         fitting = [log for log in found if self._topic_ids[log] in (None, topic_id)]
@@ -207,7 +211,7 @@ class DataFolders(FolderSet):
             if log in fitting:
                 self.set_aside(log, "another log directory holds the log of this partition")
             elif log is not chosen:
-                self.set_aside(log, f"it is of an earlier topic {topic}")
+                self.set_aside(log, f"it belongs to an earlier topic named {topic}")
         if chosen is not None and self._topic_ids[chosen] is None:
             self._topic_ids[chosen] = topic_id
             try:
@@ -217,7 +221,7 @@ class DataFolders(FolderSet):
         return chosen
 
     def _likeness(self, log: PartitionLog, topic_id: bytes, directory: bytes) -> tuple[bool, bool, int, int]:
-        """The key by which several logs of one partition are ordered.
+        """Return the sort key for several logs of one partition.
 
         The right one comes last: it is in the folder that the metadata names, or else it has the newest records.
         """
@@ -225,19 +229,19 @@ class DataFolders(FolderSet):
         return in_place, self._topic_ids[log] == topic_id, log.epochs.latest, log.log_end_offset
 
     def delete(self, log: PartitionLog) -> None:
-        """Its topic was deleted, or the replica moved away: the folder is renamed, and removed file.delete.delay.ms later."""
+        """Rename the folder of a deleted or moved replica.  `sweep` removes it after file.delete.delay.ms."""
         path = self._take_out(log, DELETED)
         if path:
             self._doomed.append((self.clock.now_ms() + log.settings.file_delete_delay_ms, path))
 
     def set_aside(self, log: PartitionLog, why: str) -> None:
-        """The log is not known to the cluster: it is kept under another name, for somebody to look at."""
+        """Keep a log that the cluster does not know under another name, so that an operator can inspect it."""
         path = self._take_out(log, STRAY)
         if path:
             logger.warning("%s is set aside and kept as %s: %s", log.folder, path, why)
 
     def _take_out(self, log: PartitionLog, suffix: str) -> str:
-        """Rename the folder of a log that is used no longer; returns the new path, or "" when that failed."""
+        """Rename the folder of a log that is no longer used.  Return the new path, or "" if renaming failed."""
         folder = self._folder_of.pop(log)
         self._topic_ids.pop(log)
         folder.forget(next(key for key, each in folder.logs.items() if each is log))
@@ -251,10 +255,10 @@ class DataFolders(FolderSet):
         return path
 
     def set_strays_aside(self, image: MetadataImage) -> None:
-        """After a start: logs that the cluster does not have, or not here.
+        """Set aside, after a start, the logs of partitions that do not exist or have no replica on this broker.
 
-        Their topics may have been deleted while this broker was away; but the folder may also have been put here by hand,
-        or the metadata be that of another cluster, and nobody could bring the records back.
+        Their topics may have been deleted while this broker was down.  But a folder may also have been copied here by
+        hand, or the metadata may belong to another cluster.  Deleted records could not be brought back.
         """
         for folder in self.folders:
             for (topic, index), log in list(folder.logs.items()):
@@ -266,7 +270,7 @@ class DataFolders(FolderSet):
                     self.set_aside(log, "the partition has no replica on this broker")
 
     def sweep(self) -> None:
-        """Remove the files of logs and segments whose time has come."""
+        """Remove the folders of deleted logs whose delay has passed."""
         now_ms = self.clock.now_ms()
         due = [path for when, path in self._doomed if when <= now_ms]
         self._doomed = [(when, path) for when, path in self._doomed if when > now_ms]
@@ -279,15 +283,15 @@ class DataFolders(FolderSet):
                 logger.warning("%s cannot be removed: %s", path, error)  # the next start tries again
 
     async def retention(self, partitions: Iterable[Partition]) -> None:
-        """Roll by time, forget by age and size, a few milliseconds at a time.
+        """Roll segments by time and delete them by age and size, a few milliseconds at a time.
 
-        Followers forget as leaders do, each by its own high watermark: else their disks would fill up.
+        Followers do this too, each by its own high watermark.  Otherwise their disks would fill up.
         """
         turns = Turns()
         for partition in partitions:
             log, now_ms = partition.log, self.clock.now_ms()
             if log not in self._folder_of:
-                continue  # it was deleted while the others were looked at
+                continue  # the log was deleted while this loop was paused
             try:
                 log.roll_if_due(now_ms)
                 log.delete_old_segments(now_ms)
@@ -298,24 +302,27 @@ class DataFolders(FolderSet):
             await turns.give()
         self.sweep()
 
-    # -- trouble ------------------------------------------------------------------------------------------------------
+    # -- disk failures ------------------------------------------------------------------------------------------------
 
     def went_offline(self, log: PartitionLog) -> None:
-        """The disk under `log` failed: nothing in that folder can be trusted any more."""
+        """Take the folder of `log` offline: its disk has failed, so nothing in it can be trusted."""
         folder = self._folder_of.get(log)
         if folder is not None and folder.online:
             self._offline(folder, log.offline or OSError("unknown"))
 
     def directory_of(self, log: PartitionLog) -> bytes | None:
-        """Id of the folder that holds it; None once it is deleted."""
+        """Return the id of the folder that holds `log`, or None if the log was deleted."""
         folder = self._folder_of.get(log)
         return folder.id if folder is not None else None
 
-    # -- checkpoints and the end ----------------------------------------------------------------------------------------
+    # -- checkpoints and shutdown ---------------------------------------------------------------------------------------
 
     def truncated(self, log: PartitionLog) -> None:
-        """The log was cut.  Where the checkpoint says that more is durable it is replaced now, before anything is appended:
-        after a power failure nobody would look whether what stands below it is whole.  What is durable is rarely cut."""
+        """Lower the checkpoint of the recovery points after `log` was truncated, before anything is appended.
+
+        Otherwise recovery would not check the new records below the old point after a power failure.  The checkpoint is
+        only replaced if durable records were truncated, which is rare.
+        """
         folder = self._folder_of.get(log)
         if folder is not None and folder.online:
             try:
@@ -332,7 +339,7 @@ class DataFolders(FolderSet):
                 self._offline(folder, error)
 
     async def close(self) -> None:
-        """Flush, snapshot, checkpoint, and say last of all that it was so."""
+        """Flush the logs, write snapshots and checkpoints, and finally mark the stop as clean."""
         for folder in self._online():
             waiting = iter(list(folder.logs.values()))
             await asyncio.gather(*(self._close_all(folder, waiting) for _ in range(CLOSERS)))
@@ -346,7 +353,7 @@ class DataFolders(FolderSet):
         self.files.close_all()
 
     async def _close_all(self, folder: DataFolder, waiting: Iterator[PartitionLog]) -> None:
-        """Of those that share `waiting`, one log after another, never two in one turn of the loop."""
+        """Flush and close logs from `waiting`, at most one in each turn.  Several tasks share that iterator."""
         for log in waiting:
             if not folder.online:
                 return

@@ -1,14 +1,14 @@
-"""What stands in the files of a log, as text, and what is wrong with it: `mini kafka dump-log`.
+"""`mini kafka dump-log`: the content of a log's files as text, and the faults in them.
 
     .log         a line for each batch; with `deep` or `print_data` one for each record
     .index       offset and position; each is looked up in the .log beside it
-    .timeindex   timestamp and offset; the same
+    .timeindex   timestamp and offset; each is looked up in the .log too
     .txnindex    aborted transactions
     .snapshot    producers
 
-The lines are those of Kafka's DumpLogSegments, so that either tool's output can be compared with the other's; it reads our
-files and this reads Kafka's.  Different: a bad checksum, or a record that cannot be read, counts as a fault and does not
-end the dump; an index that Kafka preallocated is read up to its zeros.
+The output has the format of Kafka's DumpLogSegments, so the two can be compared.  Each tool reads the other's files.
+Differences from Kafka: a bad checksum or an unreadable record counts as a fault and does not end the dump.  An index
+that Kafka preallocated is read up to its zeros.
 
 Source: Kafka's `DumpLogSegments.scala`.
 """
@@ -40,18 +40,18 @@ class DumpOptions:
 
     deep: bool = False  # --deep-iteration: every record
     print_data: bool = False  # --print-data-log: keys and values too
-    offsets: bool = False  # --offsets-decoder: they are records of __consumer_offsets
+    offsets: bool = False  # --offsets-decoder: decode the records of __consumer_offsets
     quiet: bool = False  # --verify-index-only: only what is wrong
 
 
 def dump_file(disk: Disk, path: str, write: Write, options: DumpOptions | None = None) -> int:
-    """Write what stands in the file at `path`, line by line; returns how many faults were found.
+    """Write the content of the file at `path` line by line, and return the number of faults.
 
     Raises OSError; ValueError for a file of another kind.
     """
     kind = splitext(path)[1]
     if kind not in DUMPS:
-        raise ValueError(f"{path} is none of {' '.join(DUMPS)}")
+        raise ValueError(f"{path} does not end in one of {' '.join(DUMPS)}")
     write(f"Dumping {path}")
     return DUMPS[kind](disk, path, write, options or DumpOptions())
 
@@ -87,7 +87,7 @@ def _dump_log(disk: Disk, path: str, write: Write, options: DumpOptions) -> int:
 
 
 def _batches(data: memoryview, position: int) -> Iterator[tuple[int, Batch]]:
-    """Whole batches, as long as what stands there can be one."""
+    """Yield the position and header of each batch, and stop at a bad header or an incomplete batch."""
     while position + HEADER_SIZE <= len(data):
         try:
             batch = read_header(data, position)
@@ -139,7 +139,7 @@ def _dump_records(data: memoryview, position: int, batch: Batch, write: Write, o
 
 
 def _offsets(record: Record) -> str:
-    """A record of __consumer_offsets as JSON, as Kafka's tool writes it."""
+    """Format a record of __consumer_offsets as JSON, as Kafka's tool does."""
     try:
         key = decode_key(record.key or b"")
         shown_key = {"type": str(key.__api_key__), "data": _fields(key, 0)}
@@ -153,7 +153,7 @@ def _offsets(record: Record) -> str:
 
 
 def _fields(value: object, version: int) -> object:
-    """A struct as what JSON knows, with field names as Kafka spells them; tagged fields only where they say something."""
+    """Convert a struct to JSON values with Kafka's field names.  Tagged fields at their default are left out."""
     if isinstance(value, Struct):
         shown = {
             field.name: getattr(value, field.name)
@@ -212,7 +212,7 @@ def _dump_index(disk: Disk, path: str, write: Write, options: DumpOptions) -> in
     faults = []
     for number, (relative, position) in enumerate(OFFSET_ENTRY.iter_unpack(_whole(content, OFFSET_ENTRY.size))):
         if number and not relative:
-            break  # what Kafka preallocated begins here
+            break  # the zeros that Kafka preallocated begin here
         offset = base_offset + relative
         if not options.quiet:
             write(f"offset: {offset} position: {position}")

@@ -1,16 +1,16 @@
-"""`leader-epoch-checkpoint`: where each leader's reign began in this log.
+"""`leader-epoch-checkpoint`: where each leader epoch begins in this log.
 
     0            version
     2            how many entries
     0 0          epoch 0 began at offset 0
     3 41         epoch 3 at offset 41: epochs 1 and 2 left nothing here
 
-Every batch carries the epoch of the leader that took it.  A follower that comes back asks the new leader "where does your
-epoch 3 end?" and cuts off what it has beyond: two logs that agree on the end of an epoch agree on all before.  Cutting at
-the high watermark instead, as Kafka did first, loses acknowledged records when two brokers fail in turn.
+Every batch carries the epoch of the leader that appended it.  A returning follower asks the new leader "where does your
+epoch 3 end?" and truncates its own log there.  If two logs agree on the end of an epoch, they agree on everything
+before it.  Early Kafka truncated to the high watermark, which loses acknowledged records if two brokers fail in turn.
 
-The file is written at each change but made durable only by `flush`, which comes before the log's recovery point moves:
-entries beyond that point are found again in the batches, and an entry without a batch means nothing.
+A new entry is written at once but becomes durable only in `flush`, which runs before the log's recovery point moves.
+That is enough: recovery finds later entries again in the batches, and an entry without a batch does not matter.
 
 Source: KIP-101 "Leader Epoch"; KIP-279.  Next: producer_state.py.
 """
@@ -25,7 +25,7 @@ FILE_NAME = "leader-epoch-checkpoint"
 
 
 class LeaderEpochs:
-    """(epoch, start offset), both rising.  Methods that change something write the file and raise OSError."""
+    """Ascending pairs of (epoch, start offset).  Methods that write the file raise OSError."""
 
     def __init__(self, disk: Disk, path: str) -> None:
         self._disk = disk
@@ -33,10 +33,10 @@ class LeaderEpochs:
         self.entries: list[tuple[int, int]] = []
         self.latest = UNKNOWN
         self.dirty = False  # the file may not be durable
-        self._flushes = 0  # begun; two may be under way at once, each with a file of its own
+        self._flushes = 0  # numbers the temporary files, because two flushes may run at once
 
     def load(self) -> bool:
-        """Read the file; False when it is missing or damaged, and then the batches must tell."""
+        """Read the file.  Return False if it is missing or damaged; the epochs must then be read from the batches."""
         try:
             self._set(decode(self._disk.read(self.path)))
         except (FileNotFoundError, ValueError):
@@ -45,7 +45,7 @@ class LeaderEpochs:
         return True
 
     def assign(self, epoch: int, start_offset: int) -> None:
-        """The leader of `epoch` begins at `start_offset`, the end of the log; without effect for the latest epoch."""
+        """Record that `epoch` begins at `start_offset`, the log's end.  Do nothing if it is the latest epoch."""
         if epoch == self.latest or epoch < 0:
             return
         kept = [entry for entry in self.entries if entry[0] < epoch and entry[1] < start_offset]
@@ -53,21 +53,21 @@ class LeaderEpochs:
         self.write()
 
     def forget_from(self, offset: int) -> None:
-        """Batches from `offset` on are being checked: only what they say themselves counts."""
+        """Forget the entries from `offset` on, so that recovery can rebuild them from the batches."""
         self._set([entry for entry in self.entries if entry[1] < offset])
         self.dirty = True
 
     def note(self, epoch: int, start_offset: int) -> None:
-        """As `assign`, from a batch that recovery found; the file is written when all are known."""
+        """Record the epoch of a batch that recovery found.  Recovery writes the file when it has seen all batches."""
         if epoch > self.latest:
             kept = [entry for entry in self.entries if entry[1] < start_offset]
             self._set([*kept, (epoch, start_offset)])
             self.dirty = True
 
     def end_offset_for(self, epoch: int, log_end_offset: int) -> tuple[int, int]:
-        """(epoch, end offset) of the largest epoch up to the one asked: what OffsetForLeaderEpoch answers.
+        """Return the largest known epoch up to `epoch`, and its end offset: the answer to OffsetForLeaderEpoch.
 
-        (-1, -1) when the one asked is above all known; for one below all known, itself and where the log begins.
+        If `epoch` is above all known epochs, return (-1, -1).  If it is below all, return `epoch` and the log's start.
         """
         if epoch == UNKNOWN or not self.entries:
             return UNKNOWN, UNKNOWN
@@ -81,20 +81,22 @@ class LeaderEpochs:
         return self.entries[place - 1][0], self.entries[place][1]
 
     def epoch_of(self, offset: int) -> int:
-        """The epoch of the batch at `offset`; -1 before all known."""
+        """Return the epoch of the batch at `offset`, or -1 if the offset is before the first entry."""
         place = bisect_right(self.entries, offset, key=lambda entry: entry[1])
         return self.entries[place - 1][0] if place else UNKNOWN
 
     def truncate_from_end(self, end_offset: int) -> None:
-        """The log ends at `end_offset` now: epochs that began there or later are gone.  Durable at once, as an entry
-        that comes back from the dead would speak of records that are gone."""
+        """Drop the epochs that begin at or after `end_offset`, the new end of the log.
+
+        The change is durable at once, because an entry that came back after a crash would describe deleted records.
+        """
         kept = [entry for entry in self.entries if entry[1] < end_offset]
         if len(kept) < len(self.entries):
             self._set(kept)
             self.make_durable()
 
     def truncate_from_start(self, start_offset: int) -> None:
-        """The log begins at `start_offset` now: of what ended before, nothing is known."""
+        """Drop the epochs that end before `start_offset`, the new start of the log."""
         place = bisect_right(self.entries, start_offset, key=lambda entry: entry[1])
         if place and self.entries[place - 1][1] < start_offset:
             self._set([(self.entries[place - 1][0], start_offset), *self.entries[place:]])
@@ -109,7 +111,7 @@ class LeaderEpochs:
         self.latest = entries[-1][0] if entries else UNKNOWN
 
     def write(self) -> None:
-        """Bring the file up to date; a thousand partitions may change hands at once, so nothing is awaited here."""
+        """Write the file without a sync, because a thousand partitions may change their leader at once."""
         self.dirty = True
         aside = self.path + ".new"
         file = self._disk.open(aside, "w")
@@ -120,7 +122,7 @@ class LeaderEpochs:
         self._disk.rename(aside, self.path)
 
     async def flush(self) -> None:
-        """Make the file durable, except for its name: that is for the owner's fsync of the folder."""
+        """Make the file's content durable.  The caller must sync the folder to make its name durable too."""
         self._flushes += 1
         entries, aside = self.entries, f"{self.path}.{self._flushes}.new"
         file = self._disk.open(aside, "w")
@@ -132,7 +134,7 @@ class LeaderEpochs:
         if entries == self.entries:
             self._disk.rename(aside, self.path)
             self.dirty = False
-        else:  # somebody has written newer ones meanwhile: the next flush takes those
+        else:  # the entries changed during the fsync; the next flush syncs the new ones
             self._disk.unlink(aside)
 
     def make_durable(self) -> None:
@@ -146,10 +148,10 @@ def encode(entries: list[tuple[int, int]]) -> bytes:
 
 
 def decode(content: bytes) -> list[tuple[int, int]]:
-    """The entries in a file.  Raises ValueError for anything but a whole file of version 0."""
+    """Return the entries in a file.  Raises ValueError unless the file is complete and has version 0."""
     lines = content.decode("ascii").split("\n")
     if len(lines) < 3 or lines[0] != "0" or lines.pop() != "" or len(lines) != int(lines[1]) + 2:
-        raise ValueError(f"no leader epochs: {content[:100]!r}")
+        raise ValueError(f"invalid leader epoch checkpoint: {content[:100]!r}")
     entries = []
     for line in lines[2:]:
         epoch, start = line.split(" ")

@@ -2,12 +2,12 @@
 
     version=1
     node.id=1                              the node that wrote it
-    directory.id=KaeLvhYF-JDZp-Wb7__0Eg    of this folder: the metadata log names it for each replica
+    directory.id=KaeLvhYF-JDZp-Wb7__0Eg    the id of this folder: the metadata log names it for each replica
     cluster.id=MkU3OEVBNTcwNTJENDM2Qk      written when the broker has joined its cluster for the first time
 
-Every folder is read and compared with the others before anything is written, so a start that is refused leaves all of them
-as they were.  The most important check is that of the metadata log: a controller that has lost it would found a new
-cluster, which knows none of the topics that lie in the folders.
+All folders are read and compared before anything is written, so a refused start leaves them unchanged.  The most
+important check is for the metadata log.  A controller that has lost this log would start a new cluster, which knows
+none of the topics in the folders.
 
 Source: Kafka `MetaPropertiesEnsemble`, `KafkaRaftServer.initializeLogDirs`; KIP-858.
 """
@@ -25,27 +25,27 @@ KAFKAS_METADATA_FOLDER = "__cluster_metadata-0"
 
 
 class FolderError(Exception):
-    """The data cannot be used as it lies there: `str()` says why, and what to do."""
+    """The data folders cannot be used as they are.  The message says why, and what to do."""
 
 
 def read_identity(disk: Disk, folder: str, node_id: int) -> Meta:
-    """What meta.properties of `folder` says; empty for a folder that is new.  Raises FolderError, OSError.
+    """Return the entries of meta.properties in `folder`; a new folder has none.  Raises FolderError, OSError.
 
-    A folder of a Kafka before 3.7 has no directory.id: it is to be given one.
+    A folder from a Kafka before 3.7 has no directory.id, and gets one later.
     """
     path = join(folder, META_PROPERTIES)
     try:
         meta = read_meta_properties(disk, folder)
     except UnicodeDecodeError:
-        raise FolderError(f"{path} is damaged: it is no text") from None
+        raise FolderError(f"{path} is damaged: it is not text") from None
     if meta is None:
         return {}
     if not meta.get("node.id"):
-        raise FolderError(f"{path} is damaged: it does not say node.id")
+        raise FolderError(f"{path} is damaged: it has no node.id")
     try:
         uuid_bytes(meta.get("directory.id") or "A" * 22)
     except ValueError:
-        raise FolderError(f"{path} is damaged: {meta['directory.id']!r} is no directory.id") from None
+        raise FolderError(f"{path} is damaged: {meta['directory.id']!r} is not a valid directory.id") from None
     if meta["node.id"] != str(node_id):
         raise FolderError(f"{folder} holds the data of node {meta['node.id']}, not of node {node_id}")
     return meta
@@ -107,5 +107,5 @@ def check_metadata_log(disk: Disk, metadata_folder: str, found: bool, folders: M
         raise FolderError(f"{lost}: these are the folders of an Apache Kafka, whose metadata log cannot be read here")
     raise FolderError(
         f"{lost}: without it the topics in log.dirs are not known.  Put it back; or, to begin a new cluster, remove "
-        f"{META_PROPERTIES} from each folder, and what lies there is set aside as *-stray"
+        f"{META_PROPERTIES} from each folder, and the logs there will be set aside as *-stray"
     )

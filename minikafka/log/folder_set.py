@@ -1,11 +1,11 @@
 """All data folders of a node as one: locked, compared, joined to a cluster, and offline when their disk fails.
 
-    open          lock every folder, read whose it is, refuse what does not fit together; then format the new ones
-    belongs_to    the cluster is known: write it down
+    open          lock every folder, check that the identities fit together, then format the new folders
+    belongs_to    record the cluster id when it is known
     offline       from the first I/O error on; the node goes on with the others, until none is left
 
-A folder that cannot be used is offline from the start, as long as another can be.  Which logs lie in them is the other half,
-data_folders.py, which builds on this one.
+A node starts with an unusable folder offline, if another folder works.  data_folders.py builds on this module and
+manages the logs in the folders.
 
 Source: Kafka `LogManager`, `KafkaRaftServer.initializeLogDirs`; KIP-858.
 """
@@ -29,13 +29,13 @@ logger = logging.getLogger("minikafka.log")
 class FolderSet:
     """The folders of log.dirs.
 
-    metadata_folder  where the metadata log of a controller lies, here or on a disk of its own
-    previous_epoch   of this broker, when every folder was left clean by it; -1 otherwise: it may have lost records
-    cluster_id       that the folders belong to; empty before the first registration
+    metadata_folder  the folder of a controller's metadata log, in log.dirs or on a disk of its own
+    previous_epoch   the broker epoch of the last run if it left every folder clean; otherwise -1: records may be lost
+    cluster_id       the cluster that the folders belong to; empty before the first registration
     """
 
     def __init__(self, settings: Any, disk: Disk, random: Random, on_failed: Callable[[DataFolder], None]) -> None:
-        """on_failed  called once for each folder that goes offline"""
+        """Set up the folders.  `on_failed` is called once for each folder that goes offline."""
         self.settings = settings
         self.disk = disk
         self.random = random
@@ -50,9 +50,9 @@ class FolderSet:
     # -- start --------------------------------------------------------------------------------------------------------
 
     async def open(self, founded: Callable[[str], bool] | None = None) -> None:
-        """Lock the folders and find out who they belong to.  Raises FolderError, and nothing has been changed then.
+        """Lock the folders and check their identities.  Raises FolderError; a failed check changes nothing.
 
-        founded   of a node that is a controller: whether there is a metadata log in a folder
+        founded   only for a controller: a function that returns whether a folder holds a metadata log
         """
         try:
             self._take_folders()
@@ -81,7 +81,7 @@ class FolderSet:
                 self._unusable(folder, error)
 
     def _unusable(self, folder: DataFolder, error: OSError) -> None:
-        """At the start, when nobody has to be told yet.  Raises FolderError if no other folder is left."""
+        """Mark a folder offline at the start, without calling `on_failed`.  Raises FolderError if none is left."""
         reason = f"{folder.path} cannot be used: {error.strerror}"
         folder.online = False
         if self.none_left:
@@ -93,11 +93,11 @@ class FolderSet:
             folder.release()
 
     def belongs_to(self, cluster_id: str) -> str:
-        """Write down whose data this is from now on; "" or why it cannot be."""
+        """Record that the folders belong to `cluster_id`.  Return "", or the reason why they cannot."""
         wanted = self.cluster_id or self.settings.cluster_id
         if wanted and wanted != cluster_id:
             where = self.folders[0].path if self.cluster_id else "the setting cluster.id"
-            return f"{where} belongs to cluster {wanted}, the controllers are of {cluster_id}"
+            return f"{where} belongs to cluster {wanted}, but the controllers belong to {cluster_id}"
         for folder in self._online():
             try:
                 folder.join_cluster(cluster_id)
@@ -107,10 +107,10 @@ class FolderSet:
         return ""
 
     def begin(self, broker_epoch: int) -> None:
-        """The controller has taken us: this is the epoch that a clean stop will leave behind."""
+        """Remember the broker epoch that the controller assigned.  A clean stop writes it into its marker."""
         self._broker_epoch = broker_epoch
 
-    # -- trouble ------------------------------------------------------------------------------------------------------
+    # -- disk failures ------------------------------------------------------------------------------------------------
 
     def _online(self) -> list[DataFolder]:
         return [folder for folder in self.folders if folder.online]

@@ -1,14 +1,15 @@
-"""The two sparse indexes of a segment: from an offset, or a time, to a place near it.
+"""The two sparse indexes of a segment, which lead from an offset or a time to a position near it.
 
-    .index      int32 offset - base of the last offset in a batch, int32 position of that batch in the .log      8 bytes
-    .timeindex  int64 largest timestamp so far, int32 offset - base of the batch that has it                    12 bytes
+    .index      int32 last offset of a batch, int32 position of that batch in the .log      8 bytes
+    .timeindex  int64 largest timestamp so far, int32 last offset of the batch with it     12 bytes
 
-An entry is made for the first batch after every `index.interval.bytes` of log: a lookup finds the nearest entry at or
-below what is asked by binary search, and the rest of the way is walked from header to header, 4 KiB on the average.
+Offsets are relative to the segment's base offset.  The first batch after every `index.interval.bytes` (4 KiB) of log
+gets an entry.  A lookup finds the nearest entry at or below its target by binary search, then reads batch headers from
+there.
 
-Entries rise, so the file is a sorted array and needs no other structure.  While the segment grows they live in memory
-(2 MiB for a full gigabyte) and go to the file at a roll or close: a killed broker rebuilds the last segment's anyway, and
-a produce stays one system call.  Kafka maps a preallocated file instead, which its tools then see full of zeros.
+Entries ascend, so the file is a sorted array and needs no other structure.  The entries of the active segment stay in
+memory (2 MiB for a full gigabyte) until a roll or close.  So a produce needs only one system call, and a killed broker
+rebuilds these entries anyway.  Kafka maps a preallocated file instead, so its tools see a file padded with zeros.
 
 Source: Kafka's `OffsetIndex.java`, `TimeIndex.java`.  Next: segment.py.
 """
@@ -26,11 +27,11 @@ TIME_ENTRY = Struct(">qi")
 
 
 class BadIndex(ValueError):
-    """An index file whose content cannot be: it is built anew from the log."""
+    """An index file has impossible content and must be rebuilt from the log."""
 
 
 class SparseIndex:
-    """What both have in common: a run of entries, and a file that holds them."""
+    """The base of both indexes: an array of entries, and the file that holds them."""
 
     ENTRY: Struct
 
@@ -38,11 +39,11 @@ class SparseIndex:
         self._disk = disk
         self.path = path
         self.base_offset = base_offset
-        self._growing: bytearray | None = None  # None: all is in the file
-        self._written = 0  # bytes of `_growing` that stand in the file; -1: the file is to be written anew
+        self._growing: bytearray | None = None  # None if the entries are only in the file
+        self._written = 0  # how many bytes of `_growing` are in the file; -1 if the file must be rewritten
 
     def entries(self) -> bytearray | memoryview:
-        """All entries, packed.  A buffer over the file is used and let go of at once."""
+        """Return all entries, packed.  The result may be a view of the file, so the caller must not keep it."""
         if self._growing is not None:
             return self._growing
         size = self._disk.size(self.path)
@@ -52,7 +53,7 @@ class SparseIndex:
         return len(self.entries()) // self.ENTRY.size
 
     def __iter__(self) -> Iterator[tuple[int, int]]:
-        """The entries as they stand in the file."""
+        """Yield the entries as they are stored, with relative offsets."""
         yield from self.ENTRY.iter_unpack(bytes(self.entries()))
 
     def last(self) -> tuple[int, int] | None:
@@ -62,23 +63,23 @@ class SparseIndex:
     # -- growing ------------------------------------------------------------------------------------------------
 
     def start_afresh(self) -> None:
-        """Forget all entries: they come again from the log."""
+        """Forget all entries, so that they can be rebuilt from the log."""
         self._growing, self._written = bytearray(), -1
 
     def resume(self) -> None:
-        """The segment is written again: entries are taken into memory."""
+        """Load the entries into memory, because the segment becomes active again."""
         if self._growing is None:
             self._growing = bytearray(self.entries())
             self._written = len(self._growing)
 
     def write(self) -> bool:
-        """Bring the file up to date, through write() and no further; whether it was not.  Raises OSError."""
+        """Write the entries to the file without a sync.  Return whether it was out of date.  Raises OSError."""
         entries = self._growing
         if entries is None or (self._written == len(entries) and self._disk.exists(self.path)):
             return False
         file = self._disk.open(self.path, "a" if self._written > 0 else "w")
         try:
-            start, self._written = max(self._written, 0), -1  # until all of it is there
+            start, self._written = max(self._written, 0), -1  # stays -1 if the write fails
             if start < len(entries):
                 rest = bytes(entries[start:])
                 if file.append(rest) < len(rest):
@@ -89,9 +90,9 @@ class SparseIndex:
         return True
 
     def finish(self, durably: bool = False) -> None:
-        """The segment is full: all entries to the file, none in memory.  Raises OSError.
+        """Write all entries of a full segment to the file, and free their memory.  Raises OSError.
 
-        durably  the file stands in for one that was durable, and must never be half of it
+        durably  replace the file atomically and durably, because the old file counts as durable
         """
         if durably and self._growing is not None:
             replace_file(self._disk, self.path, bytes(self._growing))
@@ -100,7 +101,7 @@ class SparseIndex:
         self._growing = None
 
     def _keep(self, count: int) -> None:
-        """Only the first `count` entries stay."""
+        """Keep only the first `count` entries."""
         if count < len(self):
             self.resume()
             assert self._growing is not None
@@ -108,7 +109,7 @@ class SparseIndex:
             self._written = -1
 
     def _places_below(self, column: int, limit: int) -> tuple[int, tuple[int, int] | None]:
-        """How many entries have at most `limit` in `column`, which rises; and the last of them."""
+        """Return how many entries have at most `limit` in the ascending `column`, and the last such entry."""
         entries, size, unpack = self.entries(), self.ENTRY.size, self.ENTRY.unpack_from
         low, high = 0, len(entries) // size
         while low < high:
@@ -138,12 +139,12 @@ class OffsetIndex(SparseIndex):
         self._growing += OFFSET_ENTRY.pack(offset - self.base_offset, position)
 
     def lookup(self, offset: int) -> int:
-        """The position of the last indexed batch whose last offset is at most `offset`; 0 when there is none."""
+        """Return the position of the last indexed batch that ends at or before `offset`, or 0 if there is none."""
         _, entry = self._places_below(0, offset - self.base_offset)
         return entry[1] if entry else 0
 
     def batch_at(self, position: int) -> int:
-        """The position of the last indexed batch that begins at `position` or before; 0 when there is none."""
+        """Return the position of the last indexed batch that begins at or before `position`, or 0 if there is none."""
         _, entry = self._places_below(1, position)
         return entry[1] if entry else 0
 
@@ -152,27 +153,27 @@ class OffsetIndex(SparseIndex):
         self._keep(self._places_below(0, offset - self.base_offset - 1)[0])
 
     def check(self, log_size: int) -> None:
-        """Raises BadIndex when the last entries do not rise, or lead beyond the log's end."""
+        """Raise BadIndex if the last entries do not ascend, or point beyond the log's end."""
         self._check(lambda before, after: before[0] < after[0] and before[1] < after[1])
         last = self.last()
         if last and (last[1] >= log_size or last[0] < 0):
-            raise BadIndex(f"{self.path} leads to {last[1]} in a log of {log_size} bytes")
+            raise BadIndex(f"{self.path} points to {last[1]} in a log of {log_size} bytes")
 
 
 class TimeIndex(SparseIndex):
-    """`.timeindex`: how far the log is older than a timestamp."""
+    """`.timeindex`: an offset before which all records are older than a timestamp."""
 
     ENTRY = TIME_ENTRY
 
     def append(self, timestamp_ms: int, offset: int) -> None:
-        """Only a timestamp above the last one's makes an entry."""
+        """Add an entry, if its timestamp is above that of the last entry."""
         assert self._growing is not None
         last = self.last()
         if timestamp_ms > (last[0] if last else -1):
             self._growing += TIME_ENTRY.pack(timestamp_ms, offset - self.base_offset)
 
     def lookup(self, timestamp_ms: int) -> int:
-        """An offset such that everything before it is older than `timestamp_ms`; the base offset when there is none."""
+        """Return an offset before which all records are older than `timestamp_ms`; at least the base offset."""
         _, entry = self._places_below(0, timestamp_ms - 1)
         return self.base_offset + (entry[1] if entry else 0)
 
@@ -181,5 +182,5 @@ class TimeIndex(SparseIndex):
         self._keep(self._places_below(1, offset - self.base_offset - 1)[0])
 
     def check(self) -> None:
-        """Raises BadIndex when the last entries do not rise."""
+        """Raise BadIndex if the last entries do not ascend."""
         self._check(lambda before, after: before[0] < after[0] and before[1] <= after[1])

@@ -1,15 +1,15 @@
-"""Files that a crash left half way in the folder of a log: removed, or brought to their end.
+"""Temporary files that a crash left in the folder of a log: they are removed, or their job is finished.
 
     00000000000000000107.log.deleted    deleted, and to be removed a little later       removed
     00000000000000000107.log.cleaned    the log cleaner was writing it                  removed
-    00000000000000000107.log.swap       written whole, to take the place of others      takes their place
-    00000000000000000107.log.cut        a segment was being cut                         removed
-    leader-epoch-checkpoint.new         was being written aside                         removed
+    00000000000000000107.log.swap       complete, and about to replace other segments   replaces them
+    00000000000000000107.log.cut        a segment was being truncated                   removed
+    leader-epoch-checkpoint.new         a checkpoint was being replaced                 removed
 
-The cleaner, ours or Apache Kafka's, writes several segments into a new one.  From the moment that one is called `.swap` it
-holds all that is left of the others, which may be gone already: to remove it is to lose records.  Only beside a `.cleaned`
-file that begins at the same offset or earlier a swap is one of several that were not all written (a segment was being
-split): then the old segments are still whole.
+The cleaner, ours or Apache Kafka's, merges several segments into a new one.  Once that segment is named `.swap`, the
+old ones may already be gone, so removing it would lose records.  The exception is a `.swap` beside a `.cleaned` file
+that begins at the same offset or earlier.  Then a segment was being split, not all parts were written, and the old
+segments are still complete.
 
 Source: Kafka `LogLoader.removeTempFilesAndCollectSwapFiles`, `LogLoader.load`.  Next: recovery.py.
 """
@@ -29,7 +29,7 @@ NONE_CLEANED = 1 << 63
 
 
 def settle_leftovers(disk: Disk, folder: str) -> None:
-    """Leave only files that count.  Raises OSError, and BadBatch for a swapped segment that is damaged."""
+    """Remove temporary files and finish swaps.  Raises OSError, and BadBatch for a damaged `.swap` segment."""
     names = disk.listdir(folder)
     cleaned = [name for name in names if name.endswith(CLEANED) and offset_in(name) is not None]
     first_cleaned = min((offset_in(name) or 0 for name in cleaned), default=NONE_CLEANED)
@@ -41,7 +41,8 @@ def settle_leftovers(disk: Disk, folder: str) -> None:
         elif name.endswith((*HALF_MADE, CLEANED, SWAP)) and name not in cleaned:
             disk.unlink(join(folder, name))
     if cleaned:
-        disk.fsync_dir(folder)  # they go last: without them, an unfinished swap would pass for a finished one
+        # The `.cleaned` files are removed last: without them, an unfinished swap would look like a finished one.
+        disk.fsync_dir(folder)
     for name in cleaned:
         disk.unlink(join(folder, name))
     if swaps:
@@ -49,7 +50,7 @@ def settle_leftovers(disk: Disk, folder: str) -> None:
 
 
 def _finish_swaps(disk: Disk, folder: str, swaps: list[str]) -> None:
-    """Remove the segments that the swapped ones replace, then give these their names.
+    """Remove the segments that the `.swap` files replace, then give those files their final names.
 
     Each step is durable before the next: a power failure in between must not bring an old segment back beside a new one.
     """
@@ -63,7 +64,7 @@ def _finish_swaps(disk: Disk, folder: str, swaps: list[str]) -> None:
                 disk.unlink(join(folder, name))
         disk.fsync_dir(folder)
     for name in swaps:
-        logger.info("%s: %s takes its place, as it was about to", folder, name)
+        logger.info("%s: finishing the interrupted swap of %s", folder, name)
     drop_swap_suffixes(disk, folder, swaps)
 
 
@@ -80,13 +81,13 @@ def drop_swap_suffixes(disk: Disk, folder: str, swaps: list[str]) -> None:
 
 
 def offset_in(name: str) -> int | None:
-    """The offset with which the name of a segment's file begins; None for any other file."""
+    """Return the offset in the name of a segment's file, or None for any other file."""
     digits = name.partition(".")[0]
     return int(digits) if digits.isascii() and digits.isdecimal() else None
 
 
 def end_offset(disk: Disk, path: str, base_offset: int) -> int:
-    """The offset behind the last batch in the file of a segment.  Raises OSError, BadBatch."""
+    """Return the offset after the last batch in a segment's file.  Raises OSError, BadBatch."""
     file = disk.open(path)
     try:
         position, end = 0, base_offset

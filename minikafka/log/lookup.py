@@ -1,7 +1,7 @@
-"""From a time to an offset: what ListOffsets asks by timestamp.
+"""Finding the offset for a timestamp, as ListOffsets requires.
 
-The time index leads to an offset before which everything is older; from there headers are walked to the first batch whose
-largest timestamp is not older, and only that one is opened, to find the record.
+The time index gives an offset before which all records are older.  From there the search reads headers until it finds a
+batch whose largest timestamp is not older.  Only that batch is decoded to find the record.
 
 Source: Kafka's `LogSegment.java` findOffsetByTimestamp, `UnifiedLog.java` fetchOffsetByTimestamp; KIP-79, KIP-734.
 """
@@ -14,7 +14,7 @@ from minikafka.records.batch import Batch, read_records
 
 
 class TimedOffset(NamedTuple):
-    """A record's place, its time and the epoch of the leader that took it."""
+    """A record's timestamp, its offset, and the epoch of the leader that appended it."""
 
     timestamp_ms: int
     offset: int
@@ -24,7 +24,7 @@ class TimedOffset(NamedTuple):
 def offset_for_time(
     segments: Sequence[Segment], timestamp_ms: int, log_start_offset: int, up_to: int
 ) -> TimedOffset | None:
-    """The first record at or behind the log's start, below `up_to`, that is not older than `timestamp_ms`."""
+    """Return the first record in [log_start_offset, up_to) that is not older than `timestamp_ms`."""
     for segment in segments:
         if segment.max_timestamp < timestamp_ms:
             continue
@@ -40,7 +40,7 @@ def offset_for_time(
 
 
 def offset_of_max_timestamp(segments: Sequence[Segment], log_start_offset: int) -> TimedOffset | None:
-    """The first record that has the largest timestamp of all."""
+    """Return the first record that has the largest timestamp of all."""
     largest = max(segments, key=lambda segment: segment.max_timestamp)
     if largest.max_timestamp < 0:
         return None
@@ -53,7 +53,7 @@ def offset_of_max_timestamp(segments: Sequence[Segment], log_start_offset: int) 
 def _record(
     segment: Segment, position: int, batch: Batch, timestamp_ms: int, log_start_offset: int
 ) -> TimedOffset | None:
-    """The first record of a batch that is not older.  A header that promises more than its records hold finds none."""
+    """Return the batch's first record that is not older than `timestamp_ms`.  A wrong header may lead to None."""
     if batch.is_log_append_time:
         return TimedOffset(batch.max_timestamp, max(batch.base_offset, log_start_offset), batch.leader_epoch)
     for record in read_records(segment.batch_bytes(position)):

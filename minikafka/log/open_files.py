@@ -1,14 +1,14 @@
-"""Open files, no more than a limit: a thousand partitions need not be a thousand descriptors.
+"""A bounded cache of open files, so that a thousand partitions do not need a thousand file descriptors.
 
-A segment asks for its file at each use and keeps no hold on it; the file used longest ago is closed when the limit is
-reached, and opened again when somebody asks.  One of these serves all logs of a broker.
+A segment asks for its file at each use and does not keep it.  At the limit, the least recently used file is closed; it
+is reopened on demand.  One cache serves all logs of a broker.
 """
 
 from collections import OrderedDict
 
 from durable.disk import Disk, File
 
-LIMIT = 512  # beside sockets, this stays below the 1024 descriptors that a process has by default
+LIMIT = 512  # leaves room for sockets among the 1024 descriptors that a process has by default
 
 
 class OpenFiles:
@@ -23,7 +23,7 @@ class OpenFiles:
         return len(self._open)
 
     def get(self, path: str) -> File:
-        """The file at `path`, made when there is none.  Valid until the next call.  Raises OSError."""
+        """Return the file at `path`, and create it if needed.  It is valid until the next call.  Raises OSError."""
         file = self._open.get(path)
         if file is None:
             file = self._open[path] = self.disk.open(path, "a")
@@ -34,7 +34,7 @@ class OpenFiles:
         return file
 
     def close(self, path: str) -> None:
-        """Let go of the file at `path`, which is to be renamed, replaced or left."""
+        """Close the file at `path`, because it is about to be renamed or replaced, or is no longer needed."""
         file = self._open.pop(path, None)
         if file is not None:
             file.close()

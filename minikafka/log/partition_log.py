@@ -1,20 +1,21 @@
-"""One partition's log: segments in order, and what must stay true of them.
+"""One partition's log: appending, reading, truncating and flushing batches.
 
     log start         recovery point        high watermark        log end
         |-------------------|----------------------|------------------|
         |     durable       |  in the page cache   | not replicated   | the next offset
         |     consumers read up to here            |
 
-A produce takes one look at the header, one checksum, and one write: the leader stamps base offset and epoch into the bytes
-as they came (neither lies under the checksum), and the records inside stay packed from producer to consumer.  A fetch is a
-lookup and one read, or a view of the page cache.  Nothing is awaited but `flush`.
+A produce costs one check of the header, one checksum and one write.  The leader stamps the base offset and the leader
+epoch into the received bytes; the checksum covers neither.  The records inside stay encoded from producer to consumer.
+A fetch is a lookup and one read, or a view of the page cache.  An append is only written; `flush` makes it durable, and
+is the only method that is awaited.
 
-What goes wrong with the disk goes wrong for good: the log is `offline`, answers KAFKA_STORAGE_ERROR, and another replica
-leads.  Nobody can tell what a failed write or fsync has left.
+A disk error is permanent, because the state of a file is unknown after a failed write or fsync.  The log goes `offline`
+and answers KAFKA_STORAGE_ERROR, and another replica becomes the leader.
 
-Offsets need not be dense: compaction leaves holes, and a follower takes what its leader has.
+Offsets may have gaps: compaction removes records, and a follower copies whatever its leader has.
 
-Source: Kafka's `UnifiedLog.java`, `LocalLog.java`.  Next: recovery.py opens one; lookup.py finds offsets by time.
+Source: Kafka's `UnifiedLog.java`, `LocalLog.java`.  Next: recovery.py opens a log; lookup.py finds offsets by time.
 """
 
 from __future__ import annotations
@@ -66,29 +67,29 @@ __all__ = ["Appended", "LogSettings", "Origin", "PartitionLog", "RecordsRefused"
 
 TimedOffset = lookup.TimedOffset
 CODECS = 5
-NO_BATCH = Batch(0, LENGTH_MIN - 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0)  # what too few bytes are taken for
+NO_BATCH = Batch(0, LENGTH_MIN - 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0)  # used if there are too few bytes for a header
 
 
 class Appended(NamedTuple):
-    """What became of an append."""
+    """The result of an append."""
 
     base_offset: int
     last_offset: int
-    log_append_time_ms: int  # -1 unless the topic stamps its records itself; of a duplicate, the stored one
+    log_append_time_ms: int  # -1 unless the topic uses LogAppendTime; for a duplicate, the stored timestamp
     log_start_offset: int
-    duplicate: bool  # nothing was written: these are the offsets of the first time
+    duplicate: bool  # nothing was written, and the offsets are those of the original batch
     record_count: int
 
 
 class PartitionLog(SegmentedLog):
-    """The log of one partition in one folder.  Its owner says what is replicated, and when to flush and to forget.
+    """The log of one partition in one folder.  Its owner decides when to flush and when to apply retention.
 
-    high_watermark   set by the owner; reading does not look at it, retention and the last stable offset do
-    offline          why the disk has failed; every call raises KAFKA_STORAGE_ERROR from then on
+    high_watermark   set by the owner; retention and the last stable offset use it, but `read` does not
+    offline          the error with which the disk failed; from then on, calls raise KAFKA_STORAGE_ERROR
     """
 
     def __init__(self, files: OpenFiles, folder: str, settings: LogSettings, random: Random | None) -> None:
-        """Not for use: `open` is."""
+        """Set up an empty object.  Callers use `open` instead."""
         super().__init__(files, folder, settings, random)
         self.configure(settings)
         self.log_start_offset = self.high_watermark = 0
@@ -113,14 +114,14 @@ class PartitionLog(SegmentedLog):
         files: OpenFiles | None = None,
         random: Random | None = None,
     ) -> PartitionLog:
-        """The log in `folder`, which is made when it is not there.
+        """Open the log in `folder`, and create the folder if it is missing.
 
-        clean           the broker was stopped in good order: what the files say is believed
-        recovery_point  else, what stands above is checked, and cut off from the first bad batch on
-        files           shared by all logs of a broker, so that together they hold no more than its limit
+        clean           the last stop was clean, so the files are trusted
+        recovery_point  after an unclean stop, the log above this offset is checked and truncated at the first bad batch
+        files           the cache of open files that all logs of a broker share
         random          for `segment.jitter.ms`
 
-        Raises OSError; KafkaError with INCONSISTENT_TOPIC_ID when the folder is of another topic of that name.
+        Raises OSError, and INCONSISTENT_TOPIC_ID if the folder belongs to another topic with the same name.
         """
         log = cls(files if files is not None else OpenFiles(disk), folder, settings, random)
         recovery.open_log(log, topic_id, now_ms, clean, recovery_point, log_start_offset)
@@ -128,7 +129,7 @@ class PartitionLog(SegmentedLog):
 
     @property
     def last_stable_offset(self) -> int:
-        """The high watermark, or where the first transaction begins whose outcome is not replicated yet."""
+        """The high watermark, or the start of the first transaction whose outcome is not replicated yet."""
         producers = self.producers
         if not producers.open and not producers.ended:
             return self.high_watermark
@@ -142,13 +143,14 @@ class PartitionLog(SegmentedLog):
     def append_as_leader(
         self, records: Buffer, leader_epoch: int, now_ms: int, origin: Origin = Origin.CLIENT
     ) -> Appended:
-        """Check one batch, give it the next offsets and write it.  Raises KafkaError, and nothing is written then.
+        """Check one batch, give it the next offsets and write it.  A refused batch raises KafkaError.
 
-        records  written into when it may be: offset and epoch are stamped in place
+        records  if this buffer is writable, the offset and the leader epoch are stamped into it without a copy
         """
         self._check_online()
         settings = self.settings
         size = len(records)
+        # Check the header and the checksum.  One condition catches every unusual header; `examine` finds the reason.
         batch = Batch._make(HEADER.unpack_from(records)) if size >= HEADER_SIZE else NO_BATCH
         if (
             batch.length + PREFIX_SIZE != size
@@ -168,6 +170,7 @@ class PartitionLog(SegmentedLog):
         elif crc32c(memoryview(records)[CRC_START:]) != batch.crc:
             raise validation.corrupt(batch, self.name)
 
+        # Check a client's records as far as that is cheap.  Decode them only if a rule of the topic requires it.
         client = origin is Origin.CLIENT
         if client:
             if batch.attributes & CODEC_MASK:
@@ -181,6 +184,7 @@ class PartitionLog(SegmentedLog):
                 raise validation.ill_structured(self.name)
         if client and (self._by_record or batch.max_timestamp > now_ms + settings.timestamp_after_max_ms):
             validation.check_records(records, batch, self.name, settings, now_ms)
+        # Apply the topic's codec and timestamp type.  Stamping needs a writable buffer.
         if settings.codec is not None and settings.codec != batch.codec:
             records, batch, size = self._recompress(records, batch)
             if client and size > settings.max_message_bytes:
@@ -196,6 +200,7 @@ class PartitionLog(SegmentedLog):
         if size > settings.segment_bytes:
             raise validation.too_large_for_segment(size, self.name, settings)
 
+        # Check the producer's epoch and sequence.  A retry gets the offsets of the original batch.
         base_offset = self.log_end_offset
         if client and batch.producer_id >= 0:
             earlier = self.producers.check(batch, base_offset)
@@ -204,6 +209,7 @@ class PartitionLog(SegmentedLog):
         elif batch.producer_id >= 0:
             self.producers.check_epochs(batch, read_marker(records) if batch.is_control else None)
 
+        # Stamp the batch and write it.  Nothing was written before this point.
         STAMP.pack_into(records, 0, base_offset, batch.length, leader_epoch)
         last_offset = base_offset + batch.last_offset_delta
         try:
@@ -219,10 +225,10 @@ class PartitionLog(SegmentedLog):
         return Appended(base_offset, last_offset, time_ms, self.log_start_offset, False, batch.record_count)
 
     def append_as_follower(self, records: Buffer, now_ms: int, leader_epoch: int | None = None) -> Appended:
-        """Write what the leader sent, one or several batches, as they are; a cut one at the end is left out.
+        """Write the leader's batches unchanged.  An incomplete batch at the end is left out.
 
-        leader_epoch  that this follower knows: batches of later ones are left for the next fetch, which is refused or
-                      makes it look for the new leader
+        leader_epoch  the epoch that this follower knows.  Batches of later epochs are left for the next fetch, which is
+                      refused or makes the follower look for the new leader.
 
         Raises KafkaError: CORRUPT_MESSAGE; UNKNOWN_SERVER_ERROR for offsets that the log has already.
         """
@@ -254,7 +260,7 @@ class PartitionLog(SegmentedLog):
         return Appended(base_offset, self.log_end_offset - 1, -1, self.log_start_offset, False, count)
 
     def _runs(self, batches: Sequence[tuple[int, Batch]]) -> Iterator[Sequence[tuple[int, Batch]]]:
-        """`batches` cut where a segment would become too large: each run is one write.  Usually there is one."""
+        """Split `batches` where a segment would become too large.  Each run is one write; usually there is one."""
         room = self.settings.segment_bytes - self.active.size
         start = used = 0
         for place, (_, batch) in enumerate(batches):
@@ -286,7 +292,7 @@ class PartitionLog(SegmentedLog):
     def _appended(
         self, segment: Segment, position: int, size: int, base_offset: int, batch: Batch, records: Buffer
     ) -> None:
-        """A batch of `size` bytes has been written at `position`; `records` begins with it."""
+        """Update the indexes, the log's end and the producers for a written batch.  `records` begins with it."""
         places = self.places
         if len(places) >= PLACES_MAX:
             places.clear()
@@ -300,9 +306,9 @@ class PartitionLog(SegmentedLog):
     def take_producer(
         self, segment: Segment, batch: Batch, base_offset: int, records: Buffer, indexed: bool = False
     ) -> None:
-        """Remember what the batch says of its producer, and of a transaction that it ends.
+        """Update the state of the batch's producer, and index the transaction if the batch aborts one.
 
-        indexed  the transaction index has it already
+        indexed  the transaction index already has the entry
         """
         marker = read_marker(records) if batch.attributes & CONTROL else None
         ended = self.producers.take(batch, base_offset, marker)
@@ -310,14 +316,14 @@ class PartitionLog(SegmentedLog):
             return
         self.producers.forget_ended(self.high_watermark)
         if ended.aborted and not indexed:
-            self.names_changed |= not segment.transactions.read()  # the first entry makes the file
+            self.names_changed |= not segment.transactions.read()  # the first entry creates the file
             stable = min(self.producers.open.values(), default=ended.last_offset + 1)
             segment.transactions.append(
                 AbortedTransaction(ended.producer_id, ended.first_offset, ended.last_offset, stable)
             )
 
     def _duplicate(self, earlier: SeenBatch) -> Appended:
-        """The answer of the first time, but with the stored timestamp, whoever set it: as in Kafka."""
+        """Return the result of the original append.  As in Kafka, it has the stored timestamp of either type."""
         count = earlier.offset_delta + 1
         start = self.log_start_offset
         return Appended(earlier.first_offset, earlier.last_offset, earlier.timestamp, start, True, count)
@@ -335,21 +341,21 @@ class PartitionLog(SegmentedLog):
             raise KafkaError(ErrorCode.KAFKA_STORAGE_ERROR, f"The log of {self.name} is offline: {self.offline}")
 
     def _failed(self, error: OSError) -> KafkaError:
-        """The disk said no: from now on this log says so too."""
+        """Take the log offline after a disk error, and return the KafkaError to raise."""
         self.offline = self.offline or error
         return KafkaError(ErrorCode.KAFKA_STORAGE_ERROR, f"The log of {self.name} is offline: {error}")
 
     # -- segments -----------------------------------------------------------------------------------------------
 
     def configure(self, settings: LogSettings) -> None:
-        """The topic's settings have changed, or are known now: the log was opened without them."""
+        """Apply the topic's settings, when they change or first become known after a start."""
         self.settings = settings
         for segment in self.segments[-1:]:
             segment.limit_indexes(settings.index_interval_bytes, settings.segment_index_bytes)
         self._by_record = validation.looks_at_records(settings)
 
     def roll_if_due(self, now_ms: int) -> bool:
-        """Roll when the active segment is older than `segment.ms` though nothing is appended.  Raises KafkaError."""
+        """Roll an active segment that is older than `segment.ms`, and return whether it was.  Raises KafkaError."""
         self._check_online()
         if not self.is_due(now_ms):
             return False
@@ -360,7 +366,7 @@ class PartitionLog(SegmentedLog):
         return True
 
     def take_snapshot(self, offset: int) -> None:
-        """Write down what is known of producers at `offset`, which the log has just reached.  Raises OSError."""
+        """Write a snapshot of the producers at `offset`, which the log has just reached.  Raises OSError."""
         file = self.disk.open(self.snapshot_path(offset), "w")
         try:
             file.append(encode_snapshot(self.producers.producers))
@@ -371,9 +377,9 @@ class PartitionLog(SegmentedLog):
     # -- reading ------------------------------------------------------------------------------------------------
 
     def read(self, offset: int, max_bytes: int, up_to: int, at_least_one: bool = True) -> Slice:
-        """Batches from the one that contains `offset` on, below `up_to`: one run of bytes of one segment.
+        """Return batches of one segment, from the batch that contains `offset` to below `up_to`.
 
-        max_bytes     what is read stays below, unless the first batch is larger and `at_least_one` holds
+        max_bytes     limits the result; with `at_least_one`, a larger first batch is still returned
 
         Raises KafkaError: OFFSET_OUT_OF_RANGE below the log's start or above its end, KAFKA_STORAGE_ERROR.
         """
@@ -390,7 +396,7 @@ class PartitionLog(SegmentedLog):
             raise self._failed(error) from error
 
     def aborted_transactions(self, first_offset: int, end_offset: int) -> list[AbortedTransaction]:
-        """Those that overlap [first_offset, end_offset): what a reader of committed records must skip."""
+        """Return the aborted transactions that overlap [first_offset, end_offset), which read_committed skips."""
         found: list[AbortedTransaction] = []
         for segment, _ in self.segments_from(first_offset):
             more, complete = segment.transactions.overlapping(first_offset, end_offset)
@@ -400,12 +406,12 @@ class PartitionLog(SegmentedLog):
         return found
 
     def offset_for_time(self, timestamp_ms: int, up_to: int) -> TimedOffset | None:
-        """The first record below `up_to` that is not older than `timestamp_ms`."""
+        """Return the first record below `up_to` that is not older than `timestamp_ms`."""
         self._check_online()
         return lookup.offset_for_time(self.segments, timestamp_ms, self.log_start_offset, up_to)
 
     def offset_of_max_timestamp(self) -> TimedOffset | None:
-        """The first record with the largest timestamp; None in an empty log."""
+        """Return the first record with the largest timestamp, or None if the log is empty."""
         self._check_online()
         return lookup.offset_of_max_timestamp(self.segments, self.log_start_offset)
 
@@ -416,13 +422,13 @@ class PartitionLog(SegmentedLog):
             f"from offset: {self.log_start_offset}.",
         )
 
-    # -- forgetting ---------------------------------------------------------------------------------------------
+    # -- truncating and deleting --------------------------------------------------------------------------------
 
     def truncate_to(self, offset: int) -> None:
-        """Cut off everything from `offset` on, and what was remembered of it.  The log ends there then, or earlier where
-        `offset` lies inside a batch.  Raises KafkaError.
+        """Remove the records from `offset` on, with their epochs and producer state.  Raises KafkaError.
 
-        The recovery point may go down: its owner is told, whose checkpoint may say more.
+        If `offset` is inside a batch, that whole batch is removed.  The recovery point may go down, so the caller must
+        have the checkpoint lowered (`DataFolders.truncated`).
         """
         self._check_online()
         if offset >= self.log_end_offset:
@@ -439,7 +445,7 @@ class PartitionLog(SegmentedLog):
             raise self._failed(error) from error
 
     def truncate_fully_and_start_at(self, offset: int) -> None:
-        """Forget everything; the log begins and ends at `offset`: a follower whose leader begins there."""
+        """Empty the log and restart it at `offset`.  A follower does this if its leader's log begins there."""
         self._check_online()
         try:
             self._start_over(offset)
@@ -455,14 +461,14 @@ class PartitionLog(SegmentedLog):
         recovery.load_producers(self)
 
     def _stay_within(self) -> None:
-        """The log ends earlier than it did: nothing that is said of it may lie beyond."""
+        """Keep the high watermark and the log start offset at or below the log's end after a truncation."""
         self.high_watermark = min(self.high_watermark, self.log_end_offset)
         self.log_start_offset = min(self.log_start_offset, self.log_end_offset)
 
     def advance_log_start(self, offset: int) -> bool:
-        """Records below `offset` are no longer readable; whole segments go at the next cleaning.  Whether it rose.
+        """Make the records below `offset` unreadable, and return whether the log start offset rose.
 
-        Raises KafkaError with OFFSET_OUT_OF_RANGE above the high watermark.
+        The next retention check deletes whole segments.  Raises OFFSET_OUT_OF_RANGE above the high watermark.
         """
         self._check_online()
         if offset > self.high_watermark:
@@ -481,7 +487,7 @@ class PartitionLog(SegmentedLog):
         return True
 
     def delete_old_segments(self, now_ms: int) -> int:
-        """Forget what `retention.ms`, `retention.bytes` and the log's start allow to; returns how many segments.
+        """Delete segments by `retention.ms`, `retention.bytes` and the log start offset, and return how many.
 
         Their files are renamed, and removed by a call `file.delete.delay.ms` later.  Raises KafkaError.
         """
@@ -501,9 +507,9 @@ class PartitionLog(SegmentedLog):
     # -- durability ---------------------------------------------------------------------------------------------
 
     async def flush(self) -> None:
-        """Make durable what is there now, and move the recovery point behind it.  Raises KafkaError.
+        """Make all written batches durable, and move the recovery point past them.  Raises KafkaError.
 
-        An fsync that failed is never tried again: the kernel has dropped the pages, and the next would succeed.
+        A failed fsync is never retried: the kernel has dropped the pages, so a retry would falsely report success.
         """
         self._check_online()
         here = self.mark()
@@ -516,7 +522,7 @@ class PartitionLog(SegmentedLog):
             raise self._failed(error) from error
 
     def close(self, now_ms: int) -> None:
-        """A stop in good order: all is durable when this returns, and the next `open` may believe it."""
+        """Make everything durable for a clean stop, so that the next `open` can trust the files."""
         if self.offline is not None:
             return
         try:

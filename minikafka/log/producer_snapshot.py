@@ -1,11 +1,11 @@
 """`00000000000000368769.snapshot`: the producers as they were known when the log ended at that offset.
 
-    int16 version 1 | uint32 CRC-32C of all behind it | int32 count | per producer, 50 bytes:
+    int16 version 1 | uint32 CRC-32C of the rest | int32 count | per producer, 46 bytes:
     int64 id | int16 epoch | int32 last sequence | int64 last offset | int32 offset delta | int64 timestamp
-    | int32 coordinator epoch | int64 first offset of its open transaction, -1 without
+    | int32 coordinator epoch | int64 first offset of its open transaction, or -1
 
-Of the five batches that a live broker remembers, only the last is kept.  A snapshot is taken at each roll and at a clean
-stop; a broker that starts loads the newest and reads the batches behind it.
+A running broker remembers five batches of each producer, but a snapshot keeps only the last.  A snapshot is taken at
+each roll and at a clean stop.  A starting broker loads the newest snapshot and reads the batches after it.
 
 Source: Kafka's `ProducerSnapshot.json`, `ProducerStateManager.java`.
 """
@@ -23,7 +23,7 @@ CRC_START = 6
 
 
 class BadSnapshot(ValueError):
-    """A file that is no snapshot: torn, damaged or of another version."""
+    """A snapshot file is torn, is damaged or has another version."""
 
 
 def encode(producers: dict[int, Producer]) -> bytes:
@@ -40,14 +40,14 @@ def encode(producers: dict[int, Producer]) -> bytes:
 
 
 def decode(content: bytes) -> dict[int, Producer]:
-    """The producers in a file.  Raises BadSnapshot."""
+    """Return the producers in a snapshot file.  Raises BadSnapshot."""
     if len(content) < HEAD.size:
         raise BadSnapshot(f"{len(content)} bytes")
     version, crc, count = HEAD.unpack_from(content)
     if version != VERSION:
         raise BadSnapshot(f"version {version}, expected {VERSION}")
     if crc32c(content[CRC_START:]) != crc:
-        raise BadSnapshot("the checksum does not hold")
+        raise BadSnapshot("the checksum is wrong")
     if len(content) != HEAD.size + count * ENTRY.size:
         raise BadSnapshot(f"{len(content)} bytes for {count} producers")
     producers = {}
@@ -65,7 +65,7 @@ def decode(content: bytes) -> dict[int, Producer]:
 
 
 def restore(state: ProducerState, producers: dict[int, Producer], end_offset: int) -> None:
-    """Make `state` what a snapshot at `end_offset` says."""
+    """Reset `state` to the producers of a snapshot that was taken at `end_offset`."""
     state.clear(end_offset)
     state.producers.update(producers)
     state.open.update((key, producer.open_since) for key, producer in producers.items() if producer.open_since >= 0)

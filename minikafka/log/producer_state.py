@@ -1,19 +1,19 @@
-"""What a partition remembers of its producers, so that a retry is no second record.
+"""What a partition remembers about its producers, so that a retry does not duplicate records.
 
-An idempotent producer numbers its records per partition.  Of each one the log keeps the epoch and the last five batches:
+An idempotent producer numbers its records per partition.  The log keeps each producer's epoch and last five batches:
 
     the same sequences as one of the five   a retry whose answer was lost: success with the old offset, nothing appended
     the next sequence                       append
-    anything else                           OUT_OF_ORDER_SEQUENCE_NUMBER: something between is missing
-    an older epoch                          INVALID_PRODUCER_EPOCH: another process has taken over its name
+    anything else                           OUT_OF_ORDER_SEQUENCE_NUMBER: a batch in between is missing
+    an older epoch                          INVALID_PRODUCER_EPOCH: another process has taken over the producer id
     a newer epoch                           begins at sequence 0
     an unknown producer                     any sequence: its earlier records may have been deleted
 
-Five, because a client keeps at most five requests in flight on a connection.  Followers and recovery take the state from
-the batches themselves and check nothing, as the leader did; so it survives a change of leaders.
+Five are enough because a client keeps at most five requests in flight on a connection.  Followers and recovery rebuild
+the state from the batches, so it survives a change of leader.  They check nothing, because the leader already did.
 
-A snapshot has room for one batch of each producer.  The four before it are looked up in the log again (`recall`), or a
-broker that is stopped and started would call the retry of an earlier one out of order: Kafka's does.
+A snapshot has room for one batch of each producer, so `recall` finds the four before it in the log.  Otherwise a
+restarted broker would refuse the retry of an earlier batch as out of order, as Kafka does.
 
 Nothing is read or written here: the log feeds batches in and keeps snapshots (producer_snapshot.py).
 
@@ -39,7 +39,7 @@ class SeenBatch(NamedTuple):
     last_sequence: int
     last_offset: int
     offset_delta: int  # last offset - first offset
-    timestamp: int  # ms, the largest in it
+    timestamp: int  # ms, the largest in the batch
 
     @property
     def first_sequence(self) -> int:
@@ -91,17 +91,15 @@ class FirstBatch(NamedTuple):
 
 
 class ProducerState:
-    """The producers of one partition.  `end_offset`: everything before it has been taken in."""
+    """The producers of one partition.  The state includes all batches before `end_offset`."""
 
     def __init__(self, partition: str) -> None:
-        """
-        partition  "topic-0", for messages to clients
-        """
+        """Start with no producers.  `partition` is a name like "topic-0", for error messages."""
         self.partition = partition
         self.producers: dict[int, Producer] = {}
         self.end_offset = 0
         self.open: dict[int, int] = {}  # producer id -> first offset of its open transaction
-        self.ended: deque[EndedTransaction] = deque()  # of which the marker may still be above the high watermark
+        self.ended: deque[EndedTransaction] = deque()  # their markers may still be above the high watermark
         self.guards: list[Guard] = []
         self._first_batches: dict[int, FirstBatch] = {}  # by producer id
 
@@ -132,10 +130,11 @@ class ProducerState:
             raise KafkaError(ErrorCode.TRANSACTION_COORDINATOR_FENCED)
 
     def check(self, batch: Batch, offset: int) -> SeenBatch | None:
-        """May this batch of a client be appended at `offset`?  The earlier one when it is a duplicate.
+        """Check that a client's batch may be appended at `offset`.  If it is a duplicate, return the original.
 
         Raises KafkaError with OUT_OF_ORDER_SEQUENCE_NUMBER, INVALID_PRODUCER_EPOCH or INVALID_TXN_STATE.
         """
+        # An unknown producer may begin at any sequence, unless `expect` has announced its first batch.
         producer = self.producers.get(batch.producer_id)
         if producer is None:
             expected = self._first_batches.get(batch.producer_id)
@@ -146,6 +145,7 @@ class ProducerState:
         if producer.open_since >= 0 and epoch >= producer.epoch and not batch.is_transactional:
             raise KafkaError(ErrorCode.INVALID_TXN_STATE, f"Producer {batch.producer_id} has an open transaction")
         seen = producer.batches
+        # In the same epoch, the batch must continue the sequence or repeat one of the last five batches.
         if epoch == producer.epoch:
             if seen:
                 last = seen[-1].last_sequence
@@ -162,6 +162,7 @@ class ProducerState:
                 f"Out of order sequence number for producer {batch.producer_id} at offset {offset} in partition "
                 f"{self.partition}: {first} (incoming seq. number), {producer.last_sequence} (current end sequence number)",
             )
+        # An older epoch is fenced, and a newer one must begin at sequence 0.
         if epoch < producer.epoch:
             raise KafkaError(
                 ErrorCode.INVALID_PRODUCER_EPOCH,
@@ -178,9 +179,9 @@ class ProducerState:
         return None
 
     def take(self, batch: Batch, base_offset: int, marker: Marker | None = None) -> EndedTransaction | None:
-        """`batch` has been appended at `base_offset`.  Returns the transaction that it ended.
+        """Record that `batch` was appended at `base_offset`.  Return the transaction that it ended, if any.
 
-        marker  what a control batch says
+        marker  the content of a control batch
         """
         producer = self.producers.get(batch.producer_id)
         epoch = batch.producer_epoch
@@ -207,7 +208,7 @@ class ProducerState:
         return None
 
     def recall(self, batches: Iterable[Batch]) -> None:
-        """Batches from before the state was kept, in order: of each known producer's, the last few are seen again."""
+        """Restore the last five batches of each known producer.  `batches` are those before the snapshot, in order."""
         earlier: dict[int, list[SeenBatch]] = {}
         for batch in batches:
             producer = self.producers.get(batch.producer_id)
@@ -241,7 +242,7 @@ class ProducerState:
             self.ended.popleft()
 
     def first_unstable_offset(self, high_watermark: int) -> int | None:
-        """Where the first transaction begins that is open, or whose end is not replicated yet."""
+        """Return the start of the first transaction that is open or whose marker is not replicated yet."""
         self.forget_ended(high_watermark)
         starts = [*self.open.values(), *(ended.first_offset for ended in self.ended)]
         return min(starts, default=None)

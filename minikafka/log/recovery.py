@@ -1,22 +1,22 @@
-"""Opening a log: what the files say, believed after a clean stop, checked after anything else.
+"""Opening a log.  The files are trusted after a clean stop, and checked after any other stop.
 
-    1  what was on its way out, or half made: leftovers.py
-    2  segments, by the names of the .log files; each with its indexes, built anew where they are missing or absurd
-    3  unclean: every batch from the recovery point on is checked; from the first bad one on, all is cut off: what stands
-       behind it in this segment, and all segments after it
-    4  leader epochs from their file, and from the batches that were checked
-    5  producers from the newest sound snapshot, and from the batches behind it
+    1  Remove or finish temporary files: leftovers.py.
+    2  Find the segments by the names of the .log files.  Rebuild indexes that are missing or invalid.
+    3  After an unclean stop, check every batch from the recovery point on.  Truncate the log at the first bad batch,
+       and remove all later segments.
+    4  Load the leader epochs from their file and from the checked batches.
+    5  Load the producers from the newest valid snapshot and from the batches after it.
 
-The order of writes makes this enough.  Below the recovery point all has been fsynced, indexes and epochs included, before
-the point moved.  Above it, a power failure may have taken any tail of any file; a segment whose predecessor does not
-reach it stands behind a hole, and goes.
+The order of writes makes this enough.  Everything below the recovery point, including indexes and epochs, was synced
+before the point moved.  Above it, a power failure may have lost the tail of any file.  If a segment ends before the
+next one begins, the log has a hole, and the segments after the hole are removed.
 
-The cleaner of an Apache Kafka makes such gaps, too, and nothing may go then.  A log counts as compacted if Kafka made its
-folder, or if there is a gap inside any of its segments, where no power failure can make one.  (Kafka never looks for holes.)
-To find the holes of a compacted log all the same, a segment that this broker rolls has an `.unflushed` file until it is
-durable.  No cleaner has touched such a segment, so it must reach the next one.
+Compaction leaves such gaps too, and then nothing may be removed.  A log counts as compacted if Kafka created its
+folder, or if a segment has a gap inside, which a power failure cannot cause.  (Kafka never looks for holes.)  Holes in
+a compacted log are still found, because a segment that this broker rolls has an `.unflushed` file until it is durable.
+No cleaner has touched such a segment, so it must reach the next one.
 
-A batch of the formats before version 2 (Kafka 0.10 and older) is no damage either: such a log is refused as it is.
+A batch in a format before version 2 (Kafka 0.10 and older) is not damage either.  Its log is refused and left as it is.
 
 Source: Kafka's `LogLoader.java`.
 """
@@ -45,7 +45,7 @@ logger = logging.getLogger("minikafka")
 METADATA = "partition.metadata"
 EVERYTHING = 1 << 63
 RECALLED_BYTES = 256 * 1024
-"""How much of the log is looked through for the last batches of producers that a snapshot knows."""
+"""How much of the log before a snapshot is searched for the last batches of its producers."""
 
 
 def open_log(
@@ -63,7 +63,7 @@ def open_log(
 def _open_log(
     log: PartitionLog, topic_id: bytes | None, now_ms: int, clean: bool, recovery_point: int, log_start_offset: int
 ) -> None:
-    # what is there
+    # Prepare the folder and read its small files.
     if not log.disk.exists(log.folder):
         log.disk.mkdir(log.folder, durable=False)
         log.folder_made = True
@@ -75,7 +75,7 @@ def _open_log(
     epochs_known = log.epochs.load()
     epochs_before = log.epochs.entries
 
-    # segments
+    # Load the segments, or create the first one.
     bases = sorted(base for name in names if name.endswith(LOG) and (base := offset_in(name)) is not None)
     log.log_start_offset = max(log_start_offset, bases[0] if bases else 0)
     if bases:
@@ -90,7 +90,7 @@ def _open_log(
         )
         log.truncate_fully_and_start_at(log.log_start_offset)
 
-    # what is known of them
+    # Bring the offsets, the leader epochs and the producers in line with the segments.
     log.recovery_point = log.log_end_offset if clean else min(recovery_point, log.log_end_offset)
     log.high_watermark = log.log_start_offset
     log.epochs.truncate_from_end(log.log_end_offset + 1)
@@ -98,7 +98,7 @@ def _open_log(
     if log.epochs.entries != epochs_before:
         log.epochs.write()
     load_producers(log)
-    for segment in log.segments:  # a later flush would not think of a transaction index that was built anew
+    for segment in log.segments:  # a later flush would miss a rebuilt transaction index
         if segment.base_offset in log.recovered and segment.transactions.read():
             log.files.get(segment.transactions.path).fsync_now()
             log.files.close(segment.transactions.path)
@@ -121,8 +121,9 @@ def _check_topic_id(log: PartitionLog, topic_id: bytes) -> None:
 
 
 def _load_segments(log: PartitionLog, bases: list[int], now_ms: int, durable: int, check_all: bool, gaps: bool) -> None:
-    """
-    durable  the offset below which all is, indexes too
+    """Load or recover the segments with the base offsets `bases`, and set the log's end.
+
+    durable  the offset below which everything is durable, including the indexes
     gaps     the log is known to be compacted: a segment may end before the next begins
     """
     doubted = False
@@ -131,7 +132,8 @@ def _load_segments(log: PartitionLog, bases: list[int], now_ms: int, durable: in
         last = place == len(bases) - 1
         next_base = durable if last else bases[place + 1]
         whole, end_offset = True, None
-        # a segment that ends at the recovery point may have been rolled since, and its indexes not be durable
+        # Check a segment that may not be durable, and trust the others.  A segment that ends exactly at the recovery
+        # point may have been rolled after the flush, so its indexes may not be durable.
         if check_all or (durable != EVERYTHING and next_base >= durable):
             if not doubted:
                 doubted = True
@@ -148,17 +150,16 @@ def _load_segments(log: PartitionLog, bases: list[int], now_ms: int, durable: in
                 whole, end_offset = _recover(log, segment)
         log.segments.append(segment)
         log.active = segment
+        # A checked segment must reach the next one, unless compaction explains the gap.  A hole ends the log.
         if not last and end_offset is not None:
             if whole and next_base > durable and end_offset != next_base:
                 gaps = gaps or _is_compacted(log, bases, now_ms)
                 whole = gaps and end_offset < next_base and not log.disk.exists(segment.unflushed_path)
             if not whole:
                 for base in bases[place + 1 :]:
-                    logger.warning(
-                        "%s: the segment at %d stands behind a hole at %d: removed", log.name, base, end_offset
-                    )
+                    logger.warning("%s: the segment at %d follows a hole at %d: removed", log.name, base, end_offset)
                     log.drop(log.new_segment(base, now_ms))
-                log.fsync_folder()  # else they could come back behind what is appended next
+                log.fsync_folder()  # otherwise a power failure could bring them back after new appends
                 last = True
             else:
                 segment.retire(durably=next_base <= durable)
@@ -171,7 +172,7 @@ def _load_segments(log: PartitionLog, bases: list[int], now_ms: int, durable: in
 
 
 def _is_compacted(log: PartitionLog, bases: list[int], now_ms: int) -> bool:
-    """Whether records are missing inside a segment, between two whole batches or from one."""
+    """Return whether records are missing inside any segment, either between two batches or within a batch."""
     for base_offset in bases:
         next_offset = base_offset
         segment = log.new_segment(base_offset, now_ms)
@@ -185,7 +186,7 @@ def _is_compacted(log: PartitionLog, bases: list[int], now_ms: int) -> bool:
 
 
 def _recover(log: PartitionLog, segment: Segment) -> tuple[bool, int]:
-    """Check every batch; returns whether nothing had to be cut off, and the offset behind the last good one."""
+    """Check every batch.  Return whether the segment was intact, and the offset after its last good batch."""
     end_offset = segment.base_offset
 
     def on_batch(batch: Batch, data: memoryview) -> None:
@@ -202,9 +203,9 @@ def _recover(log: PartitionLog, segment: Segment) -> tuple[bool, int]:
 
 
 def load_producers(log: PartitionLog) -> None:
-    """What is known of producers at the log's end: the newest sound snapshot, and the batches behind it."""
+    """Rebuild the producer state at the log's end from the newest valid snapshot and the batches after it."""
     end_offset, start_offset = log.log_end_offset, log.log_start_offset
-    newest = min(log.recovered, default=end_offset)  # what was not durable may be of another history
+    newest = min(log.recovered, default=end_offset)  # later snapshots may describe batches that were lost
     offsets = []
     for name in log.disk.listdir(log.folder):
         if name.endswith(SNAPSHOT):
@@ -213,6 +214,7 @@ def load_producers(log: PartitionLog) -> None:
                 log.disk.unlink(join(log.folder, name))
             else:
                 offsets.append(offset)
+    # Load the newest snapshot that is valid.
     log.producers.clear(start_offset)
     log.snapshot_offset = start_offset
     for offset in sorted(offsets, reverse=True):
@@ -228,6 +230,7 @@ def load_producers(log: PartitionLog) -> None:
             if log.producers.producers:
                 log.producers.recall(_batches_before(log, offset))
             break
+    # Replay the batches after it.
     replay_from = max(log.producers.end_offset, start_offset)
     if replay_from < end_offset:
         for segment, _ in log.segments_from(replay_from):
@@ -242,7 +245,7 @@ def load_producers(log: PartitionLog) -> None:
 
 
 def _batches_before(log: PartitionLog, offset: int) -> list[Batch]:
-    """The batches that end below `offset`, in order, as far back as RECALLED_BYTES go."""
+    """Return the batches in about the last RECALLED_BYTES before `offset`, in order."""
     found: list[Batch] = []
     room = RECALLED_BYTES
     for segment in reversed(log.segments):
@@ -255,12 +258,12 @@ def _batches_before(log: PartitionLog, offset: int) -> list[Batch]:
 
 
 def _drop_stray_snapshots(log: PartitionLog) -> None:
-    """Only those at the beginning of a segment stay, and the newest."""
+    """Remove all snapshots except the newest and those at the beginning of a segment."""
     drop_snapshots(log, {segment.base_offset for segment in log.segments} | {log.snapshot_offset})
 
 
 def drop_snapshots(log: PartitionLog, wanted: Collection[int] = ()) -> None:
-    """Remove all but the wanted ones."""
+    """Remove all snapshots except those at the offsets in `wanted`."""
     for name in log.disk.listdir(log.folder):
         if name.endswith(SNAPSHOT) and int(name.removesuffix(SNAPSHOT)) not in wanted:
             with suppress(FileNotFoundError):

@@ -1,11 +1,11 @@
-"""Which segments may be forgotten.  Pure: sizes, times and offsets in, a count out.
+"""Which segments may be deleted.  Sizes, times and offsets go in, and a count comes out.
 
-    by start   all of it lies below the log's start, which DeleteRecords or retention raised
+    by start   the whole segment is below the log start offset, which DeleteRecords or retention raised
     by time    its largest timestamp is older than `retention.ms`
     by size    without it the log still holds at least `retention.bytes`
 
-Only from the oldest on, without gaps, and nothing at or above the high watermark.  By time even the active segment goes
-(it is rolled first): records written with old timestamps are gone at the next check, as many a test has found out.
+Deletion starts at the oldest segment, skips none, and stops at the high watermark.  Even the active segment can expire
+by time; it is rolled first.  So records with old timestamps are gone at the next check, which often surprises in tests.
 
 Source: Kafka's `UnifiedLog.java`, deleteOldSegments.
 """
@@ -20,15 +20,15 @@ class SegmentFacts(NamedTuple):
     """What retention needs to know of a segment."""
 
     size: int  # bytes
-    max_timestamp: int  # ms; when it was last written, if no record has one
-    end_offset: int  # the base offset of the next; of the active one, the log's end
+    max_timestamp: int  # ms; the time of the last write if no record has a timestamp
+    end_offset: int  # the base offset of the next segment, or the log's end
     active: bool
 
 
 def deletable(
     segments: Sequence[SegmentFacts], settings: LogSettings, log_start_offset: int, high_watermark: int, now_ms: int
 ) -> int:
-    """How many segments, counted from the oldest, may go."""
+    """Return how many segments may be deleted, counted from the oldest."""
     count = _below(segments, lambda segment: not segment.active and segment.end_offset <= log_start_offset)
     if settings.delete:
         may_go = [segment for segment in segments if segment.end_offset <= high_watermark and segment.size]

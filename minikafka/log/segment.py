@@ -4,15 +4,15 @@
     00000000000000368769.index       offset -> position, every 4 KiB                       index.py
     00000000000000368769.timeindex   timestamp -> offset, every 4 KiB                      index.py
     00000000000000368769.txnindex    aborted transactions, when there are any              transaction_index.py
-    00000000000000368769.snapshot    what was known of producers before it                 producer_snapshot.py
+    00000000000000368769.snapshot    the producer state at the base offset                 producer_snapshot.py
     00000000000000368769.unflushed   empty; in a compacted log, from the roll to the fsync recovery.py
 
-Only the last segment of a log, the active one, is written.  What is read is given to sockets as a view of the page cache,
-without a copy, unless it is so small that copying is quicker.  A view outlives what happens to its file's name, but not a
-cut of the file itself: reading a mapping past the end of its file kills the process.  So while a view is about the file is
-not cut in place: what remains is copied to a new file, which takes over the name.
+Only the last segment of a log, the active one, is written.  A read returns a view of the page cache without a copy,
+unless it is so small that copying is faster.  A view stays valid if its file is renamed or unlinked, but not if the
+file is truncated: reading a mapping past the end of its file kills the process.  So while a view exists, truncation
+copies the remaining bytes to a new file, which takes over the name.
 
-Source: Kafka's `LogSegment.java`, `FileRecords.java`.  Next: partition_log.py, segments in order.
+Source: Kafka's `LogSegment.java`, `FileRecords.java`.  Next: segmented_log.py puts segments in order.
 """
 
 from __future__ import annotations
@@ -45,27 +45,25 @@ from minikafka.records.batch import (
 
 LOG, INDEX, TIME_INDEX, TRANSACTIONS, SNAPSHOT = ".log", ".index", ".timeindex", ".txnindex", ".snapshot"
 DELETED, UNFLUSHED = ".deleted", ".unflushed"
-VIEW_BYTES = 32 * 1024  # from here on mapping a file costs less than copying from it
+VIEW_BYTES = 32 * 1024  # from this size on, mapping a file costs less than copying from it
 SCAN = 64 * 1024  # bytes read at once when batches are walked
 COPY = 1 << 20
-WALKED_BELOW = 1 << 20  # bytes of log: a few milliseconds
-OLD_HEADER = Struct(
-    ">8xiIB"
-)  # of formats 0 and 1: an offset, the size of what follows it, CRC-32 from the magic on, magic
+WALKED_BELOW = 1 << 20  # bytes; rebuilding the indexes of a smaller segment takes only a few milliseconds
+OLD_HEADER = Struct(">8xiIB")  # formats 0 and 1: offset, size of the rest, CRC-32 from the magic on, magic
 OLD_SIZE_MIN = 14
 
 
 class OldFormat(Exception):
-    """A segment holds message sets as Kafka wrote them before version 0.11: they are not damaged, only not known."""
+    """A segment holds message sets from a Kafka before 0.11.  They are not damaged, but cannot be read here."""
 
 
 def file_name(offset: int, suffix: str) -> str:
-    """As Kafka names what belongs to the segment, or the state, at `offset`."""
+    """Return Kafka's name for a file of the segment or snapshot at `offset`."""
     return f"{offset:020d}{suffix}"
 
 
 class Segment:
-    """Batches from `base_offset` on.  Knows bytes, offsets and times; what they mean is the log's business."""
+    """Batches from `base_offset` on.  A segment knows bytes, offsets and times; the log gives them a meaning."""
 
     def __init__(
         self,
@@ -78,11 +76,12 @@ class Segment:
         created_ms: int,
         suffix: str = "",
     ) -> None:
-        """
-        index_interval_bytes  how much log lies between two index entries, at least
-        index_bytes_max       of each index: then the segment is `full`
-        created_ms            when it was made, or found: counts for `segment.ms` until there is a batch
-        suffix                behind the name of each file, while the cleaner writes them
+        """Set up the segment without touching any file.
+
+        index_interval_bytes  the minimum number of log bytes between two index entries
+        index_bytes_max       the size of an index at which the segment is `full`
+        created_ms            when the segment was created or loaded; `segment.ms` uses it until there is a batch
+        suffix                added to the name of each file while the cleaner writes them
         """
         disk = files.disk
         self.files, self.folder, self.base_offset = files, folder, base_offset
@@ -92,9 +91,7 @@ class Segment:
         self.transactions = TransactionIndex(disk, join(folder, file_name(base_offset, TRANSACTIONS + suffix)))
         self.unflushed_path = join(folder, file_name(base_offset, UNFLUSHED))
         self.created_ms = created_ms
-        self.changed_ms = (
-            created_ms  # when it was last appended to, or found: what retention goes by without timestamps
-        )
+        self.changed_ms = created_ms  # the last append or load; retention uses it if records have no timestamps
         self.limit_indexes(index_interval_bytes, index_bytes_max)
         self.full = False
         self.size = 0  # bytes
@@ -109,23 +106,23 @@ class Segment:
     def disk(self) -> Disk:
         return self.files.disk
 
-    # -- life ---------------------------------------------------------------------------------------------------
+    # -- life cycle ---------------------------------------------------------------------------------------------
 
     def limit_indexes(self, interval_bytes: int, bytes_max: int) -> None:
-        """Say how far apart the next entries are, and how large an index may be: a log is opened before this is known."""
+        """Set the interval and the maximum size of the indexes.  A log is opened before its settings are known."""
         self.index_interval_bytes = interval_bytes
         self.entries_max = bytes_max // TIME_ENTRY.size - 1  # the last place is for the entry at the roll
 
     def create(self) -> None:
-        """Make the file, and be active.  Raises OSError."""
+        """Create the file and make the segment active.  Raises OSError."""
         self.disk.open(self.path, "w").close()
-        self.transactions.clear()  # a power failure may have taken an earlier log of this name, and left its index
+        self.transactions.clear()  # a power failure may have lost an earlier log of this name but left its index
         self.index.start_afresh()
         self.time_index.start_afresh()
         self.active = True
 
     def load(self) -> None:
-        """Take up what the files of a full segment say.  Raises OSError; BadIndex, also for a missing one: recover then."""
+        """Load a full segment.  Raises OSError, and BadIndex for a bad or missing index; call `recover` then."""
         self.size = self.disk.size(self.path)
         for index in (self.index, self.time_index):
             if not self.disk.exists(index.path):
@@ -139,16 +136,16 @@ class Segment:
             raise BadIndex(f"{self.time_index.path} is empty, the log is not")
 
     def open_active(self) -> int:
-        """Take up what the files of the last segment say; returns as `activate` does.  Raises as `load` does."""
+        """Load and activate the last segment, and return its end offset.  Raises OSError, BadIndex, BadBatch."""
         self.size = self.disk.size(self.path)
         if self.size >= WALKED_BELOW:
             self.load()
         return self.activate()
 
     def activate(self) -> int:
-        """Be the segment that is written; returns the offset behind its last batch.  Raises OSError, BadBatch.
+        """Make the segment active, and return the offset after its last batch.  Raises OSError, BadBatch.
 
-        The indexes of a small one are made from its headers: a stop then need not wait for the files to be durable.
+        The indexes of a small segment are rebuilt from its headers, so a stop does not need to sync them.
         """
         self.active = True
         if self.size < WALKED_BELOW:
@@ -172,12 +169,12 @@ class Segment:
         return end_offset
 
     def let_go(self) -> None:
-        """Close what is open of it."""
+        """Close the segment's open files."""
         for path in self.names():
             self.files.close(path)
 
     def retire(self, durably: bool = False) -> None:
-        """No more is appended: the indexes get their last entry and go to their files.  Raises OSError."""
+        """Make the segment inactive: add the last time index entry and write both indexes.  Raises OSError."""
         if self.max_timestamp >= 0:
             self.time_index.append(self.max_timestamp, self.max_timestamp_offset)
         self.index.finish(durably)
@@ -192,7 +189,7 @@ class Segment:
             self.disk.unlink(self.unflushed_path)
 
     def settle(self) -> list[str]:
-        """Bring the files of the indexes up to date for a stop; returns paths of those that are to be fsynced."""
+        """Write the indexes before a stop, and return the paths of those that must be synced."""
         if not self.size:
             return []
         if self.max_timestamp >= 0:
@@ -202,21 +199,23 @@ class Segment:
         return written + aborted if self.size >= WALKED_BELOW else aborted
 
     def age(self, timestamp_ms: int, now_ms: int) -> int:
-        """How much time has gone into it when a batch with this timestamp comes, in ms: by the records' time, if known."""
+        """Return the segment's age in ms when a batch with `timestamp_ms` arrives; in record time, if that is known."""
         if self.first_timestamp >= 0:
             return timestamp_ms - self.first_timestamp
         return now_ms - self.created_ms
 
     def names(self) -> list[str]:
-        """Paths of all its files that exist, the log first."""
+        """Return the paths of the segment's existing files, with the .log first."""
         paths = [self.path, self.index.path, self.time_index.path, self.transactions.path, self.unflushed_path]
         return [path for path in paths if self.disk.exists(path)]
 
     # -- writing ------------------------------------------------------------------------------------------------
 
     def append(self, data: Buffer) -> None:
-        """Write whole batches at the end; `note` each of them then.  Raises OSError, and nothing of it stands, unless
-        cutting it off failed too."""
+        """Write whole batches at the end.  The caller must then call `note` for each of them.
+
+        Raises OSError.  A partial write is truncated, unless that fails too.
+        """
         file = self.files.get(self.path)
         size = len(data)
         written = file.append(data)
@@ -226,7 +225,7 @@ class Segment:
         self.size += size
 
     def note(self, position: int, size: int, last_offset: int, max_timestamp: int) -> None:
-        """A batch stands at `position`: it may be due for an entry in the indexes."""
+        """Update the timestamps for the batch at `position`, and add index entries if they are due."""
         if max_timestamp > self.max_timestamp:
             self.max_timestamp, self.max_timestamp_offset = max_timestamp, last_offset
         if position == 0:
@@ -244,16 +243,16 @@ class Segment:
         return self.files.get(self.path).pread(size, position)
 
     def bytes_at(self, position: int, size: int) -> Buffer:
-        """`size` bytes, which are there."""
+        """Return `size` bytes from `position`.  The range must be inside the file."""
         if size < VIEW_BYTES:
             return self._read(size, position)
         view = self.disk.view(self.path, position, size)
         if isinstance(view.obj, mmap):
-            self._views.add(view.obj)  # what every slice of the view keeps alive
+            self._views.add(view.obj)  # every slice of the view keeps this mapping alive
         return view
 
     def batches(self, position: int = 0) -> Iterator[tuple[int, Batch]]:
-        """(position, header) of each batch from one that begins at `position`.  Raises BadBatch."""
+        """Yield (position, header) for each batch, starting with the batch at `position`.  Raises BadBatch."""
         data, start = b"", position
         while position + HEADER_SIZE <= self.size:
             if position + HEADER_SIZE > start + len(data):
@@ -265,26 +264,26 @@ class Segment:
             position += batch.size
 
     def locate(self, offset: int) -> int:
-        """The position of the first batch whose last offset is at least `offset`; `size` when there is none."""
+        """Return the position of the first batch that ends at or after `offset`, or `size` if there is none."""
         for position, batch in self.batches(self.index.lookup(offset)):
             if batch.base_offset + batch.last_offset_delta >= offset:
                 return position
         return self.size
 
     def batch_size(self, position: int) -> int:
-        """Bytes of the batch at `position`."""
+        """Return the size in bytes of the batch at `position`."""
         return int(PREFIX.unpack(self._read(PREFIX_SIZE, position))[1]) + PREFIX_SIZE
 
     def batch_bytes(self, position: int) -> bytes:
-        """The whole batch at `position`."""
+        """Return the whole batch at `position`."""
         return self._read(self.batch_size(position), position)
 
-    # -- cutting and mending ------------------------------------------------------------------------------------
+    # -- truncation and recovery --------------------------------------------------------------------------------
 
     def truncate_to(self, offset: int) -> int:
-        """Cut off everything from the batch that contains `offset` on, and be active.  Raises OSError.
+        """Remove the batch that contains `offset` and all later ones, and make the segment active.  Raises OSError.
 
-        Returns where the log ends now: at `offset`, or where the batch begins that contained it.
+        Returns the new end of the log: `offset`, or the base offset of the batch that contained it.
         """
         position = self.locate(offset)
         self.index.resume()
@@ -305,8 +304,10 @@ class Segment:
         return end_offset
 
     def _cut(self, size: int) -> None:
-        """The file ends at `size` from now on, durably: else what was cut off could come back under what is written
-        next.  Views of it that are still about stay whole."""
+        """Truncate the file to `size` bytes.  Existing views of it stay valid.
+
+        The change is durable at once.  Otherwise a power failure could mix the removed bytes with later appends.
+        """
         if self._views:
             aside = self.path + ".cut"
             copy = self.disk.open(aside, "w")
@@ -333,9 +334,9 @@ class Segment:
         self.size = size
 
     def recover(self, on_batch: Callable[[Batch, memoryview], None]) -> int:
-        """Read all batches, check them, and build the indexes anew; what stands from the first bad one on is cut off.
+        """Check all batches, rebuild the indexes, and truncate the file at the first bad batch.
 
-        on_batch   called with the header and the bytes of each good one
+        on_batch   called with the header and the bytes of each good batch
 
         Returns how many bytes were cut off.  Raises OSError, OldFormat.
         """
@@ -359,7 +360,7 @@ class Segment:
         return cut
 
     def _check_format(self, position: int) -> None:
-        """There is no batch at `position`.  Raises OldFormat if there is a whole message set of an earlier format."""
+        """Raise OldFormat if the unreadable bytes at `position` are a valid message set of an earlier format."""
         head = self._read(OLD_HEADER.size, position)
         if len(head) == OLD_HEADER.size:
             size, checksum, magic = OLD_HEADER.unpack(head)
@@ -370,7 +371,7 @@ class Segment:
                     raise OldFormat(f"{self.path} holds messages of format {magic} at {position}, expected {MAGIC}")
 
     def _whole_batches(self) -> Iterator[tuple[Batch, memoryview]]:
-        """The header and the bytes of each batch; ends where no whole batch stands, whatever there is instead."""
+        """Yield the header and the bytes of each batch, and stop at a bad header or an incomplete batch."""
         data, start, position = memoryview(b""), 0, 0  # `data` begins at `start` of the file
         while position + HEADER_SIZE <= self.size:
             if position + HEADER_SIZE > start + len(data):

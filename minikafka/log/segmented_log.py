@@ -1,11 +1,11 @@
-"""Segments in order: where bytes lie by offset, when a new file begins, and what of it all is durable.
+"""Segments in order: where the bytes of an offset are, when a new file begins, and what is durable.
 
     |  segment 0  |  segment 368769  |  segment 737337 ...        |
     |   full: read by views, to be fsynced once, then deleted     | active: written, read by pread
                                                     places: where its newest batches begin
 
-This half of a log knows files and offsets.  What a batch means (producers, epochs, who may write it) is the other half's,
-partition_log.py, which stands on it.  Methods raise OSError; nobody here decides what a failing disk means.
+This half of a log knows files and offsets.  Its subclass in partition_log.py knows what a batch means: producers,
+epochs, and who may write it.  Methods raise OSError, and the subclass decides what a failing disk means.
 
 A segment is appended when the active one is full.  Old ones are deleted from the front or replaced by the cleaner, and newer
 ones are dropped at a truncation.  Deleted files are renamed first and removed later, so that their readers can finish.
@@ -30,11 +30,11 @@ from minikafka.log.settings import FOREVER, LogSettings
 from minikafka.records.batch import PREFIX, PREFIX_SIZE, Buffer
 
 RELATIVE_MAX = (1 << 31) - 1  # offsets in an index are relative to the segment's base, in 32 bits
-PLACES_MAX = 4096  # of the newest batches: where they begin
+PLACES_MAX = 4096  # how many positions of the newest batches are cached
 
 
 class Slice(NamedTuple):
-    """Whole batches as stored; the last may be cut."""
+    """Batches as they are stored.  The last one may be incomplete."""
 
     records: Buffer
 
@@ -47,7 +47,7 @@ class Mark(NamedTuple):
 
     offset: int
     segment: Segment
-    truncations: int  # so far: after one more, the offset means something else
+    truncations: int  # the count so far; after another truncation, the offset may name a different record
 
 
 class SegmentedLog:
@@ -69,8 +69,8 @@ class SegmentedLog:
         self.delete_horizon_ms = FOREVER  # when the tombstones and markers that it has kept may all be removed
         self.rolled = False
         self.unsynced: list[Segment] = []  # full, but not durable
-        self.names_changed = False  # the folder may not be durable
-        self.folder_made = False  # by us, and not durably yet
+        self.names_changed = False  # the names in the folder may not be durable
+        self.folder_made = False  # this process created the folder, and its name is not durable yet
         self.places: dict[int, int] = {}  # base offset -> position in the active segment, of its newest batches
         self._random = random
         self._jitter_ms = 0
@@ -94,7 +94,7 @@ class SegmentedLog:
     # -- at the end: the next segment ----------------------------------------------------------------------------
 
     def new_segment(self, base_offset: int, now_ms: int) -> Segment:
-        """The Segment object for `base_offset`; no file is touched."""
+        """Return a Segment object for `base_offset` without touching any file."""
         settings = self.settings
         return Segment(
             self.files,
@@ -106,7 +106,7 @@ class SegmentedLog:
         )
 
     def start_segment(self, base_offset: int, now_ms: int) -> None:
-        """A new, empty active segment behind the others.  Raises OSError."""
+        """Create an empty active segment after the others.  Raises OSError."""
         segment = self.new_segment(base_offset, now_ms)
         segment.create()
         self.segments.append(segment)
@@ -117,7 +117,7 @@ class SegmentedLog:
         self._jitter_ms = self._random.randrange(jitter) if self._random and jitter else 0
 
     def segment_for(self, size: int, base_offset: int, last_offset: int, max_timestamp: int, now_ms: int) -> Segment:
-        """The segment to which `size` bytes are appended now: the active one, rolled before if they would not do."""
+        """Return the active segment for an append of `size` bytes.  Roll first if it is too full or too old."""
         segment, settings = self.active, self.settings
         if segment.size and (
             segment.size + size > settings.segment_bytes
@@ -127,7 +127,7 @@ class SegmentedLog:
         ):
             self.roll(now_ms)
             segment = self.active
-        if last_offset - segment.base_offset > RELATIVE_MAX:  # a follower over a very wide hole
+        if last_offset - segment.base_offset > RELATIVE_MAX:  # a follower skips a very wide gap in the offsets
             self.drop(self.segments.pop())
             self.start_segment(base_offset, now_ms)
             segment = self.active
@@ -135,11 +135,11 @@ class SegmentedLog:
         return segment
 
     def roll(self, now_ms: int) -> None:
-        """The active segment is full; the next begins at the log's end.  Raises OSError.
+        """Retire the active segment and start a new one at the log's end.  Raises OSError.
 
-        The folder is made durable first, unless a flush has done so: no segment may be there without the one before it.
+        The folder is synced first, unless a flush has done so: no segment may survive a crash without its predecessor.
         """
-        if self.settings.compact or self.first_dirty_offset:  # recovery must not take a lost end for compaction
+        if self.settings.compact or self.first_dirty_offset:  # recovery must not mistake a lost tail for compaction
             self.disk.open(self.active.unflushed_path, "w").close()
             self.names_changed = True
         if self.names_changed:
@@ -151,20 +151,20 @@ class SegmentedLog:
         self.start_segment(self.log_end_offset, now_ms)
 
     def take_snapshot(self, offset: int) -> None:
-        """For the other half: what is to be kept at a roll."""
+        """Save the state that belongs to a roll at `offset`.  PartitionLog overrides this."""
 
     def snapshot_path(self, offset: int) -> str:
         return join(self.folder, file_name(offset, SNAPSHOT))
 
     def is_due(self, now_ms: int) -> bool:
-        """Whether the active segment is older than `segment.ms` though nothing is appended."""
+        """Return whether the active segment has records and is older than `segment.ms` by the clock."""
         segment = self.active
         return segment.size > 0 and now_ms - segment.created_ms > self.settings.segment_ms - self._jitter_ms
 
     # -- finding and reading -------------------------------------------------------------------------------------
 
     def segments_from(self, offset: int) -> Iterator[tuple[Segment, int]]:
-        """The segment in which `offset` lies and those behind it, each with where it ends."""
+        """Yield the segment that contains `offset` and all later segments, each with its end offset."""
         active, segments = self.active, self.segments
         if offset < active.base_offset:
             first = max(bisect_right(segments, offset, key=lambda segment: segment.base_offset) - 1, 0)
@@ -173,7 +173,7 @@ class SegmentedLog:
         yield active, self.log_end_offset
 
     def _position(self, segment: Segment, offset: int) -> int:
-        """Where the first batch with `offset` or more in it begins."""
+        """Return the position of the first batch that ends at or after `offset`."""
         if segment is self.active:
             position = self.places.get(offset)
             if position is not None:
@@ -181,7 +181,7 @@ class SegmentedLog:
         return segment.locate(offset)
 
     def slice(self, offset: int, end: int, max_bytes: int, at_least_one: bool) -> Slice:
-        """Batches from the one that contains `offset` on, below `end`: one run of bytes of one segment."""
+        """Return batches of one segment, from the batch that contains `offset` to below `end`."""
         for segment, segment_end in self.segments_from(offset):
             start = self._position(segment, offset)
             stop = segment.size if end >= segment_end else self._position(segment, end)
@@ -192,7 +192,7 @@ class SegmentedLog:
         return NOTHING
 
     def bytes_between(self, offset: int, up_to: int) -> int:
-        """How many bytes of batches lie from `offset` to `up_to`: whether a fetch has its `min_bytes`."""
+        """Return the number of bytes from `offset` to `up_to`.  A fetch compares it with its `min_bytes`."""
         end, total = min(up_to, self.log_end_offset), 0
         if offset < end:
             for segment, segment_end in self.segments_from(offset):
@@ -202,10 +202,10 @@ class SegmentedLog:
                     break
         return total
 
-    # -- cutting at the end --------------------------------------------------------------------------------------
+    # -- truncating at the end -----------------------------------------------------------------------------------
 
     def cut(self, offset: int) -> None:
-        """The log ends at `offset`, which lies above the oldest segment's base, or before a batch that contains it."""
+        """Truncate at `offset`, or before the batch that contains it.  It must be above the first base offset."""
         while self.segments[-1].base_offset >= offset:
             self.drop(self.segments.pop())
         if self.names_changed:
@@ -216,7 +216,7 @@ class SegmentedLog:
         self._lowered()
 
     def cut_all(self, offset: int) -> None:
-        """The log is empty and begins at `offset`."""
+        """Remove all segments, and start an empty log at `offset`."""
         while self.segments:
             self.drop(self.segments.pop())
         self.log_end_offset = offset
@@ -230,7 +230,7 @@ class SegmentedLog:
         self.recovery_point = min(self.recovery_point, self.log_end_offset)
 
     def drop(self, segment: Segment) -> None:
-        """Remove a segment's files now.  Views of them live on."""
+        """Remove a segment's files now.  Views of them stay valid."""
         segment.let_go()
         for path in segment.names():
             self.disk.unlink(path)
@@ -279,7 +279,7 @@ class SegmentedLog:
         self.names_changed = True
 
     def let_go(self) -> None:
-        """Close its files as they are: the folder is to be renamed, or is lost."""
+        """Close the log's files without a sync, because the folder is about to be renamed or is lost."""
         for segment in self.segments:
             segment.let_go()
 
@@ -293,12 +293,14 @@ class SegmentedLog:
     # -- durability ----------------------------------------------------------------------------------------------
 
     def mark(self) -> Mark:
-        """Where the log is now, for a `sync` up to here."""
+        """Return the current end of the log, for a later `sync` up to here."""
         return Mark(self.log_end_offset, self.active, self._truncations)
 
     async def sync(self, mark: Mark) -> None:
-        """Make everything before `mark` durable, and move the recovery point there.  Others may append, roll, cut and
-        delete meanwhile, and even ask for another."""
+        """Make everything before `mark` durable, and move the recovery point there.
+
+        While this waits, other tasks may append, roll, truncate, delete, and even start another sync.
+        """
         target, active, truncations = mark
         self.rolled = False
         if self.names_changed:
@@ -309,7 +311,7 @@ class SegmentedLog:
                 if segment in self.segments:
                     await self.files.get(path).fsync()
             if truncations != self._truncations:
-                return  # what was full may be written again
+                return  # a full segment may have become active again
             if segment in self.unsynced:
                 self.unsynced.remove(segment)
                 segment.flushed()
@@ -319,7 +321,7 @@ class SegmentedLog:
             self.recovery_point = max(self.recovery_point, target)
 
     def sync_now(self) -> None:
-        """The same at a stop, with the indexes of the active segment, and blocking."""
+        """Make the whole log durable for a stop, including the active segment's indexes.  This call blocks."""
         paths = [name for segment in self.unsynced for name in segment.names()]
         paths += self.active.settle()
         if self.log_end_offset > self.recovery_point:
@@ -337,7 +339,7 @@ class SegmentedLog:
         self.recovery_point = self.log_end_offset
 
     def fsync_folder(self) -> None:
-        """Make the names in it durable, and its own."""
+        """Make the names in the log's folder durable, and the name of the folder itself."""
         self.disk.fsync_dir(self.folder)
         if self.folder_made:
             self.disk.fsync_dir(dirname(self.folder) or ".")

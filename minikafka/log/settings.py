@@ -18,7 +18,7 @@ class LogSettings:
     log_append_time: bool = False  # message.timestamp.type=LogAppendTime
     timestamp_before_max_ms: int = FOREVER  # message.timestamp.before.max.ms
     timestamp_after_max_ms: int = 3600 * 1000  # message.timestamp.after.max.ms
-    codec: int | None = None  # compression.type; None is `producer`: as it came
+    codec: int | None = None  # compression.type; None means `producer`: keep the producer's codec
     delete: bool = True  # cleanup.policy contains delete
     compact: bool = False  # cleanup.policy contains compact
     retention_ms: int = 7 * 24 * 3600 * 1000

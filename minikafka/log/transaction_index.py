@@ -1,13 +1,13 @@
-"""`.txnindex`: the aborted transactions of a segment, by which consumers skip what was never committed.
+"""`.txnindex`: the aborted transactions of a segment.  Consumers use them to skip records that were never committed.
 
     int16 version 0 | int64 producer id | int64 first offset | int64 last offset | int64 last stable offset      34 bytes
 
-An entry is written when the marker that aborts a transaction is appended, into the segment that holds the marker.  A
-consumer that reads committed records gets, with what it fetched, the aborted transactions that overlap it.  The last
-stable offset in the entry bounds the search: no transaction that began before it ends in a later segment.
+When an abort marker is appended, the segment that holds it gets an entry.  A fetch of committed records also returns
+the aborted transactions that overlap those records.  The last stable offset in the entry bounds the search: no
+transaction that began before it ends in a later segment.
 
-Few segments have any entry, so the file is made with the first.  It is read once, as every fetch of a consumer that reads
-committed records asks for it.
+Few segments have any entry, so the file is created with the first one.  It is read once and cached, because every fetch
+of committed records needs it.
 
 Source: KIP-98, "Consumer"; Kafka's `TransactionIndex.java`, `AbortedTxn.java`.
 """
@@ -25,7 +25,7 @@ VERSION = 0
 
 
 class AbortedTransaction(NamedTuple):
-    """Offsets are of the first record and of the marker that aborted."""
+    """An aborted transaction, from the offset of its first record to the offset of its abort marker."""
 
     producer_id: int
     first_offset: int
@@ -42,7 +42,7 @@ class TransactionIndex:
         self._entries: list[AbortedTransaction] | None = None  # what the file holds, once it was read
 
     def append(self, aborted: AbortedTransaction) -> None:
-        """Add one behind the others.  Raises OSError."""
+        """Append an entry to the file.  Raises OSError."""
         if self._entries is not None:
             self._entries.append(aborted)
         file = self._disk.open(self.path, "a")
@@ -53,19 +53,19 @@ class TransactionIndex:
             file.close()
 
     def read(self) -> list[AbortedTransaction]:
-        """All entries; a torn last one is left out."""
+        """Return all entries, without a torn tail."""
         if self._entries is None:
             self._entries = decode(self._disk.read(self.path)) if self._disk.exists(self.path) else []
         return self._entries
 
     def clear(self) -> None:
-        """Remove the file: the batches are about to tell again what was aborted."""
+        """Remove the file, so that it can be rebuilt from the batches."""
         self._entries = []
         if self._disk.exists(self.path):
             self._disk.unlink(self.path)
 
     def overlapping(self, first_offset: int, end_offset: int) -> tuple[list[AbortedTransaction], bool]:
-        """Those that touch [first_offset, end_offset), and whether later segments need not be asked."""
+        """Return the entries that overlap [first_offset, end_offset), and whether later segments can be skipped."""
         found, entries = [], self.read()
         for place in range(bisect_left(entries, first_offset, key=lambda each: each.last_offset), len(entries)):
             aborted = entries[place]
@@ -76,7 +76,7 @@ class TransactionIndex:
         return found, False
 
     def truncate_to(self, offset: int) -> None:
-        """Drop those whose marker stands at `offset` or above."""
+        """Drop the entries whose marker is at `offset` or above."""
         before = self.read()
         kept = [aborted for aborted in before if aborted.last_offset < offset]
         if len(kept) < len(before):
@@ -89,7 +89,7 @@ class TransactionIndex:
 
 
 def decode(content: bytes) -> list[AbortedTransaction]:
-    """The entries of a file.  Raises ValueError for another version."""
+    """Return the entries of a file.  Raises ValueError for another version."""
     found = []
     for version, *fields in ENTRY.iter_unpack(content[: len(content) - len(content) % ENTRY.size]):
         if version != VERSION:

@@ -1,24 +1,28 @@
-"""May this batch of a client be appended?  The refusals, in the order and the words of Kafka.
+"""The checks of a client's batch before it is appended, in Kafka's order and with Kafka's messages.
 
-The log looks at the header once, by one comparison of everything that is usual; only a batch which is not gets here, where
-it is found out what is wrong.  What needs the records themselves is asked only of topics with a rule about them.
+The log checks a header with one condition.  Only an unusual batch reaches `examine`, which finds out what is wrong.
 
-    INVALID_RECORD (87)              none or several batches, another magic, base offset not 0, offsets and count that
-                                     disagree, a control batch, a producer without a sequence; more records said than
-                                     there can be, bytes behind the last; a compacted topic: no key
-    MESSAGE_TOO_LARGE (10)           above max.message.bytes, as sent or after it was packed by another codec
-    CORRUPT_MESSAGE (2)              an impossible length, a checksum that does not hold
+    INVALID_RECORD (87)              no batch or several, another magic, base offset not 0, offsets and count that
+                                     disagree, a control batch, a producer without a sequence; a count of records that
+                                     cannot fit, bytes after the last record; no key in a compacted topic
+    MESSAGE_TOO_LARGE (10)           above max.message.bytes, as sent or after recompression with the topic's codec
+    CORRUPT_MESSAGE (2)              an impossible length, a wrong checksum
     INVALID_TIMESTAMP (32)           outside message.timestamp.before.max.ms and .after.max.ms; LogAppendTime, set by a client
     UNSUPPORTED_COMPRESSION_TYPE (76) zstd below version 7 of Produce
-    UNKNOWN_SERVER_ERROR (-1)        a codec that there is not, records that cannot be read
+    UNKNOWN_SERVER_ERROR (-1)        an unknown codec, records that cannot be read
 
-Different: Kafka reads every record of every batch and so finds damage under a good checksum, and mends a largest timestamp
-that is not.  Here the records of a batch are stepped over, from length to length, when they are at most three and not
-packed; of others it is asked whether so many could fit, or whether the packed bytes begin as their codec does.  Records are
-read where keys are needed or a finite `message.timestamp.before.max.ms` is set.
+Kafka reads every record of every batch.  So it finds damage under a correct checksum, and corrects a wrong largest
+timestamp.  This broker checks less:
 
-Source: Kafka's `ProduceRequest.java` validateRecords, `UnifiedLog.java` analyzeAndValidateRecords, `LogValidator.java`;
-each answer asked of a running 4.1.1.  Next: partition_log.py.
+    up to three uncompressed records   their lengths and timestamps are read
+    more uncompressed records          their count must fit into the size of the batch
+    compressed records                 the bytes must begin as the codec requires
+
+Records are decoded only if the topic needs keys, if `message.timestamp.before.max.ms` is finite, or if the header has a
+timestamp too far in the future.
+
+Source: Kafka's `ProduceRequest.java` validateRecords, `UnifiedLog.java` analyzeAndValidateRecords, `LogValidator.java`.
+Each answer was compared with a running Kafka 4.1.1.  Next: partition_log.py.
 """
 
 from collections.abc import Sequence
@@ -47,9 +51,9 @@ from minikafka.wire.errors import ErrorCode, KafkaError
 
 MAGIC_AT = 16
 SIGNED_BYTE = Struct(">b")
-OLD_OVERHEAD = 14  # of the first message format: what Kafka's text says
+OLD_OVERHEAD = 14  # bytes per record in the first message format; Kafka's error message names this number
 SHOWN_ERRORS = 3
-FEW = 3  # records that are stepped over when they are produced
+FEW = 3  # in a produced batch of up to this many records, the length of each record is checked
 RECORD_MIN = 7  # bytes: length, attributes, two deltas, no key, no value, no headers
 VARLONG_BYTES = 10
 FIRST = Struct("<HBB")  # length (and attributes), attributes or timestamp delta, timestamp delta or offset delta
@@ -57,15 +61,17 @@ NO_TIMESTAMP = -1
 
 
 class Origin(Enum):
-    """Who appends: rules for clients do not bind the coordinators, whose batches this broker built itself."""
+    """The source of a batch.  The rules for clients do not apply to coordinators, whose batches this broker built."""
 
     CLIENT = "client"
     COORDINATOR = "coordinator"
 
 
 class RecordsRefused(KafkaError):
-    """A refusal of which the client gets the text, and the records at fault, in Produce answers from version 8 on.  Of
-    other KafkaErrors it gets the code alone."""
+    """A refusal whose message and faulty records reach the client, from Produce version 8 on.
+
+    For a plain KafkaError, the client gets only the code.
+    """
 
     def __init__(self, code: ErrorCode, message: str, record_errors: Sequence[tuple[int, str]] = ()) -> None:
         super().__init__(code, message)
@@ -73,7 +79,7 @@ class RecordsRefused(KafkaError):
 
 
 class NoBatch(KafkaError):
-    """Not one batch of format 2: refused before the log is asked."""
+    """The request does not hold exactly one batch of format 2.  Kafka refuses this before it asks the log."""
 
 
 class NotVerified(KafkaError):
@@ -95,12 +101,12 @@ TOLD_LOG_START = {
 
 
 def tells_log_start(error: KafkaError) -> bool:
-    """Whether a Produce answer with this error has the log's start offset in it, or -1."""
+    """Return whether a Produce answer with this error carries the log start offset instead of -1."""
     return error.code in TOLD_LOG_START and not isinstance(error, NoBatch | NotVerified)
 
 
 def text_for_client(error: KafkaError) -> str | None:
-    """The error message in a Produce answer."""
+    """Return the error message for a Produce answer, if the client gets one."""
     if isinstance(error, NotVerified):
         return error.text
     return str(error) if isinstance(error, RecordsRefused) else None
@@ -111,10 +117,11 @@ def refuse(code: ErrorCode, message: str) -> KafkaError:
 
 
 def examine(records: Buffer, partition: str, settings: LogSettings, origin: Origin) -> Batch:
-    """The header of the one batch in `records`, which looked unusual.  Raises KafkaError unless it may be taken.
+    """Check a batch that looked unusual, and return its header.  Raises KafkaError if it must be refused.
 
-    Taken are: a few bytes of junk behind it; whatever a coordinator builds.
+    A few bytes of junk after the batch are accepted, and so are the batches that a coordinator builds.
     """
+    # The request must hold exactly one batch of format 2.
     length = _length(records)
     if len(records) < length:
         raise NoBatch(ErrorCode.INVALID_RECORD, "Produce requests must have at least one record batch per partition")
@@ -130,6 +137,7 @@ def examine(records: Buffer, partition: str, settings: LogSettings, origin: Orig
             ErrorCode.INVALID_RECORD,
             "Produce requests are only allowed to contain exactly one record batch per partition",
         )
+    # Check the base offset, the size and the checksum.
     try:
         batch = read_header(records)
     except BadBatch as error:
@@ -144,6 +152,7 @@ def examine(records: Buffer, partition: str, settings: LogSettings, origin: Orig
         raise too_large(batch.size, partition, settings)
     if crc32c(memoryview(records)[CRC_START : batch.size]) != batch.crc:
         raise corrupt(batch, partition)
+    # The offset range and the record count must agree.
     if batch.last_offset_delta < 0:
         raise refuse(
             ErrorCode.INVALID_RECORD,
@@ -160,6 +169,7 @@ def examine(records: Buffer, partition: str, settings: LogSettings, origin: Orig
             f"Inconsistent batch offset range [{batch.base_offset}, {batch.last_offset}] and count of records "
             f"{batch.record_count} in topic partition {partition}",
         )
+    # Refuse what only a coordinator may write, and unknown codecs.
     if client and batch.attributes & CONTROL:
         raise refuse(
             ErrorCode.INVALID_RECORD, f"Clients are not allowed to write control records in topic partition {partition}"
@@ -176,7 +186,7 @@ def examine(records: Buffer, partition: str, settings: LogSettings, origin: Orig
 
 
 def _length(records: Buffer, position: int = 0) -> int:
-    """Of the batch at `position`, all told, by its own word; no format has less than 14 bytes behind the length."""
+    """Return the total size that the batch at `position` declares.  No format allows a length field below 14."""
     if len(records) - position < PREFIX_SIZE:
         return HEADER_SIZE
     length = PREFIX.unpack_from(records, position)[1]
@@ -188,14 +198,14 @@ def _length(records: Buffer, position: int = 0) -> int:
 
 
 def corrupt(batch: Batch, partition: str) -> KafkaError:
-    """The checksum does not hold."""
+    """Return the error for a batch with a wrong checksum."""
     return refuse(
         ErrorCode.CORRUPT_MESSAGE, f"Record is corrupt (stored crc = {batch.crc}) in topic partition {partition}."
     )
 
 
 def too_large(size: int, partition: str, settings: LogSettings) -> KafkaError:
-    """The refusal of a batch that is larger than `max.message.bytes`, as it was sent or as it is stored."""
+    """Return the error for a batch that exceeds `max.message.bytes`, as it was sent or as it is stored."""
     return refuse(
         ErrorCode.MESSAGE_TOO_LARGE,
         f"The record batch size in the append to {partition} is {size} bytes which exceeds the maximum "
@@ -236,12 +246,13 @@ def bad_timestamps(record_errors: Sequence[tuple[int, str]]) -> RecordsRefused:
 
 
 def newest_of_few(records: Buffer, batch: Batch, partition: str) -> int:
-    """The largest timestamp of a few records that are not packed.  Raises KafkaError unless they fill their batch.
+    """Return the largest timestamp of a few uncompressed records.  Raises KafkaError unless they fill their batch.
 
-    How a batch of one record begins is known before it is read, but for keys and values: a length that reaches to the end,
-    no attributes, no later than the batch.  One look tells that it is so.
+    A single record has a fast path, because its first bytes are predictable: a length that reaches to the end of the
+    batch, no attributes, and a timestamp delta of 0.  One comparison checks them all.
     """
     if batch.record_count == 1:
+        # Compute the expected length as a zigzag varint of one or two bytes.
         body = batch.length + (PREFIX_SIZE - HEADER_SIZE - 1)
         if body < 64:
             length = body << 1
@@ -254,11 +265,12 @@ def newest_of_few(records: Buffer, batch: Batch, partition: str) -> int:
 
 
 def newest_by_steps(records: Buffer, batch: Batch, partition: str) -> int:
-    """The same from length to length: keys and values are not looked at."""
+    """Return the largest timestamp by stepping from record to record, without reading keys and values."""
     position, newest, end = HEADER_SIZE, NO_TIMESTAMP - batch.base_timestamp, batch.size
     try:
         for _ in range(batch.record_count):
             length = records[position]
+            # The usual length is a zigzag varint of one byte that is not negative.
             if length < 0x80 and not length & 1:
                 length >>= 1
                 position += 1
@@ -282,7 +294,7 @@ def newest_by_steps(records: Buffer, batch: Batch, partition: str) -> int:
 
 
 def check_packed(records: Buffer, batch: Batch, partition: str) -> None:
-    """Raises KafkaError when the bytes cannot be of the codec that the header names."""
+    """Raise KafkaError if the compressed bytes do not begin as the header's codec requires."""
     if not begins_as(batch.codec, memoryview(records)[HEADER_SIZE : batch.size]):
         raise refuse(ErrorCode.UNKNOWN_SERVER_ERROR, f"Not {Codec(batch.codec).name} in topic partition {partition}")
 
@@ -292,12 +304,12 @@ def ill_structured(partition: str) -> KafkaError:
 
 
 def looks_at_records(settings: LogSettings) -> bool:
-    """Whether a rule of the topic is about single records."""
+    """Return whether the topic has a rule about single records."""
     return settings.compact or settings.timestamp_before_max_ms != FOREVER
 
 
 def check_records(records: Buffer, batch: Batch, partition: str, settings: LogSettings, now_ms: int) -> None:
-    """The rules about single records: keys on compacted topics, timestamps.  Raises RecordsRefused, KafkaError."""
+    """Check each record's timestamp, and its key if the topic is compacted.  Raises RecordsRefused, KafkaError."""
     oldest, newest = now_ms - settings.timestamp_before_max_ms, now_ms + settings.timestamp_after_max_ms
     no_key, bad_time = [], []
     try:
@@ -331,7 +343,7 @@ def check_records(records: Buffer, batch: Batch, partition: str, settings: LogSe
 
 
 def refuse_zstd(records: Buffer, version: int) -> None:
-    """zstd came with Produce 7; raises KafkaError (76) below."""
+    """Raise UNSUPPORTED_COMPRESSION_TYPE for a zstd batch in a Produce request below version 7."""
     if version < 7 and len(records) >= HEADER_SIZE and records[22] & 7 == Codec.ZSTD:
         raise refuse(
             ErrorCode.UNSUPPORTED_COMPRESSION_TYPE,

@@ -24,11 +24,11 @@ def open_log(on: SimulatedDisk, settings: LogSettings = SMALL, **arguments: Any)
 
 
 def batch(*values: str, timestamp_ms: int = NOW, **arguments: Any) -> bytes:
-    """One record for each value, with the value as its key too."""
+    """Build a batch with one record for each value.  The value is also the key."""
     records = [Record(value.encode(), value.encode()) for value in values]
     return bytes(build_batch(records, timestamp_ms=timestamp_ms, **arguments))
 
 
 def append(log: PartitionLog, *values: str, epoch: int = 0, now_ms: int = NOW, **arguments: Any) -> int:
-    """As the leader; returns the base offset."""
+    """Append one batch as the leader, and return its base offset."""
     return log.append_as_leader(batch(*values, timestamp_ms=now_ms, **arguments), epoch, now_ms).base_offset

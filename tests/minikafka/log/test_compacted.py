@@ -32,7 +32,7 @@ def opened(on: SimulatedDisk, **arguments: object) -> PartitionLog:
 
 
 def held(log: PartitionLog) -> dict[int, bytes]:
-    """Offset and key of each record, as a consumer reads them."""
+    """Return the offset and the key of each record, as a consumer reads them."""
     found, offset = {}, log.log_start_offset
     while data := log.read(offset, 1000, log.log_end_offset).records:
         for position, batch in walk(data):

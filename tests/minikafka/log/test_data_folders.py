@@ -1,4 +1,4 @@
-"""The folders of a broker: which logs lie where, what is written down about them, and when."""
+"""The folders of a broker: where logs are placed, and what is checkpointed when."""
 
 import asyncio
 from types import SimpleNamespace
@@ -21,7 +21,7 @@ TOPIC = bytes(15) + b"\1"
 
 
 def in_process(story, *, folders: str = "data", runs: int = 1) -> list:
-    """`story(host, folders)` in a process of its own on one machine, `runs` times; what it returned."""
+    """Run `story(host, folders)` `runs` times, each in a new process on one machine, and return the results."""
     world = World(3, disk=DiskOptions(stall=0.0))
     results = []
 
@@ -119,7 +119,7 @@ def test_a_log_cut_while_the_checkpoint_is_written_is_written_down_again():
 
 @pytest.mark.parametrize("checkpoint", [DataFolders.checkpoint_high_watermarks, DataFolders.checkpoint_recovery_points])
 def test_checkpoints_at_once_do_not_take_each_others_file(checkpoint):
-    """The regular one and the one of the stop, on a slow disk: each writes aside under the same name."""
+    """On a slow disk, the periodic checkpoint overlaps that of the stop.  Both use the same temporary name."""
 
     async def story(host: Host, folders: DataFolders) -> tuple[list[str], dict, list[str]]:
         log = opened(folders)
@@ -217,13 +217,13 @@ MISSING = bytes(15) + b"\3"
 
 
 def renamed_folders(host: Host, folder: str = "data") -> list[str]:
-    """What became of the folders of "orders": topic and partition, and the end of the name."""
+    """Return the topic, the partition and the suffix of each folder of "orders"."""
     names = [name for name in host.disk.listdir(folder) if name.startswith("orders")]
     return [f"{name.partition('.')[0]}…{name.rpartition('-')[2]}" if "." in name else name for name in names]
 
 
 def image_with(*topics: tuple[str, bytes, tuple[int, ...]]) -> MetadataImage:
-    """A cluster with these topics (name, id, replicas) of one partition each."""
+    """Return an image with these topics (name, id, replicas) of one partition each."""
     image = MetadataImage()
     for offset, (name, topic_id, replicas) in enumerate(topics):
         records = [

@@ -41,7 +41,7 @@ def test_a_torn_file_is_no_file(cut):
     [(-1, (-1, -1)), (0, (0, 10)), (1, (1, 15)), (2, (1, 15)), (3, (1, 15)), (4, (4, 20)), (5, (5, 99)), (6, (-1, -1))],
 )
 def test_the_end_of_an_epoch_is_where_the_next_begins(asked, answer):
-    """KIP-279: the largest epoch up to the one asked, so that both sides get to one they share."""
+    """KIP-279: the answer is the largest epoch up to the requested one, so both sides reach an epoch they share."""
     assert epochs((1, 10), (4, 15), (5, 20)).end_offset_for(asked, 99) == answer
 
 
@@ -63,7 +63,7 @@ def test_a_truncation_takes_the_epochs_that_began_behind_it():
 
 @pytest.mark.parametrize("seed", range(20))
 def test_an_epoch_that_a_truncation_took_does_not_come_back_after_a_power_failure(seed):
-    """It would speak of records that are gone, to whoever asks where it ends."""
+    """A restored epoch would describe deleted records to a follower that asks where it ends."""
     on = disk(seed)
     known = LeaderEpochs(on, "leader-epoch-checkpoint")
     for epoch, start in ((1, 10), (4, 15), (5, 20)):
@@ -74,7 +74,7 @@ def test_an_epoch_that_a_truncation_took_does_not_come_back_after_a_power_failur
 
 
 def while_it_is_flushed(change: Callable[[LeaderEpochs], Any]) -> tuple[list[tuple[int, int]], bool, list[str]]:
-    """What the file says when epochs changed in the middle of a flush; whether it may not be durable; all files."""
+    """Change the epochs during a flush.  Return the entries in the file, the `dirty` flag, and all file names."""
 
     async def story() -> tuple[list[tuple[int, int]], bool, list[str]]:
         on = world.host("n1").disk

@@ -20,7 +20,7 @@ FIRST_MS = 1_700_000_000_000
 
 
 def copied(*left_out: str) -> SimulatedDisk:
-    """The recorded folder on a simulated disk, without the files of some kinds."""
+    """Copy the recorded folder to a simulated disk, without the kinds of files in `left_out`."""
     on = disk()
     for path in sorted(TOPIC.iterdir()):
         if path.suffix not in left_out and path.name not in left_out:
@@ -55,7 +55,7 @@ def test_its_records_are_read():
 
 
 def test_what_kafka_knew_of_producers_and_transactions_is_known():
-    """And more: its snapshot holds the last batch of each producer, the log before it tells the others."""
+    """Kafka's snapshot holds only the last batch of each producer.  The others are found in the log before it."""
     log = opened(copied())
     assert [len(producer.batches) for producer in log.producers.producers.values()] == [3, 3, 3, 3, 3, 2]
     assert log.aborted_transactions(0, 64) == [transaction_index.AbortedTransaction(5, 62, 63, 64)]

@@ -1,4 +1,4 @@
-"""What a crash left half way: nothing that counts is removed, and nothing that was replaced comes back."""
+"""Temporary files after a crash: no valid record is removed, and no replaced segment comes back."""
 
 from collections.abc import Iterable
 
@@ -30,7 +30,7 @@ def with_files(files: Iterable[tuple[str, bytes]]) -> SimulatedDisk:
 
 
 def records(*offsets: int) -> bytes:
-    """A batch for each offset."""
+    """Build a batch for each offset."""
     return b"".join(build_batch([Record(b"key", b"")], base_offset=offset, timestamp_ms=1) for offset in offsets)
 
 

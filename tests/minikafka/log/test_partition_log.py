@@ -23,7 +23,7 @@ DAY = 24 * 3600 * 1000
 
 
 def offsets(log: PartitionLog, offset: int = 0, up_to: int | None = None, max_bytes: int = 10_000) -> list[int]:
-    """Of the records in one read."""
+    """Return the offsets of the records in one read."""
     data = log.read(offset, max_bytes, log.log_end_offset if up_to is None else up_to).records
     return [record.offset for position, _ in walk(data) for record in read_records(data, position)]
 
@@ -280,7 +280,7 @@ def test_a_time_beyond_the_bound_is_not_found():
     assert log.offset_for_time(NOW + 5, up_to=1) is None
 
 
-# -- forgetting --------------------------------------------------------------------------------------------------------
+# -- truncating and deleting -------------------------------------------------------------------------------------------
 
 
 def test_old_segments_are_renamed_and_removed_later():
@@ -329,7 +329,7 @@ def test_a_truncation_rolls_back_what_was_remembered():
 
 
 def test_what_was_read_stays_whole_when_the_log_is_cut(tmp_path):
-    """A mapping read past its file's end kills the process: on a real disk."""
+    """Reading a mapping past the end of its file kills the process.  Only a real disk can show this."""
     log = PartitionLog.open(RealDisk(), str(tmp_path / "topic-0"), topic_id=TOPIC_ID, settings=SMALL, now_ms=NOW)
     for number in range(9):
         append(log, f"value-{number}")

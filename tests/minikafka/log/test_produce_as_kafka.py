@@ -1,4 +1,4 @@
-"""What a running Kafka answered to each Produce of the golden file, asked of the log alone, text for text.
+"""The log alone must give the same answer as a running Kafka to each Produce of the golden file, text for text.
 
 The file is tests/golden/kafka/produce.txt; the scenes left out are about the broker: topics, acks, versions.  Afterwards
 the log holds the very bytes that Kafka then gave to a Fetch.
@@ -42,7 +42,7 @@ def without_times(text: str) -> str:
 
 
 def answer_of(log: PartitionLog, records: Any, version: int, now_ms: int) -> dict[str, Any]:
-    """As Kafka's answer has it, as far as the version goes."""
+    """Append the records, and return the fields of Kafka's answer that this version has."""
     try:
         refuse_zstd(records, version)
         appended = log.append_as_leader(records, 0, now_ms)

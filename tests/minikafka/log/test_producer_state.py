@@ -34,7 +34,7 @@ def refusal(known: ProducerState, one: Batch) -> tuple[ErrorCode, str]:
 
 
 def test_an_unknown_producer_may_begin_anywhere():
-    """Its earlier records may have been deleted."""
+    """The producer's earlier records may have been deleted."""
     assert state().check(batch(5), 0) is None
 
 

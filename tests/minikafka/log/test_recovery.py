@@ -17,7 +17,7 @@ from tests.minikafka.log.fixtures import FOLDER, NOW, SMALL, append, batch, disk
 
 
 def contents(log: PartitionLog) -> list[tuple[int, bytes]]:
-    """(base offset, what the leader did not stamp) of each batch."""
+    """Return each batch's base offset, and the bytes that the leader did not stamp."""
     found = []
     offset = log.log_start_offset
     while data := bytes(log.read(offset, 100_000, log.log_end_offset).records):
@@ -28,7 +28,7 @@ def contents(log: PartitionLog) -> list[tuple[int, bytes]]:
 
 
 def epochs_in(log: PartitionLog) -> dict[int, int]:
-    """The leader epoch of each batch, by its base offset."""
+    """Return the leader epoch of each batch, by its base offset."""
     headers = (header for segment in log.segments for _, header in segment.batches())
     return {header.base_offset: header.leader_epoch for header in headers}
 
@@ -142,7 +142,7 @@ def test_an_index_that_is_missing_or_absurd_is_built_anew(suffix, content):
 
 
 def test_a_segment_behind_a_hole_goes():
-    """The power may fail when the end of one segment is lost, exactly between two batches, and the next one stands."""
+    """A power failure may cut one segment exactly between two batches, and leave the next segment intact."""
     on = disk()
     log = open_log(on)
     fill(log, 9)
@@ -277,7 +277,7 @@ class Life:
 
 @pytest.mark.parametrize("seed", range(100))
 def test_power_loss_takes_only_what_was_not_flushed(seed):
-    """A thousand cuts: appends, flushes, truncations at once, then the power fails: any tail of any file may be gone."""
+    """Appends, flushes and truncations overlap, and then any tail of any file may be lost: a thousand times in all."""
     life = Life(seed)
     steps = [life.append] * 10 + [
         life.another_leader,

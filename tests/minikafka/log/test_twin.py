@@ -1,4 +1,4 @@
-"""PartitionLog against an obvious twin: a list of batches.  Whatever is done to both, both can be read alike."""
+"""PartitionLog against a simple oracle, a list of batches.  After the same operations, both must read the same."""
 
 from typing import NamedTuple
 

@@ -1,4 +1,4 @@
-"""What is asked of records without reading them."""
+"""The checks of records that work without decoding them."""
 
 from random import Random
 
