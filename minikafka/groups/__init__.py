@@ -1,41 +1,45 @@
-"""Consumer groups: who reads which partition, and how far.
+"""Consumer groups: which consumer reads which partition, and how far it has read.
 
-A topic's partitions are shared out among the consumers of a group, each to one.  The broker has no part in how: in the
-older ("classic") protocol, which this is, it *coordinates*.  It keeps the list of members, notices who is gone, has
-everybody stop and come together, names one member the leader, hands it what each has said about itself, and carries back
-what the leader has decided, byte for byte.  So a new way to share is a new library in the clients, no upgrade of brokers,
-and Kafka Connect shares out connectors by the same four requests that consumers use for partitions.
+Each partition of a topic is assigned to one consumer of a group.  In the older ("classic") protocol, which this package
+implements, the broker only *coordinates*.  It keeps the list of members, notices when one is gone, and makes all of
+them rejoin.  It names one member the leader and sends it the metadata of all members.  The leader computes each
+member's assignment (`share` in the code), and the broker passes these on unchanged.  So a new assignment strategy needs
+only a new client library, and Kafka Connect assigns connectors with the same four requests.
 
     consumer        FindCoordinator -> JoinGroup -> SyncGroup -> Heartbeat, Heartbeat, ... OffsetCommit ... -> LeaveGroup
     coordinator                        waits for     waits for
                                        the members   the leader
 
-What holds it together is the *generation*, a number that each round of joining raises.  It stands in every heartbeat and
-commit.  A consumer that slept through a round still believes that it owns its partitions; its next commit says an old
-generation, is refused, and so cannot move the offsets of whoever reads them now.  It may well have processed records
-twice, that is not prevented: at least once is what a group promises.
+Each round of joining raises the group's *generation*, and every heartbeat and commit carries this number.  A consumer
+that slept through a round still believes that it owns its partitions.  Its next commit has an old generation and is
+refused, so it cannot move the offsets of the new owner.  Records may still be processed twice: a group only promises to
+deliver each record at least once.
 
-The price is that everybody stops for each change ("stop the world"); clients soften it by joining twice and giving up only
-what moves (cooperative rebalancing, KIP-429), by names that survive a restart (static members, KIP-345).  The newer
-protocol (KIP-848) turns it around: the broker works out the shares, and moves members there one by one by their
-heartbeats, without a barrier.  It is not served here yet; group.py's `type` and the separate offsets are where it fits.
+The price is that all members stop for each change ("stop the world").  Clients soften this in two ways.  They can join
+twice and give up only the partitions that move (cooperative rebalancing, KIP-429).  They can also use names that
+survive a restart (static members, KIP-345).  In the newer protocol (KIP-848) the broker computes the assignments, and
+moves the members one by one through their heartbeats, without a barrier.  That protocol is not served here yet;
+group.py's `type` and the separate offsets leave a place for it.
 
-What the coordinator has promised is in a log: __consumer_offsets, a compacted topic.  A group's partition of it is found
-by a hash of its id, that partition's leader coordinates the group, and its replicas are who goes on when it dies.
+The coordinator stores its state in __consumer_offsets, a compacted topic.  A hash of the group id selects a partition.
+That partition's leader coordinates the group, and another replica takes over if the leader dies.
 
 Reading order:
 
     placement.py      which partition keeps a group
     group.py          one group: members, states, votes; what a state allows
     membership.py     a rebalance step by step;  joining.py, the rules of JoinGroup
-    offsets.py        commits, what is seen of them, when they expire
-    group_records.py  both as records;  loading.py reads them back;  describe.py shows them to tools
+    offsets.py        committing and fetching offsets;  offset_store.py, how long they are kept
+    group_records.py  groups and offsets as records;  loading.py reads them back;  describe.py shows them to tools
     writes.py         what waits for the high watermark;  timers.py, what waits for a time
-    coordinator.py    all of it behind one door: requests in, records and answers out
+    coordinator.py    one interface to all of it: requests in, records and answers out
 
-tests/traces/kafka/groups tells stories: two consumers, a rebalance, a static member's restart, a failover.
+tests/traces/kafka/groups has examples: two consumers, a rebalance, a static member's restart, a failover.
 
-Where this differs from Kafka: a JoinGroup or SyncGroup that its own client repeats on the same connection is answered
-(REBALANCE_IN_PROGRESS) rather than left hanging; a leader's second SyncGroup does not replace shares that are being stored;
-a static member that comes back before it has asked for its share is not counted as missing.
+Differences from Kafka:
+
+- If a client repeats a waiting JoinGroup or SyncGroup on the same connection, the first gets REBALANCE_IN_PROGRESS.
+  Kafka leaves it hanging.
+- A leader's second SyncGroup does not replace assignments that are being stored.
+- A static member that comes back before it has asked for its assignment is not counted as missing.
 """

@@ -4,12 +4,12 @@
                         |   groups   timers   writes   | <-- where the log ends now  (appended, refused)
     answers         <-- |                              | <-- the high watermark      (committed)
 
-Whoever leads the partition is the coordinator: it has read the whole log (`load`), and when another leads it stops
-(`resign`).  Nothing here knows a clock, a socket or a log; each call is told the moment, and after each call the owner
-appends what there is to append, and sets one timer to `next_deadline_ms`.
+The partition's leader is the coordinator.  It first reads the whole log (`load`), and it stops when another broker
+becomes the leader (`resign`).  The code is sans-IO, so each call gets the current time.  After each call, the owner
+appends any new records and sets one timer to `next_deadline_ms`.
 
-Answers that rest on records wait for their commit: shares of a generation, commits, deletions.  Those that do not are
-given at once.
+An answer that depends on records waits until they are committed: assignments, offset commits, deletions.  Other answers
+are given at once.
 
 Source: Kafka `GroupCoordinatorShard`, `CoordinatorRuntime`.
 """
@@ -56,11 +56,11 @@ from minikafka.wire.messages.offsets import (
 )
 
 HOUSEKEEPING_PAUSE_MS = 5
-"""Between two slices of work that nobody waits for."""
+"""The pause between two slices of background work."""
 
 
 class Phase(Enum):
-    """Of a coordinator's life."""
+    """The phases of a coordinator's life."""
 
     LOADING = auto()
     ACTIVE = auto()
@@ -74,9 +74,9 @@ REFUSALS = {
 
 
 class GroupCoordinator:
-    """Of partition `index`.
+    """The coordinator of the groups in partition `index` of __consumer_offsets.
 
-    random   makes member ids
+    random   the random generator for member ids
     """
 
     def __init__(self, index: int, settings: GroupSettings, random: Random) -> None:
@@ -96,14 +96,14 @@ class GroupCoordinator:
         return self.membership.groups
 
     def check(self) -> None:
-        """Raises KafkaError: 14 while it loads, 16 when another coordinates."""
+        """Raise COORDINATOR_LOAD_IN_PROGRESS while loading, and NOT_COORDINATOR after resigning."""
         if self.phase is not Phase.ACTIVE:
             raise KafkaError(REFUSALS[self.phase])
 
     # -- members ------------------------------------------------------------------------------------------------------
 
     def join(self, request: JoinGroupRequest, caller: Caller, now: Moment, reply: JoinReply) -> None:
-        """Answered when the next generation begins, or at once where there is nothing to wait for."""
+        """Answer a JoinGroup when the next generation begins, or at once if there is nothing to wait for."""
         self.membership.now = now
         try:
             self.check()
@@ -112,7 +112,7 @@ class GroupCoordinator:
             reply(join_refused(error.code, request.member_id))
 
     def sync(self, request: SyncGroupRequest, now: Moment, reply: SyncReply) -> None:
-        """Answered when the leader's shares are committed."""
+        """Answer a SyncGroup when the leader's assignments are committed."""
         self.membership.now = now
         try:
             self.check()
@@ -123,7 +123,7 @@ class GroupCoordinator:
             reply(sync_failed(error.code))
 
     def heartbeat(self, request: HeartbeatRequest, now: Moment) -> HeartbeatResponse:
-        """While the log is read every heartbeat is fine: nothing better is known."""
+        """Answer a Heartbeat.  While the log is loading, the members are unknown, so every heartbeat succeeds."""
         self.membership.now = now
         try:
             if not request.group_id:
@@ -136,7 +136,7 @@ class GroupCoordinator:
         return HeartbeatResponse(error_code=ErrorCode.NONE)
 
     def leave(self, request: LeaveGroupRequest, now: Moment, reply: Callable[[LeaveGroupResponse], None]) -> None:
-        """Of one member or several, as versions from 3 on have them."""
+        """Answer a LeaveGroup.  The request must list its members, as it does from version 3 on."""
         self.membership.now = now
         try:
             self.check()
@@ -158,7 +158,10 @@ class GroupCoordinator:
         reply: Callable[[OffsetCommitResponse], None],
         transaction: InTransaction | None = None,
     ) -> None:
-        """Answered when they are committed.  exists(topic, partition): whether the cluster has it."""
+        """Answer an OffsetCommit when its records are committed.
+
+        exists   returns whether the cluster has a (topic, partition)
+        """
         self.membership.now = now
         try:
             self.check()
@@ -203,7 +206,7 @@ class GroupCoordinator:
         now: Moment,
         reply: Callable[[OffsetDeleteResponse], None],
     ) -> None:
-        """Answered when it is committed."""
+        """Answer an OffsetDelete when its tombstones are committed."""
         self.membership.now = now
         try:
             self.check()
@@ -213,14 +216,17 @@ class GroupCoordinator:
         self.offsets.delete(request, exists, reply)
 
     def topic_deleted(self, topic: str) -> None:
-        """Its offsets are forgotten, soon; those that are still being read as well."""
+        """Delete a topic's offsets in the background, including those that are still being loaded."""
         if self.phase is not Phase.RESIGNED:
             self._later(self.offsets.topic_deleted(topic))
 
     # -- groups -------------------------------------------------------------------------------------------------------
 
     def delete_group(self, group_id: str, now: Moment, reply: Callable[[DeleteGroupsResponse.Group], None]) -> None:
-        """Of a group without members.  Answered when it is committed: 68, 69."""
+        """Delete a group without members, and answer when that is committed.
+
+        Other groups are refused with NON_EMPTY_GROUP or GROUP_ID_NOT_FOUND.
+        """
         self.membership.now = now
 
         def settled(error: ErrorCode) -> None:
@@ -236,7 +242,7 @@ class GroupCoordinator:
         self.offsets.delete_group(group, settled)
 
     def describe(self, group_id: str, version: int) -> DescribeGroupsResponse.Group:
-        """The group and its members, as the versions of DescribeGroups tell it."""
+        """Describe a group and its members for the given version of DescribeGroups."""
         try:
             self.check()
         except KafkaError as error:
@@ -244,7 +250,10 @@ class GroupCoordinator:
         return described(group_id, self.membership.groups.get(group_id), version)
 
     def list_groups(self, states: Iterable[str], types: Iterable[str]) -> list[ListGroupsResponse.Group]:
-        """Those in one of `states` and of one of `types`, whatever their case; empty: of any.  Raises 14, 16."""
+        """Return the groups in one of `states` and of one of `types`, ignoring case.  An empty filter matches all.
+
+        Raises COORDINATOR_LOAD_IN_PROGRESS or NOT_COORDINATOR.
+        """
         self.check()
         return listed(self.membership.groups.values(), states, types)
 
@@ -255,21 +264,21 @@ class GroupCoordinator:
         return self.membership.writes.to_append
 
     def take_records(self) -> list[Record]:
-        """What to append now, as one batch; to be followed by `appended` or `refused`, and asked again until empty."""
+        """Return the next batch of records.  The owner calls `appended` or `refused`, and repeats until it is empty."""
         return self.membership.writes.take(self.settings.batch_bytes_max)
 
     def appended(self, end_offset: int, now: Moment) -> None:
-        """The records taken are in the log, which ends at `end_offset`."""
+        """Note that the records returned by `take_records` are in the log, which now ends at `end_offset`."""
         self.membership.now = now
         self.membership.writes.appended(end_offset)
 
     def refused(self, error: ErrorCode, now: Moment) -> None:
-        """They are not."""
+        """Note that the log refused the records returned by `take_records`."""
         self.membership.now = now
         self.membership.writes.refused(error)
 
     def committed(self, high_watermark: int, now: Moment) -> None:
-        """Everything below is: answer who waits for it."""
+        """Apply the changes below `high_watermark`, and answer the requests that wait for them."""
         self.membership.now = now
         self.membership.writes.committed(high_watermark)
 
@@ -277,12 +286,12 @@ class GroupCoordinator:
 
     @property
     def next_deadline_ms(self) -> int | None:
-        """When `tick` shall be called, of `Moment.now_ms`; None: there is nothing to wait for."""
+        """The time, on the clock of `Moment.now_ms`, when `tick` must be called; None if nothing is waiting."""
         times = [time for time in (self.membership.timers.next_ms, self.membership.writes.next_ms) if time is not None]
         return min(times) if times else None
 
     def tick(self, now: Moment) -> None:
-        """Sessions, rebalances and writes that are over, and a slice of housekeeping."""
+        """Time out sessions, rebalances and writes, and run a slice of housekeeping."""
         self.membership.now = now
         if self.phase is Phase.ACTIVE:
             self.membership.writes.expire(now.now_ms)
@@ -302,23 +311,23 @@ class GroupCoordinator:
             self._work()
 
     def _work(self) -> None:
-        """One slice of what is to be done."""
+        """Run one slice of housekeeping, and schedule the next."""
         if next(self._housekeeping[0], self) is self:
             self._housekeeping.popleft()
         if self._housekeeping:
             at_ms = self.membership.now.now_ms + HOUSEKEEPING_PAUSE_MS
             self.membership.timers.set("housekeeping", at_ms, self._work)
 
-    # -- life ---------------------------------------------------------------------------------------------------------
+    # -- life cycle ---------------------------------------------------------------------------------------------------
 
     def load(self, data: Buffer) -> Iterator[None]:
         """Read some whole batches of the partition's log, in order; yields now and then, to let others run."""
         return self.loading.feed(data)
 
     def finish_loading(self, now: Moment) -> Iterator[None]:
-        """Everything up to the log's end has been read: begin.  Every member has a fresh session.
+        """Become active after the whole log has been read.  Every member gets a fresh session.
 
-        A group with more members than there may be now has to rebalance.
+        A group with more members than the settings now allow has to rebalance.
         """
         membership, self.membership.now = self.membership, now
         for group in self.loading.finish(now.wall_ms):
@@ -341,7 +350,7 @@ class GroupCoordinator:
             self._work()
 
     def resign(self, now: Moment) -> None:
-        """Another leads the partition: whoever waits shall look for it (NOT_COORDINATOR)."""
+        """Stop because another broker leads the partition.  All waiting requests get NOT_COORDINATOR."""
         self.membership.now = now
         self.phase = Phase.RESIGNED
         for group in self.membership.groups.values():
@@ -372,7 +381,7 @@ def sync_failed(error: ErrorCode) -> SyncGroupResponse:
 
 
 def commit_failed(request: OffsetCommitRequest, error: ErrorCode) -> OffsetCommitResponse:
-    """The same error for each partition."""
+    """Return an OffsetCommit answer with the same error for each partition."""
     return OffsetCommitResponse(
         topics=[
             OffsetCommitResponse.Topic(

@@ -13,9 +13,9 @@ Described = DescribeGroupsResponse.Group
 
 
 def described(group_id: str, group: Group | None, version: int) -> Described:
-    """A group that does not exist is "Dead", an error only to those who know that one.
+    """Describe a group.  An unknown group is "Dead", and from version 6 on also gets GROUP_ID_NOT_FOUND.
 
-    Protocol and metadata are told of a stable group alone: in a rebalance they are about to change.
+    The protocol and the metadata are reported only for a stable group, because a rebalance is about to change them.
     """
     if group is None:
         answer = Described(group_id=group_id, group_state=DEAD)
@@ -45,7 +45,7 @@ def described(group_id: str, group: Group | None, version: int) -> Described:
 
 
 def listed(groups: Iterable[Group], states: Iterable[str], types: Iterable[str]) -> list[ListGroupsResponse.Group]:
-    """Those in one of `states` and of one of `types`; none given: all."""
+    """Return the groups in one of `states` and of one of `types`.  An empty filter matches all."""
     wanted_states = {state.lower() for state in states}
     wanted_types = {kind.lower() for kind in types}
     return [

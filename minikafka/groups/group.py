@@ -8,13 +8,13 @@
     deleted,  v                                |           |  join, leave,      | CompletingRebalance |
     expired +------+       somebody joins,     |           +--------------------+---------------------+
             | Dead |       leaves, is silent   |              silence                       |
-            +------+                      +--------+    the leader's shares are stored      |
+            +------+                      +--------+    the assignments are committed       |
                                           | Stable |  <-------------------------------------+
                                           +--------+
 
-A member names the ways to share that it knows (`protocols`), each with bytes that only clients read; the group uses one
-that all its members know, by vote.  A member with a `group_instance_id` is static: it may come back under a new member id
-and gets what it had.
+A member lists the assignment strategies that it supports (`protocols`), each with metadata for the other clients.  The
+members vote for one that all of them support.  A member with a `group_instance_id` is static: it may come back under a
+new member id and keeps its assignment.
 
 This file holds what a group *is*, and which changes are legal; membership.py decides when they happen.
 
@@ -34,7 +34,7 @@ from minikafka.wire.messages.groups import JoinGroupResponse, SyncGroupResponse
 from minikafka.wire.types import WireError
 
 CONSUMER = "consumer"
-"""The protocol type of consumers: the coordinator may look into their subscriptions, for the topics alone."""
+"""The protocol type of consumers.  The coordinator decodes their subscriptions, but only to learn the topics."""
 
 JoinReply = Callable[[JoinGroupResponse], None]
 SyncReply = Callable[[SyncGroupResponse], None]
@@ -42,7 +42,7 @@ Protocols = tuple[tuple[str, bytes], ...]
 
 
 class State(StrEnum):
-    """Names as tools show them."""
+    """The states of a group, named as tools show them."""
 
     EMPTY = "Empty"
     PREPARING_REBALANCE = "PreparingRebalance"
@@ -66,10 +66,10 @@ COMES_FROM = {
 class Member:
     """One consumer.
 
-    protocols   (name, metadata), the best first
+    protocols   (name, metadata) pairs, in order of preference
     is_new      its first JoinGroup has not been answered: it cannot heartbeat yet
-    assignment  its share: bytes from the group's leader
-    join_reply, sync_reply   a request of it that waits
+    assignment  its partitions, as bytes from the group's leader
+    join_reply, sync_reply   the callbacks that answer its waiting requests
     """
 
     __slots__ = (
@@ -114,16 +114,16 @@ class Member:
         return {name for name, _ in self.protocols}
 
     def metadata(self, protocol: str | None) -> bytes:
-        """What the member sent for `protocol`."""
+        """Return the metadata that the member sent for `protocol`."""
         return next((metadata for name, metadata in self.protocols if name == protocol), b"")
 
     def vote(self, candidates: set[str]) -> str:
-        """The one it likes best."""
+        """Return the protocol that the member prefers among `candidates`."""
         return next(name for name, _ in self.protocols if name in candidates)
 
     @property
     def waits(self) -> bool:
-        """Whether its silence is ours: it cannot heartbeat while it waits for an answer."""
+        """Whether the member waits for an answer from the coordinator, and so cannot send heartbeats."""
         return self.join_reply is not None or self.sync_reply is not None
 
     def answer_sync(self, response: SyncGroupResponse) -> None:
@@ -136,16 +136,16 @@ class Member:
 class Group:
     """A group of the older ("classic") protocol.
 
-    generation        counts the rebalances; whoever speaks of another one is behind
-    protocol_type     None: a group of offsets alone, without members so far
-    protocol_name     the way to share that this generation uses
-    leader            the member that works out the shares
-    awaiting_join     how many members' JoinGroup waits
+    generation        counts the rebalances; a request with another generation is out of date
+    protocol_type     None if the group only has offsets, and has had no members so far
+    protocol_name     the assignment strategy of this generation
+    leader            the member that computes the assignments
+    awaiting_join     how many members have a waiting JoinGroup
     supporters        protocol -> how many members know it
-    pending_members   ids that were given out and have not joined with them yet
-    pending_sync      members of this generation that have not asked for their share
-    storing           the leader's shares are on their way into the log
-    new_member_added  since the initial delay was last extended
+    pending_members   member ids that were given out but have not been used to join yet
+    pending_sync      members of this generation that have not asked for their assignment
+    storing           the leader's assignments are on their way into the log
+    new_member_added  a member has joined since the initial delay was last extended
     state_since_ms    wall time; -1: not known (records of old brokers)
     subscribed_topics None: not known
     """
@@ -174,7 +174,7 @@ class Group:
         return f"<{self.group_id} {self.state} generation {self.generation} {list(self.members)}>"
 
     def become(self, state: State, wall_ms: int) -> None:
-        """Change the state, as the picture above allows."""
+        """Change the state.  COMES_FROM lists the legal changes."""
         assert self.state in COMES_FROM[state], f"{self.group_id}: {self.state} -> {state}"
         self.previous_state, self.state = self.state, state
         self.state_since_ms = wall_ms
@@ -183,7 +183,7 @@ class Group:
     # -- members ------------------------------------------------------------------------------------------------------
 
     def add(self, member: Member, protocol_type: str) -> None:
-        """The first one sets the group's type and leads it."""
+        """Add a member.  The first member sets the group's protocol type and becomes the leader."""
         if not self.members:
             self.protocol_type = protocol_type
         if self.leader is None:
@@ -195,7 +195,7 @@ class Group:
         self.pending_members.pop(member.member_id, None)
 
     def remove(self, member_id: str) -> Member | None:
-        """A leader's place goes to any other member."""
+        """Remove a member and return it.  If it was the leader, another member takes over."""
         member = self.members.pop(member_id, None)
         if member is not None:
             self._forget_protocols(member)
@@ -209,7 +209,7 @@ class Group:
         return member
 
     def rename(self, old_id: str, new_id: str) -> Member:
-        """The static member `old_id` is back as `new_id`: everything it had is the new one's."""
+        """Give the static member `old_id` the id `new_id`, and return it.  It keeps everything else."""
         member = self.members[old_id]
         self.members = {
             (new_id if member_id == old_id else member_id): each for member_id, each in self.members.items()
@@ -225,7 +225,10 @@ class Group:
         return member
 
     def validated(self, member_id: str, group_instance_id: str | None) -> Member:
-        """The member of that id.  Raises 25 for an unknown one, 82 when another has taken over its instance id."""
+        """Return the member with this id.
+
+        Raises UNKNOWN_MEMBER_ID, or FENCED_INSTANCE_ID if another member has taken over its instance id.
+        """
         if group_instance_id is not None:
             holder = self.static_members.get(group_instance_id)
             if holder is None:
@@ -238,7 +241,7 @@ class Group:
         return member
 
     def hold_join(self, member: Member, reply: JoinReply) -> None:
-        """Its JoinGroup waits.  One that waited before is given up by its client: it is told to join, as it does."""
+        """Let a member's JoinGroup wait.  An earlier one, which its client has given up, gets REBALANCE_IN_PROGRESS."""
         self.answer_join(
             member, JoinGroupResponse(error_code=ErrorCode.REBALANCE_IN_PROGRESS, member_id=member.member_id)
         )
@@ -258,11 +261,11 @@ class Group:
 
     @property
     def rebalance_timeout_ms(self) -> int:
-        """What the slowest member has asked for."""
+        """The longest rebalance timeout that any member has asked for."""
         return max((member.rebalance_timeout_ms for member in self.members.values()), default=0)
 
     def elect_joined_leader(self) -> bool:
-        """Keep the leader if it has rejoined, else take the first that has.  False: nobody has."""
+        """Keep the leader if it has rejoined, or else pick the first member that has.  Return False if none has."""
         leader = self.members.get(self.leader or "")
         if leader is None:
             return False
@@ -276,7 +279,7 @@ class Group:
     # -- protocols ----------------------------------------------------------------------------------------------------
 
     def candidates(self) -> set[str]:
-        """The protocols that every member knows."""
+        """Return the protocols that every member supports."""
         return {name for name, count in self.supporters.items() if count == len(self.members)}
 
     def change_protocols(self, member: Member, protocols: Protocols) -> None:
@@ -291,22 +294,22 @@ class Group:
                 del self.supporters[name]
 
     def supports(self, protocol_type: str, names: Iterable[str]) -> bool:
-        """Whether a member of these could be in the group; to an empty one everything is welcome but nothing.
+        """Return whether a member with these protocols may join.  An empty group only needs a type and one name.
 
-        In a rebalance all may have gone, while one that was given an id is awaited: then any name will do.
+        During a rebalance, all members may be gone while a pending member is awaited.  Then any name is accepted.
         """
         if self.state is EMPTY:
             return bool(protocol_type) and any(True for _ in names)
         return self.protocol_type == protocol_type and any(self.supporters[name] == len(self.members) for name in names)
 
     def select_protocol(self) -> str:
-        """Each member votes for the best of those that all know; the most votes win."""
+        """Return the protocol with the most votes.  Each member votes for one that all members support."""
         candidates = self.candidates()
         votes = Counter(member.vote(candidates) for member in self.members.values())
         return max(votes, key=votes.__getitem__)
 
     def begin_generation(self, wall_ms: int) -> None:
-        """The next generation, of the members there are."""
+        """Begin the next generation with the current members."""
         self.generation += 1
         self.protocol_name = self.select_protocol() if self.members else None
         self.learn_subscribed_topics()
@@ -314,7 +317,7 @@ class Group:
         self.become(COMPLETING if self.members else EMPTY, wall_ms)
 
     def learn_subscribed_topics(self) -> None:
-        """Of consumers, the topics that any of them reads.  Every version of a subscription begins as version 0."""
+        """Collect the topics that the consumers subscribe to.  Every version of a subscription begins like version 0."""
         self.subscribed_topics = None
         if self.protocol_type != CONSUMER:
             return
@@ -328,7 +331,7 @@ class Group:
         self.subscribed_topics = frozenset(topics)
 
     def subscribes_to(self, topic: str) -> bool:
-        """Consumers whose subscriptions cannot be read are taken to read everything."""
+        """Return whether the group reads `topic`.  Consumers with unreadable subscriptions count as reading all."""
         if self.subscribed_topics is None:
             return self.protocol_type == CONSUMER
         return topic in self.subscribed_topics
@@ -336,9 +339,10 @@ class Group:
     # -- offsets ------------------------------------------------------------------------------------------------------
 
     def check_commit(self, member_id: str, group_instance_id: str | None, generation: int) -> Member | None:
-        """The member that commits offsets, if it may and is one.  Raises 22, 25, 27, 82.
+        """Check that the sender may commit offsets.  Return its Member, or None if it is not a member.
 
-        generation < 0 is a consumer that is no member, or a tool: welcome while there are no members.
+        A negative generation marks a tool or a consumer outside the group.  It may commit only while the group is
+        empty.  Raises ILLEGAL_GENERATION, UNKNOWN_MEMBER_ID, REBALANCE_IN_PROGRESS or FENCED_INSTANCE_ID.
         """
         if generation < 0 and self.state is EMPTY:
             return None
@@ -363,19 +367,19 @@ class Group:
             raise KafkaError(ErrorCode.ILLEGAL_GENERATION)
 
     def check_delete(self) -> None:
-        """Whether the whole group may go.  Raises 68."""
+        """Raise NON_EMPTY_GROUP unless the whole group may be deleted."""
         if self.state is not EMPTY:
             raise KafkaError(ErrorCode.NON_EMPTY_GROUP)
 
     def check_delete_offsets(self) -> None:
-        """Whether offsets may go, of topics nobody subscribes to.  Raises 68 where that is not to be known."""
+        """Raise NON_EMPTY_GROUP if the members are not consumers, because their topics are then unknown."""
         if self.state is not EMPTY and self.protocol_type != CONSUMER:
             raise KafkaError(ErrorCode.NON_EMPTY_GROUP)
 
     def expiry_base(self, commit_ms: int) -> int | None:
-        """Since when an offset, committed at `commit_ms`, has been of no use; None: it is of use.
+        """Return when the retention of an offset committed at `commit_ms` began, or None if it cannot expire now.
 
-        Members that read consume what they subscribe to; an empty group ages as a whole (KIP-211).
+        All offsets of an empty group age together (KIP-211).  The caller exempts the topics that members subscribe to.
         """
         if self.protocol_type is None:
             return commit_ms

@@ -18,11 +18,11 @@ from minikafka.records.record import Record
 GROUP_VERSION = 3
 OFFSET_VERSION = 4
 OFFSET_WITH_EXPIRY_VERSION = 1
-"""The only one that knows an expire timestamp: of commits which ask for a retention of their own (versions 2 to 4)."""
+"""The only version with an expire timestamp.  OffsetCommit versions 2 to 4 can ask for a retention of their own."""
 
 
 def group_record(group: Group, assignments: Mapping[str, bytes]) -> Record:
-    """The group's generation, with a share for each member."""
+    """Return the record of the group's generation, with each member's assignment."""
     value = GroupMetadataValue(
         protocol_type=group.protocol_type or "",
         generation=group.generation,
@@ -47,7 +47,7 @@ def group_record(group: Group, assignments: Mapping[str, bytes]) -> Record:
 
 
 def new_group_record(group: Group) -> Record:
-    """A group that has just been thought of: no generation, no type."""
+    """Return the record of a new group, which has no generation and no protocol type yet."""
     value = GroupMetadataValue(
         protocol_type="",
         generation=0,
@@ -64,7 +64,7 @@ def group_tombstone(group_id: str) -> Record:
 
 
 def group_from(group_id: str, value: GroupMetadataValue) -> Group:
-    """The group that `group_record` wrote down: Stable, or Empty without members."""
+    """Rebuild a group from its record.  It is Stable, or Empty if it has no members."""
     group = Group(group_id, value.current_state_timestamp)
     group.generation = value.generation
     group.protocol_name = value.protocol

@@ -1,13 +1,14 @@
-"""JoinGroup: who comes, and what that means for the group.
+"""JoinGroup: the kinds of members that join, and what each means for the group.
 
-    no member id, no instance id      new: gets an id and shall come again with it (since version 4, KIP-394: a client that
-                                      gives up and retries would else leave a row of ghosts that everybody waits for)
-    no member id, an instance id      a static member: new, or back after a restart: then it takes over from itself, and in
-                                      a stable group nobody notices
-    a member id                       a member, once more:   in a rebalance     it is awaited
-                                                             shares awaited     same metadata: told again, else a rebalance
-                                                             stable             the leader, or new metadata: a rebalance,
-                                                                                else told again
+    no member id, no instance id      A new member gets an id and must join again with it (since version 4, KIP-394).
+                                      Otherwise each retry of a client would add a dead member that all others wait for.
+    no member id, an instance id      A static member is new, or back after a restart.  If it is back, it replaces its old
+                                      id, and a stable group does not rebalance.
+    a member id                       A member rejoins.  The effect depends on the group's state:
+
+        PreparingRebalance            it waits with the others
+        CompletingRebalance           new metadata starts a rebalance; otherwise the last answer is repeated
+        Stable                        the leader or new metadata starts a rebalance; otherwise the last answer is repeated
 
 Source: Kafka `GroupMetadataManager.classicGroupJoin`; KIP-345, KIP-394, KIP-814 (skip_assignment).
 """
@@ -27,7 +28,7 @@ SKIP_ASSIGNMENT_SINCE = 9
 
 
 class Caller(NamedTuple):
-    """Who sent a request, and in which version of it."""
+    """The sender of a request, and the version of the request."""
 
     client_id: str
     client_host: str
@@ -43,7 +44,7 @@ class Joining(NamedTuple):
 
     @property
     def protocols(self) -> Protocols:
-        """Of two of a name, the first."""
+        """(name, metadata) pairs.  If a name occurs twice, the first one counts."""
         by_name: dict[str, bytes] = {}
         for each in self.request.protocols:
             by_name.setdefault(each.name, bytes(each.metadata))
@@ -51,12 +52,12 @@ class Joining(NamedTuple):
 
     @property
     def rebalance_timeout_ms(self) -> int:
-        """Version 0 knows one timeout for everything."""
+        """The rebalance timeout.  Version 0 has none, and uses the session timeout instead."""
         return self.request.rebalance_timeout_ms if self.caller.version >= 1 else self.request.session_timeout_ms
 
 
 def join(membership: Membership, joining: Joining) -> None:
-    """Answers now, or when the rebalance is complete.  Raises KafkaError."""
+    """Answer a JoinGroup now, or when the rebalance is complete.  Raises KafkaError."""
     request, settings = joining.request, membership.settings
     if not request.group_id:
         raise KafkaError(ErrorCode.INVALID_GROUP_ID)
@@ -85,7 +86,7 @@ def join(membership: Membership, joining: Joining) -> None:
 
 
 def remember(membership: Membership, group: Group) -> None:
-    """Write down that there is such a group; without that, forget it, unless somebody is in it by then."""
+    """Write the record of a new group.  If that fails, forget the group, unless it has members by then."""
 
     def settled(error: ErrorCode) -> None:
         unused = not group.members and not group.pending_members
@@ -96,7 +97,10 @@ def remember(membership: Membership, group: Group) -> None:
 
 
 def has_room(group: Group, member_id: str, size_max: int) -> bool:
-    """In a rebalance those count who have come, so that the last ones stay outside; else all members do."""
+    """Return whether the member fits into the group.
+
+    During a rebalance only the members that have rejoined count, so the last ones to arrive are left out.
+    """
     if group.state is EMPTY:
         return True
     member = group.members.get(member_id)
@@ -106,7 +110,7 @@ def has_room(group: Group, member_id: str, size_max: int) -> bool:
 
 
 def join_as_new(membership: Membership, group: Group, joining: Joining) -> None:
-    """Without a member id."""
+    """Handle a JoinGroup without a member id."""
     request, caller = joining.request, joining.caller
     instance_id = request.group_instance_id
     member_id = membership.fresh_member_id(caller.client_id if instance_id is None else instance_id)
@@ -144,7 +148,7 @@ def add_member(membership: Membership, group: Group, joining: Joining, member_id
 
 
 def join_again(membership: Membership, group: Group, joining: Joining) -> None:
-    """With a member id."""
+    """Handle a JoinGroup with a member id."""
     request = joining.request
     member_id = request.member_id
     if member_id in group.pending_members:
@@ -164,7 +168,7 @@ def join_again(membership: Membership, group: Group, joining: Joining) -> None:
 
 
 def update_member(group: Group, member: Member, joining: Joining) -> None:
-    """What it says of itself now; its JoinGroup waits."""
+    """Take the member's protocols and timeouts from its new JoinGroup, and let that request wait."""
     group.change_protocols(member, joining.protocols)
     member.rebalance_timeout_ms = joining.rebalance_timeout_ms
     member.session_timeout_ms = joining.request.session_timeout_ms
@@ -172,12 +176,13 @@ def update_member(group: Group, member: Member, joining: Joining) -> None:
 
 
 def take_over(membership: Membership, group: Group, joining: Joining, old_id: str, new_id: str) -> None:
-    """A static member is back: its old id is fenced, the share is still its own.
+    """Let a restarted static member replace its old id, which is fenced.  The member keeps its assignment.
 
-    In a stable group nothing else changes, if only the vote for the protocol comes out the same: the new id is written
-    down, and the member is told the generation.  If it is the leader it is told so since version 9 alone, with the word to
-    skip the assignment: older clients would share anew what a stable group does not take.  Those see the old id as leader.
+    A stable group does not rebalance if the vote still selects the same protocol.  The new id is stored, and the member
+    gets the current generation.  From version 9 on, a leader learns that it leads and must skip the assignment.  Older
+    clients see the old id as the leader; otherwise they would compute assignments that a stable group ignores.
     """
+    # Fence the old id, and move the member to the new one.
     leader_before = group.leader
     member = group.members[old_id]
     group.answer_join(member, JoinGroupResponse(error_code=ErrorCode.FENCED_INSTANCE_ID, member_id=old_id))
@@ -187,16 +192,18 @@ def take_over(membership: Membership, group: Group, joining: Joining, old_id: st
     membership.timers.cancel(("member", group.group_id, old_id))
     membership.keep_alive(group, member)
     update_member(group, member, joining)
+    # Rebalance, unless the group is stable and keeps its protocol.
     if group.state is COMPLETING:
-        membership.prepare(group)  # the leader may have shared among the old ids already
+        membership.prepare(group)  # the leader may already have assigned partitions to the old id
         return
     if group.state is PREPARING or group.select_protocol() != group.protocol_name:
         membership.rebalance(group)
         return
 
+    # Store the new id, and answer when it is committed.
     def settled(error: ErrorCode) -> None:
         if member.join_reply is not joining.reply:
-            return  # answered by a rebalance, or given up
+            return  # a rebalance has answered the request, or the client has given it up
         if error is not ErrorCode.NONE:
             group.answer_join(member, JoinGroupResponse(error_code=answer_for(error)))
             if group.state is STABLE and group.members.get(new_id) is member:
@@ -211,7 +218,7 @@ def take_over(membership: Membership, group: Group, joining: Joining, old_id: st
         group.answer_join(member, response)
 
     def take_back() -> None:
-        """The old id is the one in the log."""
+        """Restore the old id, because the new one was not committed."""
         protocols, member.rebalance_timeout_ms, member.session_timeout_ms = before
         group.change_protocols(member, protocols)
         group.rename(new_id, old_id)

@@ -1,12 +1,11 @@
-"""A partition of __consumer_offsets, read from its start: what the coordinator before us had promised.
+"""Loading a partition of __consumer_offsets from its start, to recover the state of the previous coordinator.
 
-The last record of a key is what holds; a key without a value is gone.  So records are put under their keys as bytes, and
-only groups that are left at the end are decoded.  Kinds of keys that are not known, of newer brokers and of the newer
-group protocol, are passed over.
+The last record of a key counts, and a tombstone deletes the key.  So values are kept as bytes, and only the groups that
+are left at the end are decoded.  Unknown kinds of keys, from newer brokers or the newer group protocol, are skipped.
 
 Offsets that were committed in a transaction are pending until its marker has been read (pending_offsets.py).
 
-It reads in slices: a million commits take some seconds, and others want their turn.
+Loading runs in slices, because a million commits take some seconds and other clients must still be served.
 
 Source: Kafka `CoordinatorLoaderImpl`, `GroupCoordinatorShard.replay`.
 """
@@ -26,7 +25,7 @@ from minikafka.records.marker import COMMIT, read_marker
 from minikafka.wire.types import WireError
 
 SLICE = 500
-"""Records after which others get a turn: some milliseconds."""
+"""The number of records in one slice, which takes some milliseconds."""
 LEGACY_OFFSET, OFFSET, GROUP = 0, 1, 2
 TYPE_AND_LENGTH = Struct(">hh")
 LENGTH = Struct(">h")
@@ -44,7 +43,7 @@ class Loading:
         self.skipped = 0
 
     def feed(self, data: Buffer) -> Iterator[None]:
-        """Some whole batches, in the order of the log; yields now and then.
+        """Replay some whole batches in the order of the log, and yield after each slice.
 
         Raises BadBatch.
         """
@@ -64,6 +63,7 @@ class Loading:
                     yield
 
     def _replay(self, key: bytes, value: bytes | None, producer_id: int | None) -> None:
+        # Decode the key: its kind, the group id, and for an offset also the topic and the partition.
         try:
             kind, length = TYPE_AND_LENGTH.unpack_from(key)
             end = 4 + length
@@ -78,6 +78,7 @@ class Loading:
         except (ValueError, StructError):
             self.skipped += 1
             return
+        # Store the value, or apply the tombstone.
         if kind == GROUP:
             if value is None:
                 self.groups.pop(group_id, None)
@@ -93,7 +94,7 @@ class Loading:
                 self.offsets[group_id].pop(place, None)
 
     def finish(self, wall_ms: int) -> Iterator[Group | None]:
-        """The groups that are left, each with its last generation; None now and then."""
+        """Yield the remaining groups, each with its last generation.  None marks the end of a slice."""
         for group_id in [group_id for group_id, kept in self.offsets.items() if not kept]:
             del self.offsets[group_id]
         yield None

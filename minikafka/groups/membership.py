@@ -1,14 +1,14 @@
-"""A rebalance, step by step: who joins, who leads, who is waited for, who is gone.
+"""A rebalance, step by step: how members join, get their assignments, and leave.
 
-    1  prepare      a reason to share anew: the members learn it from their heartbeats (REBALANCE_IN_PROGRESS) and send
-                    JoinGroup; those wait here, until all have come or the slowest's rebalance timeout is over
-    2  complete     whoever has not come is out; generation + 1; all are answered at once, the leader with everyone's
-                    metadata
-    3  share        all send SyncGroup and wait; the leader's carries the shares; they go into the log
-    4  stable       once they are committed everybody gets its own
+    1  prepare      The members get REBALANCE_IN_PROGRESS for their heartbeats and send JoinGroup.  These requests wait
+                    until all members have joined or the longest rebalance timeout has passed.
+    2  complete     Members that have not joined are removed, and the generation grows by one.  All requests are answered
+                    at once, and the leader gets the metadata of all members.
+    3  share        All members send SyncGroup and wait.  The leader's request has the assignments, which go into the log.
+    4  stable       When the assignments are committed, each member gets its own.
 
-At each step somebody may fall silent, leave or join, and it begins again at 1.  A generation is one such round: its
-number stands in every heartbeat and commit, so that whoever missed a round cannot speak for partitions it no longer has.
+If a member falls silent, leaves or joins at any step, the rebalance returns to step 1.  A generation is one such round.
+Every heartbeat and commit carries its number, so a member that missed a round cannot commit for partitions it has lost.
 
 joining.py holds the rules of JoinGroup, where most decisions are.
 
@@ -37,7 +37,7 @@ from minikafka.wire.messages.groups import (
 )
 
 NEW_MEMBER_JOIN_TIMEOUT_MS = 5 * 60_000
-"""A member that waits for its first answer does not heartbeat: if its client is long gone, this is the end of it."""
+"""A new member sends no heartbeats until its first answer.  If its client is gone, this timeout removes it."""
 
 ANSWER_FOR_FAILED_WRITE = {
     ErrorCode.UNKNOWN_TOPIC_OR_PARTITION: ErrorCode.COORDINATOR_NOT_AVAILABLE,
@@ -49,7 +49,7 @@ ANSWER_FOR_FAILED_WRITE = {
     ErrorCode.MESSAGE_TOO_LARGE: ErrorCode.UNKNOWN_SERVER_ERROR,
     ErrorCode.RECORD_LIST_TOO_LARGE: ErrorCode.UNKNOWN_SERVER_ERROR,
 }
-"""Clients of a group know nothing of the log behind it: what went wrong there, in their words."""
+"""Errors of the log, translated for the clients of a group, which know nothing about that log."""
 
 
 def answer_for(error: ErrorCode) -> ErrorCode:
@@ -71,7 +71,7 @@ class Membership:
         self.writes = Writes(settings.commit_timeout_ms)
 
     def group(self, group_id: str, absent: ErrorCode) -> Group:
-        """Raises KafkaError(absent) for one that does not exist."""
+        """Return a group.  Raises KafkaError(absent) if it does not exist."""
         group = self.groups.get(group_id)
         if group is None:
             raise KafkaError(absent)
@@ -81,7 +81,7 @@ class Membership:
         return f"{prefix}-{UUID(int=self.random.getrandbits(128), version=4)}"
 
     def bury(self, group: Group) -> None:
-        """It is gone for good."""
+        """Mark a group as Dead, remove it, and cancel its timers."""
         group.become(DEAD, self.now.wall_ms)
         self.groups.pop(group.group_id, None)
         for what in ("join", "sync"):
@@ -93,7 +93,7 @@ class Membership:
     # -- 1 prepare ----------------------------------------------------------------------------------------------------
 
     def rebalance(self, group: Group) -> None:
-        """Something has changed: begin a rebalance, or see whether the one that is under way can go on."""
+        """Begin a rebalance after a change, or check whether the current one can be completed."""
         if group.state is PREPARING:
             self.complete_if_all_joined(group)
         else:
@@ -106,7 +106,7 @@ class Membership:
         self.timers.cancel(("sync", group.group_id))
         initial = group.state is EMPTY
         group.become(PREPARING, self.now.wall_ms)
-        if initial:  # consumers of an application start one by one: one rebalance for all rather than one for each
+        if initial:  # consumers of an application start one by one; a delay lets one rebalance serve them all
             delay = self.settings.initial_rebalance_delay_ms
             group.new_member_added = False
             self._wait_initially(group, delay, max(group.rebalance_timeout_ms - delay, 0))
@@ -121,7 +121,7 @@ class Membership:
         )
 
     def _wait_initially(self, group: Group, delay_ms: int, remaining_ms: int) -> None:
-        """As long as new members come: another delay, up to the rebalance timeout."""
+        """Wait for the initial delay.  Repeat it while new members arrive, up to the rebalance timeout."""
 
         def over() -> None:
             if group.new_member_added and remaining_ms:
@@ -140,7 +140,7 @@ class Membership:
     # -- 2 complete ---------------------------------------------------------------------------------------------------
 
     def complete(self, group: Group) -> None:
-        """Everybody has joined, or had the time to: the next generation begins."""
+        """Begin the next generation, because all members have joined or their time is up."""
         if group.state is DEAD:
             return
         self.timers.cancel(("join", group.group_id))
@@ -152,7 +152,8 @@ class Membership:
             return
         group.begin_generation(self.now.wall_ms)
         if group.state is EMPTY:
-            self.write_group(group, {}, lambda error: None)  # unwritten, the old generation returns and expires
+            # If this write fails, the next coordinator loads the old generation, whose members then time out.
+            self.write_group(group, {}, lambda error: None)
             return
         for member in group.members.values():
             group.answer_join(member, self.joined(group, member))
@@ -167,7 +168,7 @@ class Membership:
         )
 
     def joined(self, group: Group, member: Member, *, with_members: bool = True) -> JoinGroupResponse:
-        """The current generation; to its leader with all the members."""
+        """Return the JoinGroup answer for the current generation.  The leader's answer lists all members."""
         members = []
         if with_members and group.leader == member.member_id:
             members = [
@@ -191,7 +192,7 @@ class Membership:
     # -- 3 share, 4 stable --------------------------------------------------------------------------------------------
 
     def sync(self, request: SyncGroupRequest, reply: SyncReply) -> None:
-        """SyncGroup.  Raises KafkaError."""
+        """Answer a SyncGroup with the member's assignment, once that is committed.  Raises KafkaError."""
         group = self.group(request.group_id, ErrorCode.UNKNOWN_MEMBER_ID)
         member = group.validated(request.member_id, request.group_instance_id)
         if request.generation_id != group.generation:
@@ -214,12 +215,12 @@ class Membership:
             self._store_shares(group, {each.member_id: bytes(each.assignment) for each in request.assignments})
 
     def _store_shares(self, group: Group, shares: dict[str, bytes]) -> None:
-        """The leader has spoken, once: what it repeats while this is on its way is the same, or too late."""
+        """Store the leader's assignments, once per generation: a repeated SyncGroup is identical or too late."""
         generation = group.generation
 
         def stored(error: ErrorCode) -> None:
             if group.state is not COMPLETING or group.generation != generation:
-                return  # the next rebalance has begun meanwhile
+                return  # the next rebalance has already begun
             if error is not ErrorCode.NONE:
                 self._answer_syncs(group, answer_for(error))
                 self.rebalance(group)
@@ -243,7 +244,7 @@ class Membership:
         )
 
     def _answer_syncs(self, group: Group, error: ErrorCode) -> None:
-        """No shares for this generation."""
+        """Clear this generation's assignments, and answer all waiting SyncGroups with `error`."""
         for member in group.members.values():
             member.assignment = b""
             if member.sync_reply is not None:
@@ -251,21 +252,24 @@ class Membership:
                 self.keep_alive(group, member)
 
     def fence_sync(self, member: Member) -> None:
-        """Another has taken over its instance id."""
+        """Answer a waiting SyncGroup with FENCED_INSTANCE_ID, because another client has taken the instance id."""
         member.answer_sync(SyncGroupResponse(error_code=ErrorCode.FENCED_INSTANCE_ID, assignment=b""))
 
     def _sync_overdue(self, group: Group, generation: int) -> None:
-        """Who joined and never came for its share is out."""
+        """Remove the members that joined but sent no SyncGroup in time, and rebalance."""
         if group.generation != generation or group.state not in (COMPLETING, STABLE) or not group.pending_sync:
             return
         for member_id in list(group.pending_sync):
             self._forget(group, member_id)
         self.prepare(group)
 
-    # -- signs of life ------------------------------------------------------------------------------------------------
+    # -- heartbeats and sessions --------------------------------------------------------------------------------------
 
     def heartbeat(self, request: HeartbeatRequest) -> None:
-        """Raises KafkaError: 22, 25, 82, and 27 when the member shall join again."""
+        """Extend a member's session, and raise REBALANCE_IN_PROGRESS if the member must rejoin.
+
+        Also raises ILLEGAL_GENERATION, UNKNOWN_MEMBER_ID or FENCED_INSTANCE_ID.
+        """
         group = self.group(request.group_id, ErrorCode.UNKNOWN_MEMBER_ID)
         member = group.validated(request.member_id, request.group_instance_id)
         if request.generation_id != group.generation:
@@ -275,33 +279,31 @@ class Membership:
             raise KafkaError(ErrorCode.REBALANCE_IN_PROGRESS)
 
     def keep_alive(self, group: Group, member: Member, timeout_ms: int | None = None) -> None:
-        """It has been heard, or told something: its session begins anew."""
+        """Restart a member's session timeout, after a request from it or an answer to it."""
         member_id = member.member_id
         at_ms = self.now.now_ms + (member.session_timeout_ms if timeout_ms is None else timeout_ms)
         self.timers.set(("member", group.group_id, member_id), at_ms, lambda: self._silent(group, member_id))
 
     def expect_join(self, group: Group, member_id: str, session_timeout_ms: int) -> None:
-        """An id has been given out; whoever has it should be back soon."""
+        """Remember a member id that was given out.  Its client must join within the session timeout."""
         group.pending_members[member_id] = None
         at_ms = self.now.now_ms + session_timeout_ms
         self.timers.set(("member", group.group_id, member_id), at_ms, lambda: self._silent(group, member_id))
 
     def _silent(self, group: Group, member_id: str) -> None:
-        """Nothing was heard of it for its session timeout."""
+        """Remove a member whose session has timed out."""
         if group.state is DEAD:
             return
         member = group.members.get(member_id)
         if member is None:
             group.pending_members.pop(member_id, None)
             self.complete_if_all_joined(group)
-        elif (
-            member.is_new or not member.waits
-        ):  # while it waits for us, silence is right; it counts again from the answer
+        elif member.is_new or not member.waits:  # a waiting member may be silent; the answer restarts its session
             self._forget(group, member_id)
             self._after_removal(group)
 
     def _forget(self, group: Group, member_id: str) -> None:
-        """Out of the group; what it waits for is answered, so that a client that is alive begins anew."""
+        """Remove a member and answer its waiting requests, so that a live client starts over."""
         self.timers.cancel(("member", group.group_id, member_id))
         member = group.members.get(member_id)
         if member is not None:
@@ -316,9 +318,9 @@ class Membership:
     # -- leaving ------------------------------------------------------------------------------------------------------
 
     def leave(self, request: LeaveGroupRequest, reply: Callable[[LeaveGroupResponse], None]) -> None:
-        """LeaveGroup, of one member or several; tools name static members by their instance id alone.
+        """Answer a LeaveGroup for one member or several.  Tools name static members only by their instance id.
 
-        Answered when what it wrote, if the group is empty now, is committed.
+        If the group becomes empty, the answer waits until the group's record is committed.
         """
         group = self.groups.get(request.group_id)
         answers = [

@@ -7,7 +7,7 @@ Source: Kafka `GroupCoordinatorService.partitionFor`, `Utils.abs`.
 
 
 def java_hash(text: str) -> int:
-    """h = 31 h + unit, over UTF-16 units, in 32 bits with a sign."""
+    """Return Java's `String.hashCode`: h = 31 h + unit over the UTF-16 units, as a signed 32-bit number."""
     units = text.encode("utf-16-be", "surrogatepass")
     value = 0
     for at in range(0, len(units), 2):
@@ -16,6 +16,6 @@ def java_hash(text: str) -> int:
 
 
 def partition_for(group_id: str, count: int) -> int:
-    """Of `count` partitions.  The one number without a positive counterpart, -2**31, counts as 0."""
+    """Return which of `count` partitions keeps a group.  The hash -2**31 has no positive counterpart and counts as 0."""
     value = java_hash(group_id)
     return 0 if value == -(2**31) else abs(value) % count

@@ -7,15 +7,15 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class GroupSettings:
-    """Kafka's defaults.
+    """The settings of a group coordinator, with Kafka's defaults.
 
-    initial_rebalance_delay_ms   how long an empty group waits for more members than the first
-    session_timeout_ms_min, _max what a member may ask for
+    initial_rebalance_delay_ms   how long an empty group waits for more members after the first
+    session_timeout_ms_min, _max the session timeouts that a member may ask for
     group_size_max               members of one group
     offset_metadata_bytes_max    text beside an offset, in UTF-16 units, as Java counts
     commit_timeout_ms            how long a change may wait for its commit
-    offsets_retention_ms         of a group that nobody uses
-    retention_check_ms           how often that is looked at
+    offsets_retention_ms         how long the offsets of an unused group are kept
+    retention_check_ms           how often that retention is checked
     batch_bytes_max              one batch of __consumer_offsets
     """
 

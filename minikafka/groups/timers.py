@@ -1,7 +1,8 @@
-"""Deadlines by name: a heap that is touched when one comes nearer, not when it moves away.
+"""Named deadlines in a heap.  Postponing a deadline does not touch the heap.
 
-A member's session is extended by every heartbeat, thousands of times for each time that it ends.  So moving a deadline
-away writes one number down; the entry in the heap stays, comes up at its old time, and goes back in with the new one.
+Every heartbeat extends a member's session, so a session is extended thousands of times before it expires once.
+Postponing therefore only stores the new time.  The heap entry comes up at its old time and is then pushed back with the
+new one.
 
 Source: Varghese and Lauck 1987 compare the structures; Kafka uses their hierarchical wheels (`SystemTimer`).
 """
@@ -16,7 +17,7 @@ COMPACT_FROM = 1000
 
 
 class Moment(NamedTuple):
-    """One look at two clocks.
+    """The current time on two clocks.
 
     now_ms   never goes back: for waiting
     wall_ms  since 1970: for records
@@ -27,7 +28,11 @@ class Moment(NamedTuple):
 
 
 class Timer:
-    """at_ms: when it is due, None once it is cancelled.  queued_ms: when the heap brings it up, never later."""
+    """A deadline.
+
+    at_ms      when the timer is due; None if it was cancelled
+    queued_ms  its time in the heap, which is never after `at_ms`
+    """
 
     __slots__ = ("at_ms", "due", "queued_ms")
 
@@ -38,7 +43,7 @@ class Timer:
 
 
 class Timers:
-    """At most one timer of a name."""
+    """A set of timers, with at most one for each name."""
 
     def __init__(self) -> None:
         self._timers: dict[Hashable, Timer] = {}
@@ -52,7 +57,7 @@ class Timers:
         return name in self._timers
 
     def set(self, name: Hashable, at_ms: int, due: Callable[[], None]) -> None:
-        """Call `due()` at `at_ms`, instead of what was to be called for this name."""
+        """Call `due()` at `at_ms`.  This replaces any timer with the same name."""
         timer = self._timers.get(name)
         if timer is not None and timer.queued_ms <= at_ms:
             timer.at_ms, timer.due = at_ms, due
@@ -63,7 +68,7 @@ class Timers:
         self._push(name, timer)
 
     def cancel(self, name: Hashable) -> None:
-        """Nothing is called."""
+        """Cancel the timer with this name, if there is one."""
         timer = self._timers.pop(name, None)
         if timer is not None:
             timer.at_ms = None
@@ -77,13 +82,13 @@ class Timers:
 
     @property
     def next_ms(self) -> int | None:
-        """When `tick` wants to be called; perhaps earlier than anything is due."""
+        """The time when `tick` must be called, which may be before any timer is due."""
         while self._heap and self._heap[0][3].at_ms is None:
             heapq.heappop(self._heap)
         return self._heap[0][0] if self._heap else None
 
     def tick(self, now_ms: int) -> None:
-        """Call all that is due, in order of time.  What they set for now or earlier is called by the next tick."""
+        """Fire all due timers in order of time.  A timer that they set for now or earlier fires in the next tick."""
         up: list[tuple[Hashable, Timer]] = []
         while self._heap and self._heap[0][0] <= now_ms:
             _, _, name, timer = heapq.heappop(self._heap)

@@ -1,13 +1,13 @@
-"""What coordinators have written and not yet seen committed: answers wait here for the high watermark.
+"""The changes of a coordinator that are not committed yet.  Their answers wait here for the high watermark.
 
-    add(records, ...)      a change, in order
+    add(records, ...)      queues a change
     take(bytes_max)     -> records of as many changes as one batch holds: the owner appends them ...
     appended(end)          ... and says where the log ends now, or `refused(error)`
-    committed(watermark)   changes below are applied, and whoever asked for them is answered
+    committed(watermark)   changes below the watermark are applied and answered
 
-A change becomes visible when it is committed, never before: an offset that a client could read and that the next
-coordinator would not know might be committed once more, lower (in the simulator this is a planted mistake).  Nothing
-needs to be undone, then: what was refused has not happened yet.
+A change becomes visible only when it is committed.  Otherwise a client could read an offset that the next coordinator
+does not know, and the offset would move backwards (the simulator has this as a planted bug).  It also means that a
+refused change needs no undo.
 
     ----- committed ------|---- appended, waiting ----|---- to be appended ----
                      high watermark                log end
@@ -37,7 +37,7 @@ Ended = Callable[[bool], None]
 
 
 def nothing(committed: bool) -> None:
-    """Of a change whose records say all: there is nothing to apply."""
+    """Do nothing.  This is the `ended` callback of a change that has nothing to apply."""
 
 
 class InTransaction(NamedTuple):
@@ -49,10 +49,10 @@ class InTransaction(NamedTuple):
 
 
 class Write:
-    """A change.
+    """One change: its records and its two callbacks.
 
-    settled(error)    answers who asked: NONE when it is committed, else an error, perhaps before its end is known
-    ended(committed)  just before, once that is known for good
+    settled(error)    answers the request: NONE if the change is committed, or an error, perhaps before the outcome is known
+    ended(committed)  called when the outcome is final, just before `settled` unless that has timed out
     """
 
     __slots__ = ("deadline_ms", "end_offset", "ended", "records", "settled", "size", "transaction")
@@ -79,7 +79,7 @@ class Write:
 class Writes:
     """The changes of one coordinator.
 
-    timeout_ms   how long one may wait for its commit
+    timeout_ms   how long a change may wait for its commit
     """
 
     def __init__(self, timeout_ms: int) -> None:
@@ -87,7 +87,7 @@ class Writes:
         self._to_append: deque[Write] = deque()
         self._taken: list[Write] = []
         self._uncommitted: deque[Write] = deque()
-        self._by_deadline: deque[Write] = deque()  # all wait for as long: in order of time
+        self._by_deadline: deque[Write] = deque()  # all have the same timeout, so this stays sorted
 
     def __len__(self) -> int:
         return len(self._to_append) + len(self._taken) + len(self._uncommitted)
@@ -110,7 +110,7 @@ class Writes:
         ended: Ended = nothing,
         transaction: InTransaction | None = None,
     ) -> None:
-        """Without records it is a look at the state as of all that was added before."""
+        """Queue a change.  A change without records only waits for all earlier changes."""
         write = Write(records, ended, settled, now_ms + self.timeout_ms)
         write.transaction = transaction
         if not records and not self._to_append and not self._taken:
@@ -124,11 +124,11 @@ class Writes:
         self._by_deadline.append(write)
 
     def take(self, bytes_max: int) -> list[Record]:
-        """Records to append as one batch.  To be followed by `appended` or `refused`; empty: there are none.
+        """Return the records to append as one batch.  If there are any, call `appended` or `refused` next.
 
-        A change that is larger than a batch may be comes alone: the log refuses it, and it alone.
+        A change that is too large for a batch is returned alone, so that the log refuses no other change with it.
         """
-        if self._taken:  # asked from within the append
+        if self._taken:  # called again from within the append
             return []
         size = 0
         records: list[Record] = []
@@ -143,7 +143,7 @@ class Writes:
         return records
 
     def appended(self, end_offset: int) -> None:
-        """What was taken is in the log, which ends at `end_offset`."""
+        """Note that the records returned by `take` are in the log, which now ends at `end_offset`."""
         taken, self._taken = self._taken, []
         for write in taken:
             write.end_offset = end_offset
@@ -151,32 +151,32 @@ class Writes:
         self._uncommitted.extend(taken)
 
     def refused(self, error: ErrorCode) -> None:
-        """What was taken is not in the log."""
+        """Fail the changes returned by `take`, because the log refused their records."""
         taken, self._taken = self._taken, []
         for write in taken:
             write.end(error)
 
     def committed(self, high_watermark: int) -> None:
-        """Apply and answer what lies below."""
+        """Apply and answer the changes below `high_watermark`."""
         waiting = self._uncommitted
         while waiting and waiting[0].end_offset <= high_watermark:
             waiting.popleft().end(ErrorCode.NONE)
 
     @property
     def next_ms(self) -> int | None:
-        """When the next one has waited for too long."""
+        """The time when the next change times out."""
         waiting = self._by_deadline
         while waiting and waiting[0].settled is None:
             waiting.popleft()
         return waiting[0].deadline_ms if waiting else None
 
     def expire(self, now_ms: int) -> None:
-        """REQUEST_TIMED_OUT for whoever has waited for too long."""
+        """Answer the changes that have waited too long with REQUEST_TIMED_OUT."""
         while (next_ms := self.next_ms) is not None and next_ms <= now_ms:
             self._by_deadline.popleft().settle(ErrorCode.REQUEST_TIMED_OUT)
 
     def fail(self, error: ErrorCode) -> None:
-        """Everything: another broker coordinates now."""
+        """Fail all changes, because another broker is the coordinator now."""
         everything = [*self._uncommitted, *self._taken, *self._to_append]
         self._uncommitted.clear()
         self._taken.clear()

@@ -1,4 +1,4 @@
-"""A coordinator with a log beside it, on virtual time: what tests of groups sit at.
+"""`Desk`, the fixture for tests of groups: a coordinator and its log, on virtual time.
 
 desk = Desk()
 first = desk.join("c1", member_id="")        a Ticket: `.answer` is None until it is answered
@@ -56,7 +56,7 @@ class Ticket:
 
 
 class Desk:
-    """`auto_commit`: what is appended is committed at once."""
+    """A coordinator and its log.  With `auto_commit`, appended records are committed at once."""
 
     def __init__(
         self, settings: GroupSettings | None = None, *, seed: int = 1, auto_commit: bool = True, now_ms: int = 1000
@@ -96,7 +96,7 @@ class Desk:
                 self.coordinator.committed(self.high_watermark, self.now)
 
     def written(self, batch: bytearray) -> None:
-        """For those who tell stories."""
+        """Do nothing.  traces.py replaces this hook to print each written batch."""
 
     def commit_log(self, up_to: int | None = None) -> None:
         self.high_watermark = self.end_offset if up_to is None else up_to
@@ -108,7 +108,7 @@ class Desk:
             pass
 
     def fail_over(self) -> None:
-        """Another broker reads the committed log, and coordinates."""
+        """Let another broker load the committed log and become the coordinator."""
         self.coordinator.resign(self.now)
         self.batches = [(end, batch) for end, batch in self.batches if end <= self.high_watermark]
         self.end_offset = self.batches[-1][0] if self.batches else 0
@@ -121,7 +121,7 @@ class Desk:
     # -- time ---------------------------------------------------------------------------------------------------------
 
     def run(self, ms: int) -> None:
-        """Let `ms` pass, and all that falls due in between happen at its time."""
+        """Let `ms` pass, and fire each timer at its time."""
         until = self.now_ms + ms
         while (due := self.coordinator.next_deadline_ms) is not None and due <= until:
             self.now_ms = max(self.now_ms, due)
@@ -202,7 +202,7 @@ class Desk:
         return ErrorCode(response.error_code)
 
     def leave(self, *members: tuple[str, str | None], group_id: str = "g") -> Ticket:
-        """Each (member id, instance id)."""
+        """Send a LeaveGroup.  Each member is (member id, instance id)."""
         ticket = self.ticket()
         leaving = [
             LeaveGroupRequest.Member(member_id=member, group_instance_id=instance) for member, instance in members
@@ -270,7 +270,7 @@ class Desk:
         return ticket
 
     def offsets(self, group_id: str = "g") -> dict[tuple[str, int], int]:
-        """All that are committed."""
+        """Return all committed offsets of a group."""
         answer = self.fetch(group_id=group_id).answer
         return {
             (topic.name, partition.partition_index): partition.committed_offset
@@ -299,20 +299,20 @@ class Desk:
     # -- where tests begin --------------------------------------------------------------------------------------------
 
     def joined(self, client_id: str = "c", **more: Any) -> tuple[str, Ticket]:
-        """A consumer has its id and waits in JoinGroup: (member id, the ticket of that)."""
+        """Let a consumer get its id and wait in JoinGroup.  Return the member id and the ticket of that request."""
         first = self.join(client_id, **more)
         assert first.error is ErrorCode.MEMBER_ID_REQUIRED, first.answer
         member_id = first.answer.member_id
         return member_id, self.join(client_id, member_id, **more)
 
     def stable(self, size: int = 2, **more: Any) -> tuple[list[str], int]:
-        """A stable group: its member ids, the leader first, and the generation."""
+        """Build a stable group.  Return its member ids, the leader first, and the generation."""
         joins = [self.joined(f"c{number}", **more) for number in range(1, size + 1)]
         self.run(self.settings.initial_rebalance_delay_ms * 2)
         return self.share([member_id for member_id, _ in joins], joins[0][1])
 
     def share(self, members: list[str], leader_join: Ticket, group_id: str = "g") -> tuple[list[str], int]:
-        """All sync; the share of each is its own id."""
+        """Send SyncGroup for all members.  Each member's assignment is its own id."""
         generation, leader = leader_join.answer.generation_id, leader_join.answer.leader
         shares = {each.member_id: each.member_id.encode() for each in leader_join.answer.members}
         others = [self.sync(member, generation, group_id=group_id) for member in members if member != leader]

@@ -1,14 +1,14 @@
 """A group of simulated consumers, a network that loses and delays, coordinators that come and go; all checked.
 
-One seed is one world on virtual time: members join, share, heartbeat, commit, crash, come back, leave; requests and
-answers are late or lost; the log commits late, refuses, and moves to another coordinator, which knows what was committed
-and no more.  Then calm returns, and the group has to come to rest with every partition read by exactly one member.
+One seed is one world on virtual time.  Members join, sync, heartbeat, commit, crash, come back and leave.  Requests and
+answers are late or lost.  The log commits late, refuses records, and moves to another coordinator, which knows only
+what was committed.  Then the faults stop, and the group must settle with every partition read by exactly one member.
 
 What must hold all along:
 
-    one share-out     all shares given out in a generation come from one leader's one SyncGroup
-    no ghosts         a commit is not accepted of a generation once shares of a later one have been given out, nor of a
-                      static member's former self once the new one has been let in
+    one share-out     all assignments of a generation come from one SyncGroup of one leader
+    no ghosts         a commit is refused once a later generation has received assignments, and a static member's old id
+                      is refused once its new id has joined
     no going back     what a fetch has shown, and what was acknowledged, is never lost
     bounded waiting   JoinGroup and SyncGroup are answered in the time that the timeouts allow
     one truth         a coordinator that reads the committed log knows what this one has committed
@@ -65,7 +65,7 @@ class World(Desk):
         self.events: list[tuple[int, int, Callable[[], None]]] = []
         self.numbers = 0
         self.offset = 0
-        self.share_out: dict[int, bytes] = {}  # generation -> who shared it out, how often
+        self.share_out: dict[int, bytes] = {}  # generation -> which leader assigned it, in which attempt
         self.shared_up_to = 0
         self.let_in: dict[str, str] = {}  # instance id -> member id
         self.acknowledged: dict[int, int] = defaultdict(int)
@@ -86,7 +86,7 @@ class World(Desk):
         return not self.calm and self.dice.random() < self.loss
 
     def call(self, send: Callable[[], Any], receive: Callable[[Any], None]) -> None:
-        """A request to the coordinator, and its answer, if both arrive."""
+        """Send a request to the coordinator and deliver its answer.  Either may be lost."""
 
         def arrive() -> None:
             ticket = send()
@@ -148,7 +148,7 @@ class World(Desk):
         self.refuse_with = NONE
 
     def take_over(self) -> None:
-        """Another coordinator: it must know what this one had committed."""
+        """Fail over, and check that the new coordinator knows what the old one had committed."""
         before = {group: dict(kept) for group, kept in self.coordinator.offsets.by_group.items()}
         group = self.coordinator.groups.get("g")
         settled = group is not None and group.state is STABLE and not len(self.coordinator.membership.writes)
@@ -174,7 +174,7 @@ class World(Desk):
     # -- what clients saw -----------------------------------------------------------------------------------------------
 
     def show(self) -> None:
-        """A fetch."""
+        """Fetch the offsets, as a client would."""
         for (_, partition), offset in self.offsets().items():
             must(
                 offset >= self.shown[partition],
@@ -218,7 +218,7 @@ class World(Desk):
 
 
 class Consumer:
-    """A client as the real ones are: one request after another, each with a time after which it is given up."""
+    """A client that behaves like real ones: it sends one request at a time, each with a timeout."""
 
     def __init__(self, world: World, number: int, static: bool) -> None:
         self.world = world
@@ -256,7 +256,7 @@ class Consumer:
                 self.world.after(SESSION_MS * 2, lambda: life == self.life and self.alive and self.heartbeat())
 
     def vanish(self) -> None:
-        """Gone for good, without a word."""
+        """Stop permanently, without a LeaveGroup."""
         self.life += 1
         self.alive = False
 
@@ -315,7 +315,7 @@ class Consumer:
             self.failed(answer.error_code)
 
     def failed(self, error: int) -> None:
-        """Begin again, as who we are or as somebody new."""
+        """Join again, with the same member id or as a new member."""
         if error in (ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.FENCED_INSTANCE_ID):
             self.member_id = ""
         self.later(RETRY_MS, self.join)

@@ -1,4 +1,4 @@
-"""What the coordinator answers for all its chapters: in time, and in words that each client understands."""
+"""The coordinator answers in time, and with errors that each client understands."""
 
 from minikafka.wire.errors import ErrorCode
 from tests.minikafka.groups.desk import Desk
@@ -7,7 +7,7 @@ PLACE = "orders", 0
 
 
 def test_a_stable_fetch_whose_commits_are_not_confirmed_in_time_looks_for_another_coordinator():
-    """Consumers before 3.9 take COORDINATOR_NOT_AVAILABLE for fatal here (Kafka `handleOffsetFetchException`)."""
+    """Consumers before 3.9 treat COORDINATOR_NOT_AVAILABLE as fatal here (Kafka `handleOffsetFetchException`)."""
     desk = Desk(auto_commit=False)
     committed = desk.commit({PLACE: 5})
     fetched = desk.fetch([PLACE], require_stable=True)

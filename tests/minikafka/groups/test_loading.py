@@ -1,4 +1,4 @@
-"""A coordinator reads the log of the one before."""
+"""A coordinator loads the log of its predecessor."""
 
 import time
 from random import Random

@@ -1,4 +1,4 @@
-"""Sharing, heartbeats, silence, leaving."""
+"""Assignments, heartbeats, session timeouts and leaving."""
 
 import pytest
 
@@ -12,7 +12,7 @@ Left = LeaveGroupResponse.Member
 
 
 def completing(desk: Desk) -> tuple[str, str, int]:
-    """Two members of a generation whose shares are not there yet: leader, follower, generation."""
+    """Build a group of two that waits for its assignments.  Return the leader, the follower and the generation."""
     (leader, first), (follower, _) = desk.joined("a"), desk.joined("b")
     desk.run(6000)
     return leader, follower, first.answer.generation_id
@@ -232,7 +232,7 @@ def test_nobody_leaves_a_group_that_is_not_there():
 
 
 def static(desk: Desk, *instances: str) -> tuple[list[str], int]:
-    """A stable group of static members, the leader first."""
+    """Build a stable group of static members.  Return their ids, the leader first, and the generation."""
     joins = [desk.join(instance, instance=instance) for instance in instances]
     desk.run(6000)
     members = [join.answer.member_id for join in joins]
@@ -286,7 +286,7 @@ def test_if_its_new_id_cannot_be_stored_the_old_one_holds():
 
 
 def test_a_static_leader_that_comes_back_is_told_to_skip_the_assignment():
-    """KIP-814; before version 9 it is told that its old self leads, which has the same effect."""
+    """KIP-814.  Before version 9 the member is told that its old id leads, which has the same effect."""
     desk = Desk()
     _, generation = static(desk, "one", "two")
     newest = desk.join("one", instance="one", version=9)

@@ -116,7 +116,7 @@ def rebalances_wait_for_ever(patch):
 
 
 def waiting_members_expire(patch):
-    """The silence of who waits for an answer counts against it."""
+    """Let a member's session expire even while it waits for an answer."""
 
     def strict(self, group, member_id):
         self._forget(group, member_id)

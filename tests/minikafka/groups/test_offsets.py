@@ -1,4 +1,4 @@
-"""Offsets: committed by whom, seen when, forgotten when."""
+"""Offsets: who may commit them, when they become visible, and when they are deleted."""
 
 import pytest
 
@@ -336,7 +336,7 @@ def test_an_offset_that_was_on_its_way_when_the_topic_was_deleted_goes_with_it()
 
 
 def test_offsets_expire_a_week_after_the_last_member_has_left():
-    """KIP-211: not after the commit."""
+    """KIP-211: the week does not start at the commit."""
     desk = Desk()
     (member,), generation = desk.stable(1)
     desk.commit({PARTITION: 5}, member, generation)

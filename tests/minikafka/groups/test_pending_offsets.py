@@ -1,4 +1,4 @@
-"""Of several commits for one partition, the one with the latest record wins, wherever the markers are."""
+"""If several commits name one partition, the one with the latest record wins, wherever the markers are."""
 
 from itertools import permutations, product
 

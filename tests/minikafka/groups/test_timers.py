@@ -72,7 +72,7 @@ def test_cancelled_ones_are_forgotten():
 
 
 def test_as_a_plain_dictionary_would():
-    """Against the obvious twin: look at every timer at every step."""
+    """The oracle looks at every timer at every step."""
     random, timers, twin = Random(7), Timers(), {}
     called, expected = [], []
     for now in range(2_000):

@@ -5,7 +5,7 @@
     wait 3000
         one <- generation 1, range, leads one
 
-Members are called by names; ids do not appear.  `python -m tests.minikafka.groups.traces` writes the indented lines anew.
+Members are called by names; ids do not appear.  `python -m tests.minikafka.groups.traces` rewrites the indented lines.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ class Story:
         getattr(self, f"do_{verb}")(*arguments, **named)
 
     def tell_log(self, batch: bytearray) -> None:
-        """What has been written, before anybody is answered for it."""
+        """Add a written batch to the trace, before any request is answered for it."""
         for record in read_records(batch):
             self.say(f"log: {self.told(record)}")
 
@@ -117,7 +117,7 @@ class Story:
         self.say(f"{name} <- generation {answer.generation_id}, {answer.protocol_name}, {role}{skips}")
 
     def name_of(self, member_id: str) -> str:
-        """Of one that has not been told its id yet: ids begin with the client's name, or its instance's."""
+        """Return a member's name, even before it knows its id: an id begins with the client or instance name."""
         known = self.names.get(member_id)
         if known is None:
             prefix = member_id.split("-")[0]
@@ -169,12 +169,12 @@ class Story:
         self.say(f"{name} <- {ErrorCode(member.error_code).name if member.error_code else 'gone'}")
 
     def do_restart(self, name: str) -> None:
-        """The process ends without a word and starts again: it knows its name, and nothing else."""
+        """Restart a member without a LeaveGroup.  It remembers only its name."""
         self.ids.pop(name, None)
         self.generations.pop(name, None)
 
     def do_wait(self, ms: str, heartbeats: str = "") -> None:
-        """Time passes; `heartbeats` names who goes on sending them."""
+        """Let time pass.  `heartbeats` names the members that keep sending heartbeats."""
         until = self.desk.now_ms + int(ms)
         while self.desk.now_ms < until:
             self.desk.run(min(3000, until - self.desk.now_ms))
@@ -184,7 +184,7 @@ class Story:
                     self.say(f"{name} <- {error.name}")
 
     def do_failover(self) -> None:
-        """Another broker leads the partition, and coordinates."""
+        """Let another broker lead the partition and become the coordinator."""
         self.desk.fail_over()
 
     def do_group(self) -> None:
@@ -197,7 +197,7 @@ class Story:
 
 
 def told_anew(text: str) -> str:
-    """The story with what happens now."""
+    """Run the commands of a trace, and return the trace with their current output."""
     story = Story()
     for line in text.splitlines():
         if line.startswith(INDENT):

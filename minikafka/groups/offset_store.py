@@ -1,0 +1,211 @@
+"""The committed offsets in memory, and their removal when they expire or their topic or group is deleted.
+
+    group -> (topic, partition) -> the value of its record in __consumer_offsets, as bytes
+
+An offset stays encoded, because a consumer reads it back only once, and a million short byte strings are cheap.  An
+offset is added or removed only when its record or tombstone is committed.
+
+Source: Kafka `OffsetMetadataManager.java`; KIP-211 (what expires when).  offsets.py answers the requests.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator
+
+from minikafka.groups.group import EMPTY, Group
+from minikafka.groups.group_records import group_tombstone, offset_tombstone
+from minikafka.groups.membership import Membership
+from minikafka.groups.pending_offsets import PendingOffsets, Place
+from minikafka.records.coordinator import OffsetCommitValue, decode_versioned
+from minikafka.records.record import Record
+from minikafka.wire.errors import ErrorCode
+
+SLICE = 500
+"""The number of offsets or groups that one slice examines."""
+
+
+class Deletion:
+    """A deleted topic whose offsets are still being removed.
+
+    again   (group, place) of commits since the deletion; they belong to a new topic with the same name, and are kept
+    """
+
+    def __init__(self, topic: str) -> None:
+        self.topic = topic
+        self.again: set[tuple[str, Place]] = set()
+        self.earlier_ended = False
+        """Whether every commit that was in flight at the deletion has been committed or has failed."""
+
+
+def read_value(value: bytes) -> OffsetCommitValue:
+    return decode_versioned(OffsetCommitValue, value)
+
+
+class OffsetStore:
+    """The offsets of all groups of one coordinator."""
+
+    def __init__(self, membership: Membership) -> None:
+        self.membership = membership
+        self.by_group: dict[str, dict[Place, bytes]] = {}
+        self.pending = PendingOffsets()
+        self.in_flight: Counter[str] = Counter()  # group -> commits on their way
+        self.deletions: list[Deletion] = []  # those in progress; nearly always none
+
+    def keep(self, group_id: str, offsets: Iterable[tuple[Place, bytes | None]]) -> None:
+        """Apply committed offsets; a value of None deletes one.  An unknown group is created without members."""
+        kept = self.by_group.setdefault(group_id, {})
+        for place, value in offsets:
+            self.pending.supersede(group_id, place)
+            if value is None:
+                kept.pop(place, None)
+            else:
+                kept[place] = value
+        if not kept:
+            del self.by_group[group_id]
+        else:
+            self._know_group(group_id)
+
+    def _places(self, group_id: str) -> list[Place]:
+        """Return the partitions for which a group has an offset, committed or pending."""
+        return list(dict.fromkeys((*self.by_group.get(group_id, ()), *self.pending.places(group_id))))
+
+    def _in_use(self, group_id: str) -> bool:
+        """Return whether a commit of the group is being written, or waits for the end of its transaction."""
+        return group_id in self.in_flight or group_id in self.pending.by_group
+
+    def _know_group(self, group_id: str) -> None:
+        if group_id not in self.membership.groups:
+            self.membership.groups[group_id] = Group(group_id, self.membership.now.wall_ms)
+
+    def _forget(self, group_id: str, places: list[Place], settled: Callable[[ErrorCode], None]) -> None:
+        def ended(committed: bool) -> None:
+            if committed:
+                self.keep(group_id, ((place, None) for place in places))
+
+        records = [offset_tombstone(group_id, *place) for place in places]
+        self.membership.writes.add(records, self.membership.now.now_ms, settled, ended)
+
+    def tombstones(self, group_id: str) -> list[Record]:
+        """Return the tombstones for all offsets of a group, and for the group itself."""
+        places = self._places(group_id)
+        return [*(offset_tombstone(group_id, *place) for place in places), group_tombstone(group_id)]
+
+    def drop(self, group_id: str, offsets: Iterable[Place]) -> None:
+        """Remove offsets whose tombstones are committed."""
+        self.keep(group_id, ((place, None) for place in offsets))
+
+    # -- deleted topics ------------------------------------------------------------------------------------------------
+
+    def topic_deleted(self, topic: str) -> Iterator[None]:
+        """Return an iterator that deletes every group's offsets in `topic`, one slice at a time.
+
+        Only offsets whose commit was requested before this call are deleted.  The topic may be created again, and
+        groups may commit offsets in the new topic, long before the iterator has reached the last group.
+        """
+        deletion = Deletion(topic)
+        self.deletions.append(deletion)
+
+        def earlier_ended(committed: bool) -> None:
+            deletion.earlier_ended = True
+
+        self.membership.writes.add([], self.membership.now.now_ms, lambda error: None, earlier_ended)
+        return self._forget_topic(deletion)
+
+    def _forget_topic(self, deletion: Deletion) -> Iterator[None]:
+        all_seen = deletion.earlier_ended
+        yield from self._forget_offsets_in(deletion)
+        if not all_seen:
+            while not deletion.earlier_ended:
+                yield
+            yield from self._forget_offsets_in(deletion)
+        self.deletions.remove(deletion)
+
+    def _forget_offsets_in(self, deletion: Deletion) -> Iterator[None]:
+        """Write a topic's tombstones in few, large writes: after a failover, the remaining offsets would stay."""
+        gone: list[tuple[str, Place]] = []
+        for count, group_id in enumerate({**self.by_group, **self.pending.by_group}, 1):
+            gone += [
+                (group_id, place)
+                for place in self._places(group_id)
+                if place[0] == deletion.topic and (group_id, place) not in deletion.again
+            ]
+            if count % SLICE == 0 or len(gone) >= SLICE:
+                self._forget_all(gone)
+                gone = []
+                yield
+        self._forget_all(gone)
+        yield
+
+    def _forget_all(self, gone: list[tuple[str, Place]]) -> None:
+        """Write the tombstones for offsets of several groups."""
+        if not gone:
+            return
+
+        def ended(committed: bool) -> None:
+            for group_id, place in gone if committed else ():
+                self.drop(group_id, [place])
+
+        records = [offset_tombstone(group_id, *place) for group_id, place in gone]
+        self.membership.writes.add(records, self.membership.now.now_ms, lambda error: None, ended)
+
+    # -- expired offsets and deleted groups ----------------------------------------------------------------------------
+
+    def expire(self) -> Iterator[None]:
+        """Delete offsets that were unused for the retention time, and groups with nothing left.  Yield between slices.
+
+        A group with commits on their way is in use.
+        """
+        groups = self.membership.groups
+        for group_id in list(groups):
+            group = groups.get(group_id)
+            if group is None or self._in_use(group_id):
+                continue
+            yield from self._expire_group(group)
+
+    def _expire_group(self, group: Group) -> Iterator[None]:
+        group_id, wall_ms = group.group_id, self.membership.now.wall_ms
+        expired: list[tuple[Place, bytes]] = []
+        kept = self.by_group.get(group_id, {})
+        for count, (place, value) in enumerate(list(kept.items()), 1):
+            if not group.subscribes_to(place[0]) and self._has_expired(group, value, wall_ms):
+                expired.append((place, value))
+            if count % SLICE == 0:
+                yield
+        yield
+        if self._in_use(group_id) or self.membership.groups.get(group_id) is not group:
+            return  # the group was used or replaced between two slices
+        kept = self.by_group.get(group_id, {})
+        places = [place for place, value in expired if kept.get(place) == value]
+        if len(places) == len(kept) and group.state is EMPTY and not group.pending_members:
+            self.delete_group(group, lambda error: None)
+        elif places:
+            self._forget(group_id, places, lambda error: None)
+
+    def _has_expired(self, group: Group, value: bytes, wall_ms: int) -> bool:
+        offset = read_value(value)
+        since_ms = group.expiry_base(offset.commit_timestamp)
+        if since_ms is None:
+            return False
+        if offset.expire_timestamp >= 0:
+            return wall_ms >= offset.expire_timestamp
+        return wall_ms - since_ms >= self.membership.settings.offsets_retention_ms
+
+    def delete_group(self, group: Group, settled: Callable[[ErrorCode], None]) -> None:
+        """Write the tombstones of a group and its offsets, and remove the group when they are committed.
+
+        If a member joins before that, or is given an id to join with, the group remains but loses its offsets.
+        """
+        group_id, places = group.group_id, self._places(group.group_id)
+        generation, promised = group.generation, set(group.pending_members)
+
+        def ended(committed: bool) -> None:
+            if not committed:
+                return
+            self.drop(group_id, places)
+            joined_since = group.generation != generation or not promised.issuperset(group.pending_members)
+            unused = group.state is EMPTY and not joined_since
+            if unused and group_id not in self.by_group and self.membership.groups.get(group_id) is group:
+                self.membership.bury(group)
+
+        self.membership.writes.add(self.tombstones(group_id), self.membership.now.now_ms, settled, ended)
