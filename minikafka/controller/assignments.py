@@ -1,23 +1,25 @@
-"""Partitions to be created: from a client's own assignment, or placed; checked in Kafka's order and words.
+"""The replicas of new partitions, chosen by the client or by placement.py.  The checks have Kafka's order and messages.
 
-A replica on a broker that is fenced or stopping is taken, but not into the ISR; a partition whose ISR would be empty is
-refused, as nobody could ever lead it.
+A replica on a fenced or stopping broker is accepted, but is left out of the ISR.  A partition whose ISR would be empty
+is refused, because no broker could ever lead it.
 
 Kafka: `ReplicationControlManager.validateManualPartitionAssignment`, `buildPartitionRegistration`.
 """
 
 from collections.abc import Sequence
 
-from minikafka.controller.image import UNASSIGNED_DIRECTORY, Partition
+from minikafka.controller.image import UNASSIGNED_DIRECTORY, PartitionRegistration
 from minikafka.controller.placement import CannotPlace, place
 from minikafka.controller.state import ControllerState
 from minikafka.wire.errors import ErrorCode, KafkaError
 
 
-def assigned(state: ControllerState, number: int, replicas: Sequence[int], replication_factor: int | None) -> Partition:
-    """Partition `number` on brokers a client chose; all partitions have the same replication factor.
+def assigned(
+    state: ControllerState, number: int, replicas: Sequence[int], replication_factor: int | None
+) -> PartitionRegistration:
+    """Return partition `number` on the brokers that a client chose.  All partitions need the same replication factor.
 
-    Raises KafkaError (39).
+    Raises INVALID_REPLICA_ASSIGNMENT.
     """
     check_assignment(state, replicas, replication_factor)
     partition = new_partition(state, replicas)
@@ -50,8 +52,8 @@ def check_assignment(state: ControllerState, replicas: Sequence[int], replicatio
         )
 
 
-def placed(state: ControllerState, first: int, count: int, replication_factor: int) -> list[Partition]:
-    """`count` partitions from number `first` on, spread over the brokers.  Raises KafkaError (38)."""
+def placed(state: ControllerState, first: int, count: int, replication_factor: int) -> list[PartitionRegistration]:
+    """Return `count` partitions from number `first` on, spread over the brokers.  Raises INVALID_REPLICATION_FACTOR."""
     times = f"Unable to replicate the partition {replication_factor} time(s): "
     try:
         spread = place(state.image.brokers.values(), first, count, replication_factor, state.random)
@@ -69,8 +71,8 @@ def placed(state: ControllerState, first: int, count: int, replication_factor: i
     return partitions
 
 
-def new_partition(state: ControllerState, replicas: Sequence[int]) -> Partition | None:
-    """Led by the first replica that can; None if none can."""
+def new_partition(state: ControllerState, replicas: Sequence[int]) -> PartitionRegistration | None:
+    """Return a partition that is led by its first active replica, or None if no replica is active."""
     brokers = [state.image.brokers[replica] for replica in replicas]
     isr = tuple([broker.id for broker in brokers if broker.active])
     if not isr:
@@ -78,4 +80,4 @@ def new_partition(state: ControllerState, replicas: Sequence[int]) -> Partition 
     directories = [
         broker.directories[0] if len(broker.directories) == 1 else UNASSIGNED_DIRECTORY for broker in brokers
     ]
-    return Partition(replicas=tuple(replicas), directories=tuple(directories), isr=isr, leader=isr[0])
+    return PartitionRegistration(replicas=tuple(replicas), directories=tuple(directories), isr=isr, leader=isr[0])

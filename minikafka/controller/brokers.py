@@ -1,20 +1,21 @@
-"""Brokers come, live, go: registration, heartbeats, fencing, controlled shutdown.
+"""The life cycle of a broker: registration, heartbeats, fencing, controlled shutdown.
 
                registers               heartbeat, own registration applied
     (unknown) ──────────> fenced ─────────────────────────────────────────> unfenced
                           ^  ^                                               │    │
-                          │  └── silent for the session timeout, wants_fence─┘    │ wants to shut down, leads
+                          │  └── silent for the session timeout, want_fence ─┘    │ wants to shut down, leads
                           │                                                       v
                           └── all active brokers know who leads instead ── controlled shutdown
 
-Fenced: it leads nothing, stands in no ISR, and clients are not sent to it.  It must have applied its own registration
-before it is unfenced, so that what it then does rests on a state in which it exists.  In controlled shutdown it leads
-nothing any more but still serves, until those who lead instead, and those who follow them, know.
+A fenced broker leads nothing, is in no ISR, and clients are not sent to it.  It is unfenced only after it has applied
+its own registration, so that it acts on an image in which it exists.  A broker in controlled shutdown leads nothing
+either, but it still serves until the new leaders and their followers know of the change.
 
-A **registration** names the broker's process (incarnation id) and the epoch under which it last stopped in good
-order. Is that the epoch the image shows, the stop was clean and its disk holds all it said it held.  Otherwise
-(killed, power lost, an older stop) it leaves every ISR and ELR; profile A of the durability promise rests on this
-line.  Two processes of one id do not take turns: while one has a session, the other is refused.
+A **registration** names the broker's process (incarnation id) and the broker epoch of its last clean stop.  If that
+epoch equals the one in the image, the last stop was clean and the disk is complete.  Otherwise (a kill, a power
+failure, an older stop) the broker leaves every ISR and ELR.  Acknowledged records that are replicated but not synced
+are safe only because of this rule.  While one process has a session, another process with the same broker id is
+refused.
 
 Kafka: `ClusterControlManager.registerBroker`, `BrokerHeartbeatManager.calculateNextBrokerState`.
 """
@@ -40,7 +41,7 @@ SHUTTING_DOWN = 1
 
 
 def register(state: ControllerState, request: BrokerRegistrationRequest, now_ms: int) -> Decision:
-    """A broker that starts, or asks again because it saw no answer."""
+    """Register a broker that starts, or that asks again because it got no answer."""
     image = state.image
     existing = image.brokers.get(request.broker_id)
     try:
@@ -64,7 +65,7 @@ def register(state: ControllerState, request: BrokerRegistrationRequest, now_ms:
         directories=tuple(request.log_dirs),
     )
     if existing is not None and again:
-        # What heartbeats said since then stands.
+        # Keep the changes that heartbeats have caused since the first request.
         broker = replace(broker, fenced=existing.fenced, in_controlled_shutdown=existing.in_controlled_shutdown)
         state.sessions.heard(broker.id, broker.epoch, now_ms)
         changed = [] if broker == existing else [registration_record(broker)]
@@ -80,8 +81,9 @@ def register(state: ControllerState, request: BrokerRegistrationRequest, now_ms:
 def check_registration(
     state: ControllerState, request: BrokerRegistrationRequest, existing: Broker | None, now_ms: int
 ) -> None:
-    """Raises KafkaError if this broker may not register."""
+    """Raise KafkaError if this broker may not register."""
     image = state.image
+    # The broker must belong to this cluster, and no other live process may hold its id.
     if request.cluster_id != image.cluster_id:
         raise KafkaError(
             ErrorCode.INCONSISTENT_CLUSTER_ID,
@@ -98,6 +100,7 @@ def check_registration(
             "Another broker is registered with that broker id. If the broker was recently restarted this should "
             "self-resolve once the heartbeat manager expires the broker's session.",
         )
+    # It needs at least one log directory, and each directory id must be unique in the cluster.
     if not request.log_dirs:
         raise KafkaError(ErrorCode.INVALID_REGISTRATION, "No directories specified in request")
     if len(set(request.log_dirs)) < len(request.log_dirs):
@@ -108,7 +111,8 @@ def check_registration(
                 raise KafkaError(
                     ErrorCode.INVALID_REGISTRATION, f"Broker {other.id} is already registered with this directory"
                 )
-    # Every version of the broker names its features.  A program that drives the controller itself need not name any.
+    # It must support all finalized features.  Every version of the broker names its features, but a program that drives
+    # the controller itself need not name any.
     supported = {each.name: (each.min_supported_version, each.max_supported_version) for each in request.features}
     for name, level in image.features.items():
         minimum, maximum = supported.get(name, (0, 0))  # a broker does not name a feature that is newer than itself
@@ -121,7 +125,7 @@ def check_registration(
 
 
 def check_broker_epoch(state: ControllerState, broker_id: int, broker_epoch: int) -> Broker:
-    """The broker that speaks, if this is its registration.  Raises KafkaError (77)."""
+    """Return the broker if `broker_epoch` is that of its current registration.  Raises STALE_BROKER_EPOCH."""
     broker = state.image.brokers.get(broker_id)
     if broker is None:
         raise KafkaError(ErrorCode.STALE_BROKER_EPOCH, f"No broker registration found for broker id {broker_id}")
@@ -134,7 +138,7 @@ def check_broker_epoch(state: ControllerState, broker_id: int, broker_epoch: int
 
 
 class Standing(Enum):
-    """Where a broker stands with the controller."""
+    """The state of a broker, as the controller sees it."""
 
     FENCED = auto()
     UNFENCED = auto()
@@ -149,7 +153,7 @@ class Standing(Enum):
 
 
 def heartbeat(state: ControllerState, request: BrokerHeartbeatRequest, now_ms: int) -> Decision:
-    """A sign of life.  It writes nothing unless the broker's standing or its directories change."""
+    """Extend a broker's session.  Records are written only if its state or its directories change."""
     try:
         broker = check_broker_epoch(state, request.broker_id, request.broker_epoch)
     except KafkaError as error:
@@ -160,11 +164,11 @@ def heartbeat(state: ControllerState, request: BrokerHeartbeatRequest, now_ms: i
     before = Standing.of(broker)
     after = next_standing(state, broker, request)
     if after is Standing.UNFENCED and after is not before and lost:
-        after = before  # first the directories, so that no partition in a lost one is led from here
+        after = before  # record the lost directories first, so that it is not elected for their partitions
     if lost and not working and after is not Standing.SHUTDOWN_NOW:
         after = Standing.FENCED
     if after is Standing.SHUTDOWN_NOW:
-        state.sessions.forget(broker.id)  # this was its last word: the next process need not wait for a silence
+        state.sessions.forget(broker.id)  # this was its last heartbeat, so the next process may register at once
     records = change_standing(state, broker, before, after)
     if lost and working:
         if after is before:
@@ -196,7 +200,7 @@ def next_standing(state: ControllerState, broker: Broker, request: BrokerHeartbe
 
 
 def may_stop(state: ControllerState, broker: Broker) -> bool:
-    """Whether a broker in controlled shutdown is needed no longer: it leads nothing, and everyone else knows."""
+    """Return whether a broker in controlled shutdown may stop: it leads nothing, and all active brokers know that."""
     if leads_anything(state, broker.id):
         return False
     known = state.sessions.applied_by_all(state.image.brokers.values())
@@ -220,19 +224,22 @@ def change_standing(state: ControllerState, broker: Broker, before: Standing, af
 
 
 def fence(state: ControllerState, broker: Broker) -> list[MetadataRecord]:
-    """It leaves every ISR, which moves what it led; it stays in the ELR where it held all that counts."""
+    """Return the records that fence a broker.  It leaves every ISR and gives up its leaderships, but may be in ELRs."""
     fenced = BrokerRegistrationChangeRecord(broker_id=broker.id, broker_epoch=broker.epoch, fenced=FENCE)
     return [*leave(state, broker.id), fenced]
 
 
 def unfence(state: ControllerState, broker: Broker) -> list[MetadataRecord]:
-    """Partitions that wait for a leader may have found one."""
+    """Return the records that unfence a broker, and elect leaders for partitions that have none."""
     unfenced = BrokerRegistrationChangeRecord(broker_id=broker.id, broker_epoch=broker.epoch, fenced=UNFENCE)
     return [unfenced, *elect_leaderless(state, coming=broker.id)]
 
 
 def fence_silent(state: ControllerState, now_ms: int) -> list[MetadataRecord]:
-    """One broker that is silent for longer than its session lasts, if any: its partitions may need the next one alive."""
+    """Return the records that fence one broker whose session has expired, if there is any.
+
+    Only one is fenced at a time, because its partitions may move to the broker that is fenced next.
+    """
     for broker in state.sessions.silent(state.image.brokers.values(), now_ms):
         state.sessions.forget(broker.id)
         return fence(state, broker)
@@ -240,7 +247,7 @@ def fence_silent(state: ControllerState, now_ms: int) -> list[MetadataRecord]:
 
 
 def unregister(state: ControllerState, request: UnregisterBrokerRequest, now_ms: int) -> Decision:
-    """A broker that will not come back."""
+    """Remove the registration of a broker that will not come back."""
     broker = state.image.brokers.get(request.broker_id)
     if broker is None:
         unknown = ErrorCode.BROKER_ID_NOT_REGISTERED

@@ -1,13 +1,13 @@
 """Settings of topics, brokers and groups, changed while the cluster runs: AlterConfigs, IncrementalAlterConfigs.
 
-    AlterConfigs              these are the settings; what is not named goes back to its default
-    IncrementalAlterConfigs   set, delete, append to or subtract from a list; what is not named stays
+    AlterConfigs              replaces all settings; one that is not named goes back to its default
+    IncrementalAlterConfigs   sets, deletes, appends to or subtracts from a list; a setting that is not named stays
 
-A resource's settings are checked as they would be afterwards, all together.  The image holds only what was set;
-defaults and what a broker's file says are for who asks (effective.py).
+A resource's settings are checked together, as they would be after the change.  The image holds only what was set.
+settings/effective.py adds the defaults and the values from a broker's file.
 
-`min.insync.replicas` is more than a setting.  Who is eligible to lead was decided by the old value, so a new one
-voids the ELR of the topics concerned; and every node must see the same value, so no single broker may have its own.
+`min.insync.replicas` is special.  The eligible leader replicas (ELR) were chosen under the old value, so a new value
+clears the ELR of the affected topics.  Every node must see the same value, so no single broker may have its own.
 
 Source: KIP-133, KIP-339, KIP-966; Kafka `ConfigurationControlManager`, `ConfigAdminManager`.
 """
@@ -53,7 +53,7 @@ class Change:
 
 
 def incremental_alter_configs(state: ControllerState, request: IncrementalAlterConfigsRequest, now_ms: int) -> Decision:
-    """Each resource is answered for itself, all that are good are one entry."""
+    """Change the named settings.  Each resource gets its own result, and all valid changes form one log entry."""
     records: list[MetadataRecord] = []
     responses = []
     times = Counter((resource.resource_type, resource.resource_name) for resource in request.resources)
@@ -81,7 +81,7 @@ def incremental_alter_configs(state: ControllerState, request: IncrementalAlterC
 
 
 def alter_configs(state: ControllerState, request: AlterConfigsRequest, now_ms: int) -> Decision:
-    """The older call: what is not named is deleted.  Two tools at once undo each other, hence the newer one."""
+    """Replace all settings of each resource.  Two tools can undo each other's changes, so the incremental API exists."""
     records: list[MetadataRecord] = []
     responses = []
     times = Counter((resource.resource_type, resource.resource_name) for resource in request.resources)
@@ -116,7 +116,7 @@ def check_once(times: int) -> None:
 
 
 def check_values(changes: Sequence[Change]) -> None:
-    """What can be said of changes without knowing their resource.  Raises KafkaError (42)."""
+    """Raise INVALID_REQUEST if a setting is named twice, or if a value is missing."""
     if len({change.name for change in changes}) < len(changes):
         raise KafkaError(ErrorCode.INVALID_REQUEST, "Error due to duplicate config keys")
     without_value = [change.name for change in changes if change.value is None and change.operation != Operation.DELETE]
@@ -125,7 +125,7 @@ def check_values(changes: Sequence[Change]) -> None:
 
 
 def known_type(resource_type: int) -> ResourceType:
-    """Raises KafkaError (42) for types whose settings are not kept in the log."""
+    """Return the ResourceType.  Raises INVALID_REQUEST for types whose settings are not kept in the log."""
     if resource_type not in (ResourceType.TOPIC, ResourceType.BROKER, ResourceType.GROUP):
         raise KafkaError(ErrorCode.INVALID_REQUEST, f"Unknown resource type {resource_type}")
     return ResourceType(resource_type)
@@ -134,9 +134,9 @@ def known_type(resource_type: int) -> ResourceType:
 def checked_changes(
     state: ControllerState, resource_type: ResourceType, name: str, changes: Sequence[Change], new: bool = False
 ) -> list[ConfigRecord]:
-    """The records of `changes`, once the resource would be valid with them; `new`: it is created with them.
+    """Return the records for `changes`.  Raises KafkaError if the resource would not be valid with them.
 
-    Raises KafkaError.
+    new  the resource is being created, so it need not exist
     """
     current = state.image.configs.get((resource_type, name), {})
     after = dict(current)
@@ -153,7 +153,7 @@ def checked_changes(
             )
         else:
             after[change.name] = value
-        # Equal values of brokers are written too: they reload files (keystores) when told to set them again.
+        # An unchanged broker value is written too, because setting it again makes brokers reload files (keystores).
         if value != current.get(change.name) or resource_type is ResourceType.BROKER:
             records.append(ConfigRecord(resource_type=resource_type, resource_name=name, name=change.name, value=value))
     check_resource_name(resource_type, name)
@@ -168,7 +168,7 @@ def checked_changes(
 def value_after(
     options: Options | None, resource_type: ResourceType, current: str | None, change: Change
 ) -> str | None:
-    """What the setting is after `change`.  Raises KafkaError (40)."""
+    """Return the setting's value after `change`.  Raises INVALID_CONFIG, or the error of `unknown_operation`."""
     if change.operation in (Operation.SET, Operation.DELETE):
         return change.value if change.operation == Operation.SET else None
     if change.operation not in (Operation.APPEND, Operation.SUBTRACT):
@@ -190,7 +190,10 @@ def value_after(
 
 
 def unknown_operation(resource_type: ResourceType, operation: int) -> KafkaError:
-    """Kafka's brokers look at it in changes of their own settings; its controller fails with a message of null."""
+    """Return Kafka's error for an unknown operation.
+
+    Kafka's brokers check the operation for their own settings.  Otherwise its controller fails with a null message.
+    """
     if resource_type is ResourceType.BROKER:
         return KafkaError(ErrorCode.INVALID_REQUEST, f"Unknown operations type {operation}")
     return KafkaError(ErrorCode.UNKNOWN_SERVER_ERROR, "")
@@ -214,7 +217,7 @@ def check_min_isr(resource_type: ResourceType, resource_name: str, name: str, va
 
 
 def check_resource_name(resource_type: ResourceType, name: str) -> None:
-    """Raises KafkaError (17, 42)."""
+    """Raise INVALID_TOPIC_EXCEPTION or INVALID_REQUEST if a resource of this type cannot have this name."""
     match resource_type:
         case ResourceType.TOPIC | ResourceType.GROUP if not name:
             kind = resource_type.name.lower()
@@ -229,7 +232,7 @@ def check_resource_name(resource_type: ResourceType, name: str) -> None:
 
 
 def check_resource(state: ControllerState, resource_type: ResourceType, name: str) -> None:
-    """Raises KafkaError (3, 102) if there is nothing of that name; groups need not exist yet."""
+    """Raise UNKNOWN_TOPIC_OR_PARTITION or BROKER_ID_NOT_REGISTERED for a missing resource.  A group need not exist."""
     if resource_type is ResourceType.TOPIC and name not in state.image.topic_ids:
         raise KafkaError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"The topic '{name}' does not exist.")
     if resource_type is ResourceType.BROKER and name and int(name) not in state.image.brokers:
@@ -237,7 +240,7 @@ def check_resource(state: ControllerState, resource_type: ResourceType, name: st
 
 
 def with_cleared_elr(records: Sequence[ConfigRecord]) -> list[MetadataRecord]:
-    """`records`, and what another `min.insync.replicas` voids."""
+    """Return `records`, followed by a ClearElrRecord for each change of `min.insync.replicas`."""
     cleared = [
         ClearElrRecord(topic_name=record.resource_name if record.resource_type == ResourceType.TOPIC else "")
         for record in records

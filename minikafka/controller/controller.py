@@ -1,21 +1,21 @@
-"""The active controller's mind: which request goes to which chapter, and what is due without a request.
+"""The active controller's decisions: which module handles each request, and what is due without a request.
 
-    state machine of the shell, the node that leads the Raft group:
+The node that leads the Raft group (quorum.py) makes these calls:
 
-    lead, and all of the own log is committed      Controller(image, settings, random), then activate(now_ms)
-    a request, or a tick                           decision = controller.decide(request, now_ms)
+    it leads, and its whole log is committed       Controller(image, settings, random), then activate(now_ms)
+    a request, or a tick                           decision = controller.decide(request, now_ms), or controller.tick(now_ms)
     decision.records                               propose them as one entry, at offset n;
                                                    controller.appended(records, n, term, now_ms) at once;
                                                    decision.answer(n) goes out when n is committed
-    no records                                     decision.answer(image.offset) goes out at once
-    leadership lost, a proposal refused            throw the Controller away: its image holds what may never be
+    no records                                     the answer goes out when all earlier entries are committed
+    leadership lost, a proposal refused            discard the Controller: its image may hold uncommitted records
 
-`appended` before the commit is what lets decisions follow each other without waiting for a disk: the next one stands
-on the last one, and if the last one is never committed, nor is the next.  Answers wait, so nobody acts on what may
-vanish.
+`appended` is called before the commit, so decisions can follow each other without waiting for a disk.  Each decision
+builds on the previous one, and is never committed without it.  Answers do wait for the commit, so nobody acts on a
+decision that may be lost.
 
-Kafka: `QuorumController`, whose event queue is this object's caller and whose timeline data structures are a
-thrown-away image.
+Kafka: `QuorumController`.  Its event queue corresponds to this object's caller.  Where it rolls back its timeline data
+structures, we discard the image.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -66,7 +66,7 @@ DECIDE: dict[type, Callable[[ControllerState, Any, int], Decision]] = {
     AllocateProducerIdsRequest: allocate,
     UpdateFeaturesRequest: update_features,
 }
-"""Each returns records and an answer, and changes nothing but sessions."""
+"""The handler of each request.  A handler returns records and an answer, and changes nothing but sessions."""
 
 
 class Controller:
@@ -80,15 +80,15 @@ class Controller:
 
     @property
     def image(self) -> MetadataImage:
-        """All that was decided, ahead of what is committed."""
+        """The image with all decisions so far, including those that are not committed yet."""
         return self.state.image
 
     def activate(
         self, now_ms: int, cluster_id: str = "", overheard: Mapping[int, Overheard] | None = None
     ) -> list[Decision]:
-        """Begin to decide.  In an empty log: the first entry, with a cluster id of our own unless one is given.
+        """Begin to decide.  For an empty log, return its first entry, with a new cluster id unless one is given.
 
-        overheard   heartbeats that came while another was the active controller, by broker
+        overheard   by broker, the last heartbeat that arrived while another controller was active
         """
         settings = self.state.settings
         self.state.sessions.start(self.image.brokers.values(), self.image.offset, now_ms, overheard or {})
@@ -100,11 +100,14 @@ class Controller:
         return [decided(first, None)]
 
     def decide(self, request: Any, now_ms: int) -> Decision:
-        """What to write and to answer.  Every error is in the answer.  KeyError: not a request to a controller."""
+        """Return the records and the answer for a request.
+
+        Kafka errors are part of the answer.  Raises KeyError for a request that is not meant for a controller.
+        """
         return DECIDE[type(request)](self.state, request, now_ms)
 
     def appended(self, records: Sequence[MetadataRecord], offset: int, epoch: int, now_ms: int) -> Delta:
-        """`records` stand in the log at `offset`, Raft term `epoch`; decisions from now on stand on them."""
+        """Apply `records`, which were appended at `offset` in Raft term `epoch`.  Later decisions build on them."""
         delta = self.image.apply(list(records), offset, epoch)
         for broker_id, before in delta.brokers.items():
             broker = self.image.brokers.get(broker_id)
@@ -117,11 +120,11 @@ class Controller:
         return delta
 
     def stood_still(self, for_ms: int, now_ms: int) -> None:
-        """This process did not run for so long: heartbeats may wait that it has not read."""
+        """Extend all sessions after this process was paused for `for_ms`, because unread heartbeats may be waiting."""
         self.state.sessions.excuse(for_ms, now_ms)
 
     def tick(self, now_ms: int) -> list[Decision]:
-        """What is due by the clock: at most one decision, as each must stand on the last.
+        """Return the decisions that are due by the clock: at most one, because each must build on the previous one.
 
         Call again once it is appended, until there is none.
         """
@@ -131,13 +134,13 @@ class Controller:
             self.next_rebalance_ms = now_ms + settings.leader_imbalance_check_interval_ms
             records = rebalance(self.state) if settings.auto_leader_rebalance_enable else []
         if not records and now_ms >= self.next_unclean_ms:
-            # Where unclean elections are allowed since the last leader went.
+            # Unclean elections may have been enabled since a partition lost its leader.
             self.next_unclean_ms = now_ms + settings.unclean_leader_election_interval_ms
             records = elect_leaderless(self.state)
         return [decided(records, None)] if records else []
 
     def next_deadline_ms(self) -> int:
-        """When `tick` may have something to do."""
+        """Return the time when `tick` may next have something to do."""
         silent = self.state.sessions.next_deadline_ms(self.image.brokers.values())
         periodic = min(self.next_rebalance_ms, self.next_unclean_ms)
         return periodic if silent is None else min(silent, periodic)

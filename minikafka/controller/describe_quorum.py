@@ -1,10 +1,11 @@
 """DescribeQuorum: who leads the metadata log, and how far every controller and broker has got.
 
     voters      the controllers; the leader knows up to which offset each log agrees with its own
-    observers   brokers that are no controllers; each asks for what follows the last offset that it has read
+    observers   brokers that are not controllers; each asks for what follows the last offset that it has read
 
-Kafka names the log after a topic, `__cluster_metadata`, and counts its offsets as those of any partition: the high watermark
-is one more than the last committed offset.  When somebody was last heard is not told (-1): Raft counts ticks, not times.
+Kafka names the log like a topic, `__cluster_metadata`, and counts its offsets as in any partition: the high watermark
+is one more than the last committed offset.  The time of the last contact is reported as -1, because Raft only counts
+ticks.
 
 Source: KIP-595, KIP-836; Kafka `KafkaRaftClient.handleDescribeQuorumRequest`.
 """
@@ -34,7 +35,7 @@ Node = DescribeQuorumResponse.Node
 def describe_quorum(
     quorum: Quorum, waiting: Iterable[tuple[int, int]], request: DescribeQuorumRequest
 ) -> DescribeQuorumResponse:
-    """What the active controller knows of its log; UNKNOWN_TOPIC_OR_PARTITION for any other partition.
+    """Describe the active controller's metadata log.  Any other partition gets UNKNOWN_TOPIC_OR_PARTITION.
 
     waiting   each broker that waits for the next record, and the last offset it has read
     """
@@ -60,7 +61,7 @@ def describe_quorum(
 
 
 def metadata_log(quorum: Quorum, waiting: dict[int, int]) -> Partition:
-    """The state of the log, as its leader sees it; a broker that does not wait just now has an unknown offset."""
+    """Return the state of the log as its leader sees it.  A broker without a waiting fetch has an unknown offset."""
     raft = quorum.driver.node
     ends = {member: progress.match_index for member, progress in raft.progress.items()}
     ends[quorum.me] = raft.log.last_index
@@ -77,7 +78,7 @@ def metadata_log(quorum: Quorum, waiting: dict[int, int]) -> Partition:
 
 
 def controllers(quorum: Quorum) -> list[Node]:
-    """Where each controller listens, as controller.quorum.voters says."""
+    """Return the address of each controller, from controller.quorum.voters."""
     return [
         Node(node_id=id, listeners=[Node.Listener(name=LISTENER, host=host, port=port)])
         for id, (host, port) in sorted(quorum.voters.items())

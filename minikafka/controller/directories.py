@@ -1,21 +1,23 @@
 """AssignReplicasToDirs: a broker with several log directories says in which of them a replica lives.
 
-The controller must know before a directory is lost: then it is told of the directory alone, and moves what was in
-it.  A broker with one directory has nothing to say, its replicas were assigned as they were created.
+The controller must know this in advance.  When a directory is lost, the broker reports only the directory, and the
+controller moves the leaderships of its replicas.  A broker with one directory reports nothing, because its replicas
+were assigned when they were created.
 
-A replica that turns up elsewhere although its directory is missing is one of two things:
+If a replica's directory is missing and the replica turns up in another one, there are two cases:
 
-    another broker leads     it was made again, empty, to be copied: it is no longer eligible to lead
+    another broker leads     the log was created again, empty, to be copied: it is no longer eligible to lead
     nobody leads             the log is still there, and the directory has a new id: it may lead now
 
-for a broker makes no empty log in place of a missing one while nobody leads (`DataFolders.open_or_create`).
+The second case is safe because a broker never replaces a missing log with an empty one while nobody leads
+(`DataFolders.open_or_create`).
 
 Source: KIP-858; Kafka `ReplicationControlManager.handleAssignReplicasToDirs`, which does not tell the two apart.
 """
 
 from minikafka.controller.brokers import check_broker_epoch
 from minikafka.controller.elections import Election, can_lead, change
-from minikafka.controller.image import LOST_DIRECTORY, NO_LEADER, Partition
+from minikafka.controller.image import LOST_DIRECTORY, NO_LEADER, PartitionRegistration
 from minikafka.controller.partitions import rules_of
 from minikafka.controller.state import ControllerState, Decision, decided
 from minikafka.records.metadata import MetadataRecord, PartitionChangeRecord
@@ -28,7 +30,7 @@ PartitionResult = TopicResult.Partition
 
 
 def assign_replicas(state: ControllerState, request: AssignReplicasToDirsRequest, now_ms: int) -> Decision:
-    """Each replica is answered for itself."""
+    """Record the directory of each replica.  Each replica gets its own result."""
     try:
         check_broker_epoch(state, request.broker_id, request.broker_epoch)
     except KafkaError as error:
@@ -59,7 +61,7 @@ def assign_replicas(state: ControllerState, request: AssignReplicasToDirsRequest
 def assign_one(
     state: ControllerState, broker_id: int, directory: bytes, topic_id: bytes, index: int
 ) -> list[PartitionChangeRecord]:
-    """Raises KafkaError."""
+    """Return the record that moves one replica to `directory`, unless it is there already.  Raises KafkaError."""
     if topic_id not in state.image.topics:
         raise KafkaError(ErrorCode.UNKNOWN_TOPIC_ID)
     partition = state.image.partition(topic_id, index)
@@ -91,7 +93,7 @@ def assign_one(
     return [record]
 
 
-def with_directory(partition: Partition, broker_id: int, directory: bytes) -> tuple[bytes, ...]:
+def with_directory(partition: PartitionRegistration, broker_id: int, directory: bytes) -> tuple[bytes, ...]:
     return tuple(
         directory if replica == broker_id else present
         for replica, present in zip(partition.replicas, partition.directories, strict=True)

@@ -23,7 +23,7 @@ PartitionResult = ElectLeadersResponse.Topic.Partition
 
 
 def elect_leaders(state: ControllerState, request: ElectLeadersRequest, now_ms: int) -> Decision:
-    """Of the partitions named; of all with null, and then without those where there was nothing to do."""
+    """Hold elections for the named partitions.  A null list means all, and leaves ELECTION_NOT_NEEDED unreported."""
     if request.election_type not in (Election.PREFERRED, Election.UNCLEAN):
         return unknown_election(request)
     election = Election(request.election_type)
@@ -55,7 +55,7 @@ def elect_leaders(state: ControllerState, request: ElectLeadersRequest, now_ms: 
 
 
 def unknown_election(request: ElectLeadersRequest) -> Decision:
-    """Everything asked for is refused, as a whole and one by one."""
+    """Refuse a request with an unknown election type, both as a whole and for each partition."""
     invalid, message = ErrorCode.INVALID_REQUEST, f"Unknown election type {request.election_type}"
     results = [
         TopicResult(
@@ -71,7 +71,7 @@ def unknown_election(request: ElectLeadersRequest) -> Decision:
 
 
 def elect_one(state: ControllerState, name: str, index: int, election: Election) -> PartitionChangeRecord:
-    """Raises KafkaError."""
+    """Return the record that gives one partition its new leader.  Raises KafkaError."""
     topic = state.image.topic(name)
     if topic is None:
         raise KafkaError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"No such topic as {name}")

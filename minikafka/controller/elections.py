@@ -1,4 +1,4 @@
-"""Who leads a partition, and who may: one partition's state in, one PartitionChangeRecord out.
+"""Leader elections: one partition's state goes in, and one PartitionChangeRecord comes out.
 
     who may lead, in this order                        it holds                                recovery state
     1. a member of the ISR                             every acknowledged record               RECOVERED
@@ -6,18 +6,18 @@
     3. neither: the last known leader                  what its disk kept                      RECOVERING
     4. if unclean.leader.election.enable: any replica  whatever it has                         RECOVERING
 
-and of several the first in the order of the replicas.  Only brokers that are active (neither fenced nor stopping) and
-whose log directory works are considered.  Nobody left: the partition has no leader (-1) and waits.
+Among several candidates, the first in the list of replicas wins.  A candidate must be active (neither fenced nor
+stopping), and its log directory must work.  If there is no candidate, the partition has no leader (-1) and waits.
 
-The **ELR** (KIP-966) is why a cluster may lose its ISR one by one and still lose nothing.  While the ISR is smaller
-than `min.insync.replicas` the high watermark stands still; so who leaves the ISR then, by failing, still holds all
-that was ever acknowledged, and is remembered.  Once the ISR is large enough to acknowledge again, the memory is
-void.  It is void at once for a broker that comes back from an unclean stop: its page cache may have gone with it.
+With the **ELR** (KIP-966), a partition can lose its in-sync replicas one by one and still lose no record.  While the
+ISR is smaller than `min.insync.replicas`, the high watermark does not move.  So a replica that leaves the ISR then
+still holds every acknowledged record, and the ELR remembers it.  The ELR is cleared when the ISR is large enough again.
+A broker that returns from an unclean stop leaves the ELR at once, because it may have lost its page cache.
 
 Epochs: see image.py.  A smaller or larger ISR raises only the partition epoch; leader epochs rise when a leader is
 named.
 
-Source: KIP-966, Kafka 4.1 `PartitionChangeBuilder`.  Who is asked when, is in brokers.py, isr.py and topics.py.
+Source: KIP-966, Kafka 4.1 `PartitionChangeBuilder`.  brokers.py, isr.py and elect_leaders.py decide when to elect.
 """
 
 from collections.abc import Callable, Iterable
@@ -30,16 +30,16 @@ from minikafka.controller.image import (
     NO_RECOVERY_CHANGE,
     RECOVERING,
     MetadataImage,
-    Partition,
+    PartitionRegistration,
 )
 from minikafka.records.metadata import PartitionChangeRecord
 
 
 class Election(IntEnum):
-    """What an election may do.  The first two as ElectLeaders numbers them."""
+    """The kinds of election.  The first two have the numbers that ElectLeaders uses."""
 
-    PREFERRED = 0  # give the first replica its place if it can lead
-    UNCLEAN = 1  # rather lose records than have no leader
+    PREFERRED = 0  # elect the first replica if it can lead
+    UNCLEAN = 1  # accept a loss of records to get a leader
     ONLINE = 2  # keep a leader that can lead, else take the first that can
 
 
@@ -50,8 +50,8 @@ class Elected:
     unclean: bool = False  # records may be lost
 
 
-def elect(partition: Partition, may_lead: Callable[[int], bool], election: Election) -> Elected:
-    """The leader that `partition`, with its ISR and ELR as they shall be, should have."""
+def elect(partition: PartitionRegistration, may_lead: Callable[[int], bool], election: Election) -> Elected:
+    """Choose the leader for `partition`, which must already have its new ISR and ELR."""
 
     def clean(replica: int) -> bool:
         eligible = partition.isr or partition.elr
@@ -76,9 +76,9 @@ def elect(partition: Partition, may_lead: Callable[[int], bool], election: Elect
 
 
 def eligible_after(
-    partition: Partition, isr: Iterable[int], min_isr: int, unclean_stopped: Iterable[int] = ()
+    partition: PartitionRegistration, isr: Iterable[int], min_isr: int, unclean_stopped: Iterable[int] = ()
 ) -> tuple[int, ...]:
-    """The ELR beside the new `isr`: who left it, or was eligible already, and did not stop uncleanly."""
+    """Return the ELR for the new `isr`: replicas that left the ISR or were eligible, unless they stopped uncleanly."""
     isr = set(isr)
     if len(isr) >= min(min_isr, len(partition.replicas)):
         return ()
@@ -87,7 +87,7 @@ def eligible_after(
 
 
 def change(
-    partition: Partition,
+    partition: PartitionRegistration,
     topic_id: bytes,
     index: int,
     *,
@@ -98,11 +98,11 @@ def change(
     election: Election = Election.ONLINE,
     leader_recovery_state: int | None = None,
 ) -> PartitionChangeRecord | None:
-    """The record that gives `partition` the ISR `isr` and the leader it then must have; None when nothing changes.
+    """Return the record that gives `partition` the ISR `isr` and a matching leader, or None if nothing changes.
 
-    isr              None: as it is
-    unclean_stopped  brokers that may have lost what they had
-    min_isr          of the topic, at least 1
+    isr              None keeps the current ISR
+    unclean_stopped  brokers that may have lost records
+    min_isr          the topic's `min.insync.replicas`, at least 1
     """
     target_isr = partition.isr if isr is None else tuple(isr)
     target_elr = eligible_after(partition, target_isr, min_isr, unclean_stopped)
@@ -126,8 +126,8 @@ def change(
     return None if changes_nothing(record) else record
 
 
-def last_known_after(partition: Partition, isr: tuple[int, ...], leader: int) -> tuple[int, ...]:
-    """Remembered while there is no leader and no ISR: who led last."""
+def last_known_after(partition: PartitionRegistration, isr: tuple[int, ...], leader: int) -> tuple[int, ...]:
+    """Return the new `last_known_elr`, which holds the last leader while there is no leader and no ISR."""
     if leader != NO_LEADER:
         return ()
     if not isr and partition.leader != NO_LEADER:
@@ -145,7 +145,9 @@ def changes_nothing(record: PartitionChangeRecord) -> bool:
     )
 
 
-def can_lead(image: MetadataImage, partition: Partition, coming: int | None = None) -> Callable[[int], bool]:
+def can_lead(
+    image: MetadataImage, partition: PartitionRegistration, coming: int | None = None
+) -> Callable[[int], bool]:
     """Return a function that says whether a replica of `partition` may lead.
 
     Its broker must be active, or be `coming`, which is about to be active; and its log directory must work.

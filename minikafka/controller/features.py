@@ -1,4 +1,4 @@
-"""Features: what every node of the cluster may rely on, as levels in the log.  And the first entry of all.
+"""Feature levels, which say what every node of the cluster may rely on, and the first entry of the metadata log.
 
 A node supports a range of levels of each feature; the cluster runs on one level, finalized by a record.  So a new way
 of writing records begins everywhere at the same offset, after an operator said that no old node will come back.
@@ -8,8 +8,9 @@ of writing records begins everywhere at the same offset, after an operator said 
                           2  clients are told to use the second version of the transaction protocol (KIP-890)
 
 The first active controller finds an empty log and writes what a formatted Kafka carries in its bootstrap snapshot:
-the cluster's id, the levels, and `min.insync.replicas` of all brokers.  The last, because ELR decisions need one
-value that all agree on: with ELR, Kafka 4.1 too lifts it from the file into the log and refuses to vary it by broker.
+the cluster's id, the levels, and `min.insync.replicas` of all brokers.  That setting is there because ELR decisions
+need one value that all nodes agree on.  Kafka 4.1 also copies it from the file into the log, and refuses values per
+broker.
 
 Source: KIP-584, KIP-778; Kafka `FeatureControlManager`, `ActivationRecordsGenerator`.
 """
@@ -63,12 +64,12 @@ def bootstrap_records(settings: ControllerSettings, cluster_id: str) -> list[Met
 
 
 def new_cluster_id(random: Random) -> str:
-    """16 random bytes in Kafka's text form of a Uuid."""
+    """Return 16 random bytes in Kafka's text form of a Uuid."""
     return urlsafe_b64encode(random.randbytes(16)).rstrip(b"=").decode()
 
 
 def update_features(state: ControllerState, request: UpdateFeaturesRequest, now_ms: int) -> Decision:
-    """All updates or none."""
+    """Finalize new feature levels.  If one update is refused, none is applied."""
     records: list[MetadataRecord] = []
     try:
         for update in request.feature_updates:
@@ -94,6 +95,7 @@ def checked_level(state: ControllerState, update: UpdateFeaturesRequest.FeatureU
             ErrorCode.INVALID_UPDATE_VERSION, f"Invalid update version {level} for feature {name}. {reason}"
         )
 
+    # The request must be valid, and this controller must support the level.
     if level < 0:
         raise refused("A feature version cannot be less than 0.")
     if update.upgrade_type not in (UPGRADE, SAFE_DOWNGRADE, UNSAFE_DOWNGRADE):
@@ -105,7 +107,8 @@ def checked_level(state: ControllerState, update: UpdateFeaturesRequest.FeatureU
         raise refused(
             f"Local controller {state.settings.node_id} only supports versions {known.minimum}-{known.maximum}"
         )
-    for broker in state.image.brokers.values():  # a fenced broker counts too, because it may come back
+    # Every broker must support it too, even a fenced one, which may come back.
+    for broker in state.image.brokers.values():
         if not broker.features:  # see `check_registration`
             continue
         supported = {each.name: (each.minimum, each.maximum) for each in broker.features}
@@ -114,6 +117,7 @@ def checked_level(state: ControllerState, update: UpdateFeaturesRequest.FeatureU
             raise refused(f"Broker {broker.id} does not support this feature.")
         if not minimum <= level <= maximum:
             raise refused(f"Broker {broker.id} only supports versions {minimum}-{maximum}")
+    # The direction must match the upgrade type, and a feature cannot be switched off again.
     current = state.image.features.get(name, 0)
     if level < current and update.upgrade_type == UPGRADE:
         raise refused(

@@ -1,19 +1,19 @@
-"""The cluster as the metadata log tells it: topics, partitions, brokers, settings.  Records in, state out.
+"""The cluster as the metadata log describes it: topics, partitions, brokers, settings.  Records in, state out.
 
     log of records ──apply──> MetadataImage ──records──> the same state as a shorter log: a snapshot
 
-Every node holds one.  Brokers apply what is committed and act on the `Delta`; the active controller applies what it has
-just appended, so that its next decision stands on its last one.  Equal logs give equal images: `apply` asks nobody the
-time, throws no dice and refuses nothing; what may be written was decided before (see controller.py).
+Every node holds an image.  Brokers apply committed records and act on the `Delta`.  The active controller applies what
+it has just appended, so that each decision builds on the previous one.  Equal logs give equal images: `apply` uses no
+clock and no random generator.  It refuses nothing, because the records were checked earlier (see controller.py).
 
 Two rules that every reader of this file needs:
 
 * A **broker epoch** is the offset of the broker's registration.  The controller does not know that offset when it decides, so
-  a RegisterBrokerRecord says -1 and means "where I stand".  (Kafka's controller knows its next offset and writes it.)
-* Any PartitionChangeRecord raises the **partition epoch**; one that names a leader, be it the same, raises the **leader
-  epoch** too.  That is how a leader tells which of two answers is newer, and how everyone else tells two leaders apart.
+  -1 in a RegisterBrokerRecord means "the offset of this record".  (Kafka's controller knows the offset and writes it.)
+* Any PartitionChangeRecord raises the **partition epoch**.  If it names a leader, even the same one, it also raises the
+  **leader epoch**.  The first tells a leader which of two answers is newer; the second tells two leaders apart.
 
-Values inside are immutable and may be kept: a `Partition` seen yesterday is still what it was.
+A `Broker` or `PartitionRegistration` is immutable, so a caller may keep one while the image changes.
 
 Source: KIP-500, KIP-631; Kafka 4.1 `PartitionRegistration.merge`, `*Delta.replay`.  Next: elections.py.
 """
@@ -45,7 +45,7 @@ NO_LEADER = -1
 NO_LEADER_CHANGE, NO_RECOVERY_CHANGE = -2, -1  # in a PartitionChangeRecord
 EPOCH_OF_THIS_RECORD = -1  # in a RegisterBrokerRecord
 
-UNASSIGNED_DIRECTORY = bytes(16)  # Kafka's DirectoryId: the broker has not said which
+UNASSIGNED_DIRECTORY = bytes(16)  # Kafka's DirectoryId for a replica whose broker has not reported one
 LOST_DIRECTORY = bytes(15) + b"\x01"
 
 RECOVERED, RECOVERING = 0, 1  # leader_recovery_state: RECOVERING after an election that may have lost records
@@ -55,7 +55,7 @@ class ResourceType(IntEnum):
     """What a setting belongs to, as the Config APIs number it."""
 
     TOPIC = 2
-    BROKER = 4  # named "": of every broker
+    BROKER = 4  # the name "" means all brokers
     BROKER_LOGGER = 8
     CLIENT_METRICS = 16
     GROUP = 32
@@ -80,7 +80,7 @@ class Feature(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Broker:
-    """A registration.  `directories`: the log directories that work; empty when the broker never said."""
+    """A broker's registration.  `directories` are its working log directories; empty if it never reported any."""
 
     id: int
     epoch: int
@@ -94,28 +94,30 @@ class Broker:
 
     @property
     def active(self) -> bool:
-        """May lead, and may stand in an ISR."""
+        """Whether the broker may lead and may be in an ISR."""
         return not (self.fenced or self.in_controlled_shutdown)
 
     def endpoint(self, listener_name: str) -> Endpoint | None:
         return next((endpoint for endpoint in self.endpoints if endpoint.name == listener_name), None)
 
     def has_online(self, directory: bytes) -> bool:
-        """Whether a replica in `directory` can be served; unassigned ones can."""
+        """Return whether a replica in `directory` can be served.  An unassigned directory counts as online."""
         if directory == LOST_DIRECTORY:
             return False
         return directory == UNASSIGNED_DIRECTORY or not self.directories or directory in self.directories
 
 
-class Partition(NamedTuple):
-    """Who holds a partition, and who leads it.  A tuple, since they are made by the thousand: a third of a dataclass's time.
+class PartitionRegistration(NamedTuple):
+    """The replicas and the leader of a partition.
 
     replicas        in order of preference: the first is the preferred leader
-    directories     beside `replicas`: the log directory of each
-    isr             in sync: hold every acknowledged record, and acknowledgements wait for all of them
-    elr             eligible leaders: left the ISR when it was too small to acknowledge, so they hold what was
+    directories     the log directory of each replica, in the same order
+    isr             the in-sync replicas: they hold every acknowledged record, and acknowledgements wait for all of them
+    elr             eligible leaders: they left an ISR too small to acknowledge, so they hold every acknowledged record
     last_known_elr  the last leader, while there is none
     removing,adding replicas of a reassignment under way
+
+    This is a tuple because thousands are created at once, and a dataclass would take three times as long.
     """
 
     replicas: tuple[int, ...]
@@ -139,15 +141,15 @@ class Partition(NamedTuple):
             return self.directories[self.replicas.index(broker_id)]
         return UNASSIGNED_DIRECTORY
 
-    def merge(self, change: PartitionChangeRecord) -> "Partition":
-        """This partition after `change`; fields that are null, or -2 and -1 for leader and recovery, stay."""
+    def merge(self, change: PartitionChangeRecord) -> "PartitionRegistration":
+        """Return this partition after `change`.  None, NO_LEADER_CHANGE and NO_RECOVERY_CHANGE keep the old value."""
 
         def after(now: tuple[Any, ...], new: Sequence[Any] | None) -> tuple[Any, ...]:
             return now if new is None else tuple(new)
 
         same_leader = change.leader == NO_LEADER_CHANGE
         same_recovery = change.leader_recovery_state == NO_RECOVERY_CHANGE
-        return Partition(
+        return PartitionRegistration(
             replicas=after(self.replicas, change.replicas),
             directories=after(self.directories, change.directories),
             isr=after(self.isr, change.isr),
@@ -162,24 +164,28 @@ class Partition(NamedTuple):
         )
 
 
+Partition = PartitionRegistration
+"""An alias for programs that import this name.  replication/partition.py has a different class `Partition`."""
+
+
 @dataclass(slots=True)
 class Topic:
     name: str
     id: bytes
-    partitions: list[Partition] = field(default_factory=list)
+    partitions: list[PartitionRegistration] = field(default_factory=list)
 
 
 @dataclass(slots=True)
 class Delta:
-    """What a batch of records changed; each thing with what it was before, None if it is new.
+    """What a batch of records changed.  Each item comes with its previous value, or None if it is new.
 
     partitions  (topic id, partition) -> before; not those of deleted topics
     deleted     topic id -> the topic as it was
     brokers     id -> before
-    configs     (resource type, name) of the resources with other settings
+    configs     (resource type, name) of the resources whose settings changed
     """
 
-    partitions: dict[tuple[bytes, int], Partition | None] = field(default_factory=dict)
+    partitions: dict[tuple[bytes, int], PartitionRegistration | None] = field(default_factory=dict)
     created: list[bytes] = field(default_factory=list)
     deleted: dict[bytes, Topic] = field(default_factory=dict)
     brokers: dict[int, Broker | None] = field(default_factory=dict)
@@ -208,19 +214,19 @@ class MetadataImage:
         topic_id = self.topic_ids.get(name)
         return None if topic_id is None else self.topics[topic_id]
 
-    def partition(self, topic_id: bytes, index: int) -> Partition | None:
+    def partition(self, topic_id: bytes, index: int) -> PartitionRegistration | None:
         topic = self.topics.get(topic_id)
         if topic is None or not 0 <= index < len(topic.partitions):
             return None
         return topic.partitions[index]
 
-    def partitions(self) -> Iterator[tuple[Topic, int, Partition]]:
+    def partitions(self) -> Iterator[tuple[Topic, int, PartitionRegistration]]:
         for topic in self.topics.values():
             for index, partition in enumerate(topic.partitions):
                 yield topic, index, partition
 
     def copy(self) -> "MetadataImage":
-        """An image that may change without this one changing."""
+        """Return a copy that can change without affecting this image."""
         return MetadataImage(
             offset=self.offset,
             epoch=self.epoch,
@@ -234,17 +240,17 @@ class MetadataImage:
         )
 
     def apply(self, records: Iterable[MetadataRecord], offset: int, epoch: int) -> Delta:
-        """Follow `records`, one decision, written at `offset` in Raft term `epoch`."""
+        """Apply the records of one decision, written at `offset` in Raft term `epoch`, and return what changed."""
         delta = Delta()
         for record in records:
             follow = APPLY.get(type(record))
-            if follow is not None:  # others of Kafka's records (quotas, credentials) are not acted on here
+            if follow is not None:  # Kafka's other records (quotas, credentials) are ignored
                 follow(self, record, offset, delta)
         self.offset, self.epoch = offset, epoch
         return delta
 
     def records(self) -> Iterator[MetadataRecord]:
-        """The shortest log that leads here: what a snapshot holds."""
+        """Yield the shortest log that produces this image.  A snapshot holds these records."""
         if self.cluster_id:
             yield ClusterIdRecord(cluster_id=self.cluster_id)
         for feature, level in self.features.items():
@@ -263,7 +269,7 @@ class MetadataImage:
 
 
 def registration_record(broker: Broker) -> RegisterBrokerRecord:
-    """The record that registers `broker` as it is now."""
+    """Return the record that registers `broker` as it is now."""
     return RegisterBrokerRecord(
         broker_id=broker.id,
         incarnation_id=broker.incarnation_id,
@@ -292,8 +298,8 @@ def registration_record(broker: Broker) -> RegisterBrokerRecord:
     )
 
 
-def partition_record(topic_id: bytes, index: int, partition: Partition) -> PartitionRecord:
-    """The record that creates `partition` as it is now."""
+def partition_record(topic_id: bytes, index: int, partition: PartitionRegistration) -> PartitionRecord:
+    """Return the record that creates `partition` as it is now."""
     return PartitionRecord(
         partition_id=index,
         topic_id=topic_id,
@@ -389,7 +395,7 @@ def create_partition(image: MetadataImage, record: PartitionRecord, offset: int,
     partitions = image.topics[record.topic_id].partitions
     assert record.partition_id == len(partitions), "partitions are created in their order"
     partitions.append(
-        Partition(
+        PartitionRegistration(
             replicas=tuple(record.replicas),
             directories=tuple(record.directories) or (UNASSIGNED_DIRECTORY,) * len(record.replicas),
             isr=tuple(record.isr),
@@ -414,7 +420,7 @@ def change_partition(image: MetadataImage, record: PartitionChangeRecord, offset
 
 
 def clear_elr(image: MetadataImage, record: ClearElrRecord, offset: int, delta: Delta) -> None:
-    """Another min.insync.replicas: who is eligible was decided by the old one.  An empty name: every topic."""
+    """Clear a topic's ELRs, which were chosen under an old min.insync.replicas.  An empty name means all topics."""
     names = [record.topic_name] if record.topic_name else list(image.topic_ids)
     for name in names:
         topic_id = image.topic_ids[name]

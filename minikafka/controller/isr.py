@@ -1,8 +1,8 @@
 """AlterPartition: a leader proposes an in-sync set, the controller decides.
 
-A leader must not shrink its ISR by itself: it would acknowledge what the others lack while the controller still takes
-one of them for in sync and makes it leader.  So it asks, and until it is answered it waits for the larger of the two
-sets.
+A leader must not shrink its ISR by itself.  It would acknowledge records that a removed replica lacks, and the
+controller could still elect that replica.  So the leader asks, and waits for the larger of the two sets until it has
+the answer.
 
     the proposal says           the image says                                answer
     a later epoch               an earlier one                                NOT_CONTROLLER: we are the old controller
@@ -10,16 +10,16 @@ sets.
     I lead                      another leads                                 INVALID_REQUEST
     partition epoch             a later one                                   INVALID_UPDATE_VERSION: based on an old ISR
     new ISR                     not replicas, or without the leader           INVALID_REQUEST
-    member with its epoch       fenced, stopping, or registered anew since    INELIGIBLE_REPLICA
+    member with its epoch       fenced, stopping, or registered again since   INELIGIBLE_REPLICA
 
-The member's epoch (KIP-903) closes a gap: a follower that was caught up, died, lost its tail with the power and came
-back is no longer the one the leader has seen.
+The member's broker epoch (KIP-903) closes a gap.  A follower may catch up, lose the tail of its log in a power failure,
+and come back.  Its new epoch shows that the leader's information about it is out of date.
 
 Source: KIP-497, KIP-841, KIP-903; Kafka `ReplicationControlManager.alterPartition`.
 """
 
 from minikafka.controller.brokers import check_broker_epoch
-from minikafka.controller.image import NO_LEADER_CHANGE, RECOVERED, RECOVERING, Partition
+from minikafka.controller.image import NO_LEADER_CHANGE, RECOVERED, RECOVERING, PartitionRegistration
 from minikafka.controller.partitions import change_partition
 from minikafka.controller.state import ControllerState, Decision, decided
 from minikafka.records.metadata import MetadataRecord
@@ -33,7 +33,7 @@ Outcome = AlterPartitionResponse.Topic.Partition
 
 
 def alter_partition(state: ControllerState, request: AlterPartitionRequest, now_ms: int) -> Decision:
-    """Proposals of one leader, each answered for itself."""
+    """Decide on the proposals of one leader.  Each partition gets its own result."""
     try:
         check_broker_epoch(state, request.broker_id, request.broker_epoch)
     except KafkaError as error:
@@ -47,7 +47,7 @@ def alter_partition(state: ControllerState, request: AlterPartitionRequest, now_
             key = (topic.topic_id, proposal.partition_index)
             try:
                 if key in seen:
-                    raise KafkaError(ErrorCode.INVALID_REQUEST, "A partition stands twice in the request.")
+                    raise KafkaError(ErrorCode.INVALID_REQUEST, "A partition occurs twice in the request.")
                 seen.add(key)
                 outcomes.append(alter_one(state, request.broker_id, topic.topic_id, proposal, records))
             except KafkaError as error:
@@ -63,7 +63,7 @@ def alter_one(
     proposal: Proposal,
     records: list[MetadataRecord],
 ) -> Outcome:
-    """Adds the change, if it is one, to `records`; says how the partition stands after it.  Raises KafkaError."""
+    """Add the proposed change, if any, to `records`, and return the partition's new state.  Raises KafkaError."""
     topic = state.image.topics.get(topic_id)
     if topic is None:
         raise KafkaError(ErrorCode.UNKNOWN_TOPIC_ID)
@@ -97,7 +97,7 @@ def alter_one(
 
 
 def proposed_members(proposal: Proposal) -> dict[int, int]:
-    """Broker -> the epoch with which the leader has seen it fetch."""
+    """Return the proposed ISR: each broker id, with the broker epoch that the leader saw in its fetches."""
     if proposal.new_isr:
         return dict.fromkeys(proposal.new_isr, ANY_EPOCH)
     return {member.broker_id: member.broker_epoch for member in proposal.new_isr_with_epochs}
@@ -106,11 +106,11 @@ def proposed_members(proposal: Proposal) -> dict[int, int]:
 def check_proposal(
     state: ControllerState,
     broker_id: int,
-    partition: Partition,
+    partition: PartitionRegistration,
     proposal: Proposal,
     members: dict[int, int],
 ) -> None:
-    """Raises KafkaError in the order of the table above."""
+    """Raise KafkaError for a bad proposal.  The checks follow the table at the top of this module."""
     if proposal.leader_epoch > partition.leader_epoch or proposal.partition_epoch > partition.partition_epoch:
         raise KafkaError(ErrorCode.NOT_CONTROLLER)
     if proposal.leader_epoch < partition.leader_epoch:
@@ -119,11 +119,13 @@ def check_proposal(
         raise KafkaError(ErrorCode.INVALID_REQUEST)
     if proposal.partition_epoch < partition.partition_epoch:
         raise KafkaError(ErrorCode.INVALID_UPDATE_VERSION)
+    # The new ISR must consist of distinct replicas and include the leader.
     named = len(proposal.new_isr or proposal.new_isr_with_epochs)
     if named != len(members) or not members.keys() <= set(partition.replicas) or broker_id not in members:
         raise KafkaError(ErrorCode.INVALID_REQUEST)
     if proposal.leader_recovery_state not in (RECOVERED, RECOVERING):
         raise KafkaError(ErrorCode.INVALID_REQUEST)
+    # A recovering leader must be alone in its ISR, and a recovered one cannot go back to recovering.
     if proposal.leader_recovery_state == RECOVERING and (
         len(members) > 1 or partition.leader_recovery_state == RECOVERED
     ):

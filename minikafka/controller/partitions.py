@@ -1,7 +1,7 @@
-"""Changes of partitions under the rules of their topics: who leaves, who comes, who takes over.  State in, records out.
+"""Changes of partitions under the rules of their topics, as brokers leave and return.  State in, records out.
 
-elections.py knows one partition and no topic.  Here stands what it must be told: the topic's `min.insync.replicas`,
-whether it may be elected uncleanly, who is about to leave; and which partitions an event touches.
+elections.py knows one partition and no topic.  This module gives it the topic's `min.insync.replicas`, whether unclean
+elections are allowed, and which broker is about to leave.  It also finds the partitions that an event affects:
 
     broker fenced, stopping, a directory lost     every partition with it in the ISR          `leave`
     broker back                                   every partition without a leader            `elect_leaderless`
@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterable
 from typing import Any, NamedTuple
 
 from minikafka.controller.elections import Election, can_lead, change
-from minikafka.controller.image import NO_LEADER, Partition, ResourceType, Topic
+from minikafka.controller.image import NO_LEADER, PartitionRegistration, ResourceType, Topic
 from minikafka.controller.state import ControllerState
 from minikafka.records.metadata import PartitionChangeRecord
 from minikafka.settings.effective import broker_layers, holding
@@ -25,7 +25,7 @@ REBALANCED_AT_ONCE_MAX = 1_000  # elections in one decision, as in Kafka
 
 
 def setting(state: ControllerState, topic_name: str, name: str, in_the_file: str) -> Any:
-    """A setting of a topic as this controller sees it, with its type.  `in_the_file`: what its own file says."""
+    """Return a topic's parsed setting as this controller sees it.  `in_the_file` is the value in this node's file."""
     option = TOPIC_OPTIONS.options[name]
     own = state.image.configs.get((ResourceType.TOPIC, topic_name), {})
     layers = broker_layers(state.image, state.settings.node_id, {name: in_the_file})
@@ -65,18 +65,20 @@ def change_partition(
     leader_recovery_state: int | None = None,
     rules: Rules | None = None,
 ) -> PartitionChangeRecord | None:
-    """The change of one partition, as `elections.change`.
+    """Return the record of `elections.change` for one partition, under the rules of its topic.
 
-    leaving, coming  a broker that may not lead although the image says it may, and the other way round: the same
-                     decision is about to say so
-    election         None: online, or unclean where the topic allows it
-    rules            of the topic, by who changes many of its partitions
+    leaving   a broker that may not lead, because this decision is about to make it inactive
+    coming    a broker that may lead, because this decision is about to make it active
+    election  None: online, or unclean where the topic allows it
+    rules     the topic's rules; a caller that changes many partitions looks them up once
     """
     partition = topic.partitions[index]
+    # Take the defaults from the topic's settings.
     if rules is None:
         rules = rules_of(state, topic)
     if election is None:
         election = Election.UNCLEAN if rules.unclean_allowed else Election.ONLINE
+    # The image does not show this decision yet, so correct it for `coming` and `leaving`.
     in_image = can_lead(state.image, partition, coming)
 
     def may_lead(replica: int) -> bool:
@@ -96,14 +98,14 @@ def change_partition(
 
 
 def leave(
-    state: ControllerState, broker_id: int, where: Callable[[Partition], bool] = lambda partition: True
+    state: ControllerState, broker_id: int, where: Callable[[PartitionRegistration], bool] = lambda partition: True
 ) -> list[PartitionChangeRecord]:
-    """`broker_id` leaves every ISR and leads nothing any more; only of the partitions `where` says."""
+    """Return the records that remove a broker from the ISR and leadership of each partition that `where` selects."""
     return _without(state, broker_id, lambda partition: broker_id in partition.isr and where(partition))
 
 
 def forget_unclean(state: ControllerState, broker_id: int) -> list[PartitionChangeRecord]:
-    """`broker_id` may have lost what it held: it leaves every ISR and every ELR."""
+    """Return the records that remove a broker from every ISR and ELR, because it may have lost records."""
     return _without(
         state,
         broker_id,
@@ -115,7 +117,7 @@ def forget_unclean(state: ControllerState, broker_id: int) -> list[PartitionChan
 def _without(
     state: ControllerState,
     broker_id: int,
-    where: Callable[[Partition], bool],
+    where: Callable[[PartitionRegistration], bool],
     unclean_stopped: Iterable[int] = (),
 ) -> list[PartitionChangeRecord]:
     changes = []
@@ -140,7 +142,7 @@ def _without(
 
 
 def elect_leaderless(state: ControllerState, coming: int | None = None) -> list[PartitionChangeRecord]:
-    """Leaders for partitions that have none, now that `coming` is back."""
+    """Return the records that elect leaders for partitions without one.  The broker `coming` counts as active."""
     changes = (
         change_partition(state, topic, index, coming=coming)
         for topic, index, partition in state.image.partitions()
@@ -150,7 +152,7 @@ def elect_leaderless(state: ControllerState, coming: int | None = None) -> list[
 
 
 def rebalance(state: ControllerState) -> list[PartitionChangeRecord]:
-    """Preferred replicas that could lead and do not get their place, a bounded number at a time."""
+    """Return the records that give leadership back to preferred replicas, at most REBALANCED_AT_ONCE_MAX."""
     changes = []
     for topic, index, partition in state.image.partitions():
         if partition.leader == partition.preferred_leader or partition.preferred_leader not in partition.isr:

@@ -1,21 +1,21 @@
 """Which brokers hold the replicas of new partitions.
 
-    brokers in turns of their racks     a0 b1 c2 a3 b4 c5          (racks a, b, c)
+    brokers, with racks alternating     a0 b1 c2 a3 b4 c5          (racks a, b, c)
     partition 0                         a0 b1 c2                   leader first, followers on other racks
     partition 1                            b1 c2 a3                the start moves on by one
     ...
     partition 6                         a0 c2 b4                   a round later the followers are other ones
 
-The first replica is the preferred leader, so a start that rotates spreads leadership evenly; followers that shift
-with each round spread what a dead broker leaves behind over all others instead of over its neighbour.  A rack is used
-twice only when each has been used once.  The start is random, so that many topics of one partition do not all live on
-the first broker.
+The first replica is the preferred leader, so rotating the start spreads leadership evenly.  The followers shift with
+each round, so a dead broker's load moves to all other brokers instead of only its neighbour.  A rack is used twice only
+when each has been used once.  The start is random, so that topics with one partition do not all live on the first
+broker.
 
-Brokers that are fenced hold replicas only when the others are too few: a replica of theirs is not in the ISR until
-they are back.
+Fenced brokers get replicas only if there are too few others.  Such a replica is not in the ISR until its broker is
+back.
 
-Kafka: `StripedReplicaPlacer`, which shuffles where this shifts; the shifting is that of Kafka before KRaft
-(`AdminUtils`), easier to predict and to read.
+Kafka: `StripedReplicaPlacer`, which shuffles instead of shifting.  Kafka shifted before KRaft (`AdminUtils`), and that
+is easier to predict and to read.
 """
 
 from collections import Counter, defaultdict
@@ -27,13 +27,13 @@ from minikafka.controller.image import Broker
 
 
 class CannotPlace(Exception):
-    """There are not enough brokers: `str()` says so in Kafka's words."""
+    """There are not enough brokers.  The message is Kafka's."""
 
 
 def place(
     brokers: Iterable[Broker], first: int, count: int, replication_factor: int, random: Random
 ) -> list[list[int]]:
-    """Replicas, preferred leader first, of `count` partitions from number `first` on.
+    """Return the replicas, preferred leader first, of `count` partitions from number `first` on.
 
     Raises CannotPlace.
     """
@@ -60,7 +60,7 @@ def place(
 
 
 def in_turns_of_racks(brokers: Iterable[Broker]) -> list[Broker]:
-    """One broker of each rack, then the next one of each, by id; no rack is a rack of its own."""
+    """Return the first broker of each rack by id, then the second, and so on.  Brokers without a rack form one rack."""
     by_rack: dict[str, list[Broker]] = defaultdict(list)
     for broker in sorted(brokers, key=lambda broker: broker.id):
         by_rack[broker.rack or ""].append(broker)
@@ -69,7 +69,7 @@ def in_turns_of_racks(brokers: Iterable[Broker]) -> list[Broker]:
 
 
 def _spread(replicas: list[Broker], candidates: list[Broker], wanted: int) -> list[Broker]:
-    """`replicas` and as many more as are wanted and there, the least used rack first, then as they stand."""
+    """Fill `replicas` up to `wanted` from `candidates`.  Prefer the least used rack, then the earlier candidate."""
     if all(broker.rack is None for broker in candidates):
         return [*replicas, *candidates[: max(0, wanted - len(replicas))]]
     chosen, left = list(replicas), list(candidates)

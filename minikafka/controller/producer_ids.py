@@ -1,7 +1,7 @@
-"""Producer ids, unique over the cluster and for ever: handed to brokers by the thousand, each block in the log before
-it is used.
+"""Producer ids, which are unique in the cluster and never reused.
 
-A broker that dies with half a block unused leaves a hole; there are 2^63 ids.
+Brokers get them in blocks of a thousand, and each block is committed to the log before it is used.  If a broker dies,
+the rest of its block is wasted.  That is harmless, because there are 2^63 ids.
 
 Source: KIP-730; Kafka `ProducerIdControlManager`.
 """

@@ -1,18 +1,18 @@
-"""The metadata quorum: the controllers' Raft log, the image it makes, and who of them decides.
+"""The metadata quorum: the controllers' Raft log, the image built from it, and the active controller.
 
     broker -> Envelope -> active controller: Controller.decide -> records -> Raft -> committed on a majority
                                                                                         |
-            answer  <--------------------------------------------------- applied: image, then who waits
+            answer  <--------------------------------------------------- applied to the image
     broker <- MetadataFetch (long poll) <- the same committed records, or a snapshot
 
-One decision is one entry of the log, all or nothing.  The active controller is the leader of the log once it has applied
-everything before its reign; its mind (`Controller`) works on a copy of the image that runs ahead of what is committed, and
-is thrown away when leadership is lost: whatever was not committed never was.
+One decision is one entry of the log, so it is atomic.  The Raft leader becomes the active controller once it has
+applied all entries of earlier terms.  Its `Controller` works on a copy of the image that runs ahead of the committed
+one.  That copy is discarded when leadership is lost, together with its uncommitted decisions.
 
-An answer that needed no record may still rest on one that is not committed yet, so it waits for those before it.
+An answer without a record may still depend on an uncommitted record, so it waits for all earlier entries.
 
-ZooKeeper did all this for Kafka until 2025: a tree of small files behind a quorum of its own, watched by a controller that
-had to read it whole after each failover.  A log needs no reading whole: a new controller has it already (KIP-500).
+Until 2025 Kafka used ZooKeeper for this: a tree of small files with a quorum of its own.  A new controller had to read
+the whole tree after each failover.  With a replicated log, a new controller already has the state (KIP-500).
 
 Source: KIP-500, KIP-595, KIP-630, KIP-631; Kafka `QuorumController`.  Next: raft/README.md.
 """
@@ -53,9 +53,9 @@ logger = logging.getLogger("minikafka.controller")
 
 TICK_S = 0.05
 STOOD_STILL_MS = 200
-"""A tick that is so late: the process was stopped, or the loop held, and what came meanwhile is not read yet."""
+"""A tick this late means that the process was paused or the loop was blocked, so heartbeats may be unread."""
 ELECTION_TICKS = 10
-"""controller.quorum.election.timeout.ms in ticks of Raft, which draws from one to two of it."""
+"""controller.quorum.election.timeout.ms in Raft ticks.  Raft picks a random timeout of one to two times this."""
 SNAPSHOT_ENTRIES = 10_000
 METADATA_GROUP = 0
 HAND_OVER_S = 1.0
@@ -65,7 +65,7 @@ Respond = Callable[[Any], None]
 
 @dataclass(frozen=True)
 class Written:
-    """A committed entry as brokers are given it."""
+    """A committed entry, in the form in which brokers fetch it."""
 
     offset: int
     epoch: int
@@ -73,10 +73,10 @@ class Written:
 
 
 class Quorum:
-    """One voter of the metadata quorum, on the running loop: Raft's state machine, and the way to the mind.
+    """One voter of the metadata quorum, on the running loop.  It is Raft's state machine, and it receives the requests.
 
-    image     what is committed, and applied here
-    mind      while this controller is the active one
+    image     the committed records that this node has applied
+    mind      the `Controller` that decides while this node is the active controller; otherwise None
     """
 
     def __init__(
@@ -91,10 +91,11 @@ class Quorum:
         background: Background,
         on_failed: Callable[[BaseException], None],
     ) -> None:
-        """
-        voters     id -> where to dial it
-        folder     of the log, ours alone
-        on_failed  the disk failed: this node must not go on
+        """Open the metadata log.
+
+        voters     id -> address
+        folder     the folder of the log, which nothing else may use
+        on_failed  called when the disk has failed and this node must stop
 
         Raises CorruptJournal, Unreadable, OSError when what is on disk cannot be trusted.
         """
@@ -105,25 +106,28 @@ class Quorum:
         self.background = background
         self.loop = asyncio.get_running_loop()
         self.controller_settings = controller_settings(settings)
-        self.failed = False  # the disk under its log
+        self.failed = False  # whether the disk of the log has failed
         self._on_failed = on_failed
+        # What this node knows from Raft.
         self.image = MetadataImage()
         self.mind: Controller | None = None
         self.leader: int | None = None
         self.term = 0
         self.recent: deque[Written] = deque()
-        """Committed entries that brokers can still be given one by one."""
+        """The committed entries that brokers can still fetch one by one."""
         self.recent_bytes = 0
         self.begins_after = -1
-        """The offset before the first of them: a broker that is behind it gets a snapshot."""
+        """The offset before the first entry in `recent`.  A broker that is behind it gets a snapshot."""
+        # What this node needs as the active controller.
         self._overheard: dict[int, Overheard] = {}
-        """Each broker's last heartbeat: they send it to every controller, as any may be the active one next."""
+        """Each broker's last heartbeat.  Every controller gets heartbeats, because any may become the active one."""
         self._ticked_ms = 0
         self._answers: dict[int, list[tuple[Decision, Respond]]] = {}  # by the offset that must be committed
         self._last_proposed = -1
         self._fetching: dict[MetadataFetch, None] = {}
         self.elections = 0
         self._resigned = asyncio.Event()
+        # The Raft log on disk, and the connections to the other voters.
         self.host = Host(
             me,
             disk,
@@ -145,7 +149,7 @@ class Quorum:
         self.background.every(lambda: TICK_S, self._tick, "controller")
 
     async def stop(self) -> None:
-        """Hand leadership over, if we have it and there is somebody to take it; then leave."""
+        """Hand leadership to another voter if this node leads, and then leave the quorum."""
         successor = next((voter for voter in sorted(self.voters) if voter != self.me), None)
         if self.mind is not None and successor is not None:
             try:
@@ -154,18 +158,18 @@ class Quorum:
                     self._resigned.clear()
                     await self._resigned.wait()
             except (Refused, OutcomeUnknown, TimeoutError):
-                logger.info("Nobody takes over from this controller: the others will elect")
+                logger.info("No controller took over from this one: the others will elect a leader")
         self._resign()
         self.host.close()
 
     def _failed(self, error: BaseException) -> None:
-        """It can promise nothing any more: others are to be asked from now on."""
+        """Resign after a disk failure, so that brokers ask the other controllers."""
         self.failed = True
         self._resign()
         self._on_failed(error)
 
     def is_active(self) -> bool:
-        """Whether this controller decides."""
+        """Return whether this node is the active controller."""
         return self.mind is not None
 
     def now_ms(self) -> int:
@@ -174,10 +178,10 @@ class Quorum:
     # -- Raft's state machine -----------------------------------------------------------------------------------------
 
     def apply(self, index: int, data: bytes) -> None:
-        """A committed entry: into the image, to the brokers that wait, to those who asked for it."""
+        """Apply a committed entry to the image, and answer the requests and fetches that wait for it."""
         epoch = int.from_bytes(data[:EPOCH_BYTES], "big")
         records, waiting = data[EPOCH_BYTES:], self._answers.pop(index, [])
-        own = waiting[0][0].records if waiting else ()  # a decision of ours need not be read again
+        own = waiting[0][0].records if waiting else ()  # our own decision need not be decoded again
         self.image.apply(own or decode_records(records), index, epoch)
         self.recent.append(Written(index, epoch, records))
         self.recent_bytes += len(records)
@@ -191,7 +195,7 @@ class Quorum:
             fetch.attempt()
 
     def snapshot(self) -> Coroutine[Any, Any, bytes]:
-        """The image as the shortest log that leads to it."""
+        """Return a coroutine that encodes the current image as the shortest log that produces it."""
         return self._encoded_snapshot(self.image.copy())
 
     async def _encoded_snapshot(self, image: MetadataImage) -> bytes:
@@ -199,7 +203,7 @@ class Quorum:
         return head + await encoded(image)
 
     def restore(self, snapshot: bytes) -> None:
-        """Begin from a snapshot, our own at start, or the leader's when we had fallen behind its log."""
+        """Replace the image with a snapshot: our own at the start, or the leader's if we fell behind its log."""
         offset = int.from_bytes(snapshot[:8], "big", signed=True)
         epoch = int.from_bytes(snapshot[8 : 8 + EPOCH_BYTES], "big")
         self.image = MetadataImage()
@@ -209,7 +213,7 @@ class Quorum:
         self.begins_after = offset
 
     def leadership(self, term: int, leader: int | None) -> None:
-        """Another term, or another leader of it.  When it is this node, everything before its reign is applied."""
+        """Handle a new term or leader.  If this node leads, all entries of earlier terms have been applied."""
         self.term, self.leader = term, leader
         self._resign()
         if leader != self.me:
@@ -233,10 +237,10 @@ class Quorum:
         for fetch in list(self._fetching):
             fetch.refuse()
 
-    # -- what is asked of the active controller -------------------------------------------------------------------------
+    # -- requests to the active controller ------------------------------------------------------------------------------
 
     def request(self, request: Any, respond: Respond) -> None:
-        """Decide; `respond(response)` when it is committed, `respond(None)` when another controller must be asked."""
+        """Decide on a request.  `respond` gets the answer after the commit, or None if another node must be asked."""
         if isinstance(request, BrokerHeartbeatRequest):
             self._overhear(request)
         if self.mind is None:
@@ -255,7 +259,7 @@ class Quorum:
             self._overheard[broker.id] = Overheard(broker.epoch, self.now_ms())
 
     def _carry_out(self, decision: Decision, respond: Respond = lambda _: None) -> None:
-        """Propose what it wrote, and answer when that is committed."""
+        """Propose the decision's records, and answer when they are committed."""
         if decision.records:
             data = self.term.to_bytes(EPOCH_BYTES, "big") + encode_records(decision.records)
             try:
@@ -284,7 +288,7 @@ class Quorum:
 
 
 async def encoded(image: MetadataImage) -> bytes:
-    """A snapshot of an image that nobody changes, written in turns."""
+    """Encode a snapshot in slices.  The image must not change until this returns."""
     turns, entries = Turns(), []
     for record in image.records():
         entries.append(encode_entry(record))
@@ -293,7 +297,7 @@ async def encoded(image: MetadataImage) -> bytes:
 
 
 def controller_settings(settings: Any) -> ControllerSettings:
-    """What a controller needs of server.properties."""
+    """Return the settings from server.properties that a controller needs."""
     return ControllerSettings(
         node_id=settings.node_id,
         broker_session_timeout_ms=settings.broker_session_timeout_ms,
@@ -325,7 +329,7 @@ class MetadataFetch:
         self._preparing = False
 
     def attempt(self, last: bool = False) -> None:
-        """Answer if there is something to give, or if it is the last chance."""
+        """Answer if there are new records, or if the wait is over (`last`)."""
         quorum, request = self.quorum, self.request
         if self._preparing:
             return
@@ -352,7 +356,7 @@ class MetadataFetch:
             snapshot_offset=image.offset,
             snapshot_epoch=image.epoch,
         )
-        if self in self.quorum._fetching:  # else it was told to ask elsewhere
+        if self in self.quorum._fetching:  # otherwise the fetch was refused during the encoding
             self._end(response)
 
     def _give(self, response: MetadataFetchResponse) -> None:
@@ -368,7 +372,7 @@ class MetadataFetch:
                     return
 
     def refuse(self) -> None:
-        """Another controller is to be asked."""
+        """Tell the broker to ask another controller."""
         self._end(None)
 
     def _end(self, response: MetadataFetchResponse | None) -> None:

@@ -1,12 +1,12 @@
-"""When each broker was last heard, and how much of the metadata log it has applied.  In memory: no record, no log.
+"""When each broker was last heard, and how much of the metadata log it has applied.  This is kept only in memory.
 
-A heartbeat is the only sign of life; a closed connection is none, as brokers reconnect.  A broker silent for the
-session timeout is fenced: its leaderships move.
+Only heartbeats show whether a broker is alive.  A closed connection means nothing, because brokers reconnect.  A broker
+that is silent for the session timeout is fenced, and its leaderships move.
 
-Brokers send their heartbeats to every controller.  One that becomes the active one so knows when each was heard last, and
-the sessions go on where they were: a broker that died with the old controller is fenced as soon as any other.  (In Kafka
-only the active one hears them, and the next gives everybody a fresh session: the dead cost one timeout more.)  Whom a
-standby has not heard, as it has just started, or hears badly, is given time to be heard now.
+Brokers send their heartbeats to every controller, so a new active controller can continue their sessions.  A broker
+that died with the old controller is therefore fenced as quickly as any other.  (In Kafka only the active controller
+gets heartbeats, and the next one gives every broker a fresh session, which costs one more timeout.)  A standby may have
+missed heartbeats because it has just started or has a bad link, so every broker gets some time to be heard.
 
     broker 1   ♥    ♥    ♥ dies with the controller
                          |<───────── session ─────────>| fenced       also when another controller took over in between
@@ -21,12 +21,16 @@ from typing import NamedTuple
 from minikafka.controller.image import Broker
 
 LEFT_AT_LEAST = 0.4
-"""Of a session, under a new controller: two heartbeats."""
+"""The part of a session that every broker has left under a new controller: enough for two heartbeats."""
 
 
 @dataclass(slots=True)
 class Session:
-    """heard_ms: the last heartbeat or registration.  leaving_at: the offset at which its controlled shutdown was decided."""
+    """One broker's session.
+
+    heard_ms    the time of its last heartbeat or registration
+    leaving_at  the offset at which its controlled shutdown was decided
+    """
 
     broker_epoch: int
     heard_ms: int
@@ -47,8 +51,11 @@ class Sessions:
         self.by_broker: dict[int, Session] = {}
 
     def start(self, brokers: Iterable[Broker], offset: int, now_ms: int, overheard: Mapping[int, Overheard]) -> None:
-        """The controller became active: everyone who is not fenced has a session since it was last heard, with some time
-        left in any case, or a fresh one."""
+        """Give every unfenced broker a session when this controller becomes active.
+
+        A session continues from the last overheard heartbeat, or starts now if there was none.  LEFT_AT_LEAST sets the
+        minimum time that remains.
+        """
         self.by_broker = {}
         latest_ms = now_ms - self.timeout_ms + int(self.timeout_ms * LEFT_AT_LEAST)
         for broker in brokers:
@@ -60,7 +67,7 @@ class Sessions:
                 self.by_broker[broker.id] = Session(broker.epoch, heard_ms, leaving_at=leaving_at)
 
     def excuse(self, stood_still_ms: int, now_ms: int) -> None:
-        """This controller did not run for so long, and cannot tell who was silent meanwhile."""
+        """Extend all sessions by the time for which this controller was paused and could not hear heartbeats."""
         for session in self.by_broker.values():
             session.heard_ms = min(session.heard_ms + stood_still_ms, now_ms)
 
@@ -73,7 +80,7 @@ class Sessions:
         return session
 
     def leaving(self, broker: Broker, offset: int) -> None:
-        """Its controlled shutdown stands at `offset` of the metadata log."""
+        """Note that the broker's controlled shutdown was recorded at `offset` of the metadata log."""
         session = self.by_broker.get(broker.id)
         if session is not None and session.leaving_at is None:
             session.leaving_at = offset
@@ -82,18 +89,18 @@ class Sessions:
         self.by_broker.pop(broker_id, None)
 
     def alive(self, broker: Broker, now_ms: int) -> bool:
-        """Whether this registration of the broker was heard within the session timeout."""
+        """Return whether this registration of the broker was heard within the session timeout."""
         session = self.by_broker.get(broker.id)
         return (
             session is not None and session.broker_epoch == broker.epoch and now_ms - session.heard_ms < self.timeout_ms
         )
 
     def silent(self, brokers: Iterable[Broker], now_ms: int) -> Iterator[Broker]:
-        """Brokers that are not fenced and should be."""
+        """Yield the unfenced brokers whose sessions have expired."""
         return (broker for broker in brokers if not broker.fenced and not self.alive(broker, now_ms))
 
     def next_deadline_ms(self, brokers: Iterable[Broker]) -> int | None:
-        """When the next broker will be silent for too long."""
+        """Return the time when the next session expires, or None if there is no session."""
         heard = [
             self.by_broker[broker.id].heard_ms
             for broker in brokers
@@ -102,7 +109,7 @@ class Sessions:
         return min(heard) + self.timeout_ms if heard else None
 
     def applied_by_all(self, brokers: Iterable[Broker]) -> int | None:
-        """The offset up to which every active broker has applied the log; None when there is none."""
+        """Return the offset up to which every active broker has applied the log, or None if no broker is active."""
         offsets = [
             session.metadata_offset if (session := self.by_broker.get(broker.id)) else -1
             for broker in brokers

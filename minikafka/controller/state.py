@@ -1,9 +1,9 @@
-"""What the chapters of the controller share: the state they decide on, the settings, the shape of a decision.
+"""What the controller's request handlers share: the state they decide on, the settings, the shape of a decision.
 
-    request, now_ms ──chapter(state, ...)──> Decision(records, answer)
+    request, now_ms ──handler(state, ...)──> Decision(records, answer)
 
-A chapter reads the state and changes nothing but what is nobody else's business (when a broker was last heard).  The
-records it returns change the image once they are in the log; until then nothing has happened.
+A handler reads the state and changes only the sessions, which are not replicated.  The records that it returns change
+the image once they are in the log; until then nothing has happened.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -19,16 +19,16 @@ from minikafka.settings.topic_options import TOPIC_OPTIONS
 
 
 class Options(Protocol):
-    """A table of settings that requests may change, e.g. `topic_options.TOPIC_OPTIONS`."""
+    """A table of settings that requests may change, e.g. TOPIC_OPTIONS in settings/topic_options.py."""
 
     def validate(self, values: Mapping[str, str]) -> None:
-        """Raises KafkaError (INVALID_CONFIG) for an unknown name, a bad value, or values that contradict each other."""
+        """Raise INVALID_CONFIG for an unknown name, a bad value, or values that contradict each other."""
 
     def is_list(self, name: str) -> bool:
-        """Whether values can be appended to it."""
+        """Return whether the setting is a list, to which values can be appended."""
 
     def default(self, name: str) -> str | None:
-        """What holds when nobody sets it."""
+        """Return the default value of the setting."""
 
 
 OPTIONS: Mapping[ResourceType, Options] = {ResourceType.TOPIC: TOPIC_OPTIONS, ResourceType.GROUP: GROUP_OPTIONS}
@@ -36,7 +36,7 @@ OPTIONS: Mapping[ResourceType, Options] = {ResourceType.TOPIC: TOPIC_OPTIONS, Re
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ControllerSettings:
-    """Settings of the node that decide what a controller decides; Kafka's names with `_` for `.`.
+    """The node's settings that affect the controller's decisions, under Kafka's names with `_` for `.`.
 
     broker_values  what this node's file says, by Kafka's names: the defaults that topics inherit
     options        the tables for Config requests; a resource type without one takes any name and value
@@ -58,7 +58,7 @@ class ControllerSettings:
 
 @dataclass(slots=True)
 class ControllerState:
-    """The working image, ahead of the committed one by what is on its way, and what is in no image."""
+    """The working image, which includes uncommitted records, and the state that is not part of any image."""
 
     image: MetadataImage
     settings: ControllerSettings
@@ -68,12 +68,12 @@ class ControllerState:
 
 @dataclass(frozen=True, slots=True)
 class Decision:
-    """Records to write as one entry, and the answer once they are committed at `offset`; at once if there are none."""
+    """Records to write as one entry, and a function that builds the answer from the offset of the committed entry."""
 
     records: Sequence[MetadataRecord]
     answer: Callable[[int], Any]
 
 
 def decided(records: Sequence[MetadataRecord], response: Any) -> Decision:
-    """A decision whose answer does not depend on where the records stand."""
+    """Return a decision whose answer does not depend on the offset of its records."""
     return Decision(records, lambda offset: response)

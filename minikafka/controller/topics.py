@@ -1,12 +1,19 @@
-"""Topics are created, grow, and are deleted: each answered for itself, in the order and the words of Kafka.
+"""Creating, growing and deleting topics.  Each topic gets its own result; the checks have Kafka's order and messages.
 
-    CreateTopics      name (17) → exists (36) → collision (17) → settings (40) → replicas, partitions, assignment (38, 37, 39)
-    CreatePartitions  unknown (3) → not more than now (37) → assignment (39) or placement (38)
-    DeleteTopics      by name (3) or by id (100)
+    CreateTopics      an illegal name                     INVALID_TOPIC_EXCEPTION
+                      the topic exists                    TOPIC_ALREADY_EXISTS
+                      the name collides with another      INVALID_TOPIC_EXCEPTION
+                      bad settings                        INVALID_CONFIG
+                      bad counts                          INVALID_REPLICATION_FACTOR, INVALID_PARTITIONS
+                      a bad assignment                    INVALID_REPLICA_ASSIGNMENT
+    CreatePartitions  an unknown topic                    UNKNOWN_TOPIC_OR_PARTITION
+                      no more partitions than now         INVALID_PARTITIONS
+                      a bad assignment, too few brokers   INVALID_REPLICA_ASSIGNMENT, INVALID_REPLICATION_FACTOR
+    DeleteTopics      an unknown name, an unknown id      UNKNOWN_TOPIC_OR_PARTITION, UNKNOWN_TOPIC_ID
 
-All of a request is one entry of the log, so a topic comes with all its partitions and settings or not at all.
-`validate_only` goes the whole way and writes nothing.  A deleted topic's name may be taken again at once; its id may
-not, and brokers keep folders by id.
+A whole request is one entry of the log, so a topic is created with all its partitions and settings or not at all.
+`validate_only` runs every check and writes nothing.  A deleted topic's name may be reused at once.  Its id is never
+reused, so brokers can tell the folders of the two topics apart.
 
 Kafka: `ReplicationControlManager`, `ControllerApis`.
 """
@@ -16,7 +23,7 @@ from random import Random
 
 from minikafka.controller.assignments import assigned, placed
 from minikafka.controller.configs import Change, Operation, checked_changes
-from minikafka.controller.image import MetadataImage, Partition, ResourceType, partition_record
+from minikafka.controller.image import MetadataImage, PartitionRegistration, ResourceType, partition_record
 from minikafka.controller.state import ControllerSettings, ControllerState, Decision, decided
 from minikafka.records.metadata import ConfigRecord, MetadataRecord, RemoveTopicRecord, TopicRecord
 from minikafka.settings.effective import broker_layers, holding
@@ -42,7 +49,7 @@ TopicResponse = CreateTopicsResponse.Topic
 
 
 def check_collision(image: MetadataImage, name: str) -> None:
-    """Metrics write `_` for `.`, so a.b and a_b would be one there.  Raises KafkaError (17)."""
+    """Raise INVALID_TOPIC_EXCEPTION if the name collides in metrics, which write both a.b and a_b as a_b."""
     if "." not in name and "_" not in name:
         return
     unified = name.replace(".", "_")
@@ -54,7 +61,7 @@ def check_collision(image: MetadataImage, name: str) -> None:
 
 
 def new_topic_id(random: Random) -> bytes:
-    """A random id whose text does not begin with a dash: tools would take it for an option."""
+    """Return a random id whose text does not begin with a dash, which tools would mistake for an option."""
     while uuid_text(topic_id := random.randbytes(16)).startswith("-") or topic_id[:8] == bytes(8):
         pass
     return topic_id
@@ -92,7 +99,7 @@ def create_topics(state: ControllerState, request: CreateTopicsRequest, now_ms: 
 
 
 def too_many_partitions(request: CreateTopicsRequest) -> Decision:
-    """One entry of the log has its limits."""
+    """Refuse every topic of a request that has too many partitions for one log entry."""
     answers = [
         TopicResponse(
             name=topic.name,
@@ -106,7 +113,7 @@ def too_many_partitions(request: CreateTopicsRequest) -> Decision:
 
 
 def create_topic(state: ControllerState, topic: TopicRequest) -> tuple[TopicResponse, list[MetadataRecord]]:
-    """Raises KafkaError."""
+    """Return the answer and the records for one new topic.  Raises KafkaError."""
     if topic.name == METADATA_TOPIC:
         raise KafkaError(ErrorCode.INVALID_REQUEST, f"Creation of internal topic {METADATA_TOPIC} is prohibited.")
     check_name(topic.name)
@@ -138,8 +145,12 @@ def initial_settings(state: ControllerState, topic: TopicRequest) -> list[Config
     return checked_changes(state, ResourceType.TOPIC, topic.name, changes, new=True)
 
 
-def initial_partitions(state: ControllerState, topic: TopicRequest) -> list[Partition]:
-    """Raises KafkaError (37, 38, 39, 42)."""
+def initial_partitions(state: ControllerState, topic: TopicRequest) -> list[PartitionRegistration]:
+    """Return the partitions of a new topic.
+
+    Raises INVALID_PARTITIONS, INVALID_REPLICATION_FACTOR, INVALID_REPLICA_ASSIGNMENT, INVALID_REQUEST or
+    POLICY_VIOLATION.
+    """
     if topic.assignments:
         return assigned_partitions(state, topic)
     settings = state.settings
@@ -157,7 +168,7 @@ def initial_partitions(state: ControllerState, topic: TopicRequest) -> list[Part
     return placed(state, 0, count, replicas)
 
 
-def assigned_partitions(state: ControllerState, topic: TopicRequest) -> list[Partition]:
+def assigned_partitions(state: ControllerState, topic: TopicRequest) -> list[PartitionRegistration]:
     if topic.replication_factor != -1:
         raise KafkaError(
             ErrorCode.INVALID_REQUEST,
@@ -168,7 +179,7 @@ def assigned_partitions(state: ControllerState, topic: TopicRequest) -> list[Par
             ErrorCode.INVALID_REQUEST,
             "A manual partition assignment was specified, but numPartitions was not set to -1.",
         )
-    partitions: dict[int, Partition] = {}
+    partitions: dict[int, PartitionRegistration] = {}
     replication_factor = None
     for assignment in topic.assignments:
         index = assignment.partition_index
@@ -189,7 +200,7 @@ def assigned_partitions(state: ControllerState, topic: TopicRequest) -> list[Par
 def effective_settings(
     image: MetadataImage, settings: ControllerSettings, own: list[ConfigRecord]
 ) -> list[TopicResponse.Config]:
-    """Every setting of a topic with these of its own, and where each comes from."""
+    """Return every setting of a topic whose own settings are `own`, with the source of each value."""
     given = {record.name: record.value for record in own if record.value is not None}
     layers = broker_layers(image, settings.node_id, settings.broker_values)
     holds = {name: holding(option, given, layers) for name, option in sorted(TOPIC_OPTIONS.options.items())}
@@ -215,13 +226,16 @@ def create_partitions(state: ControllerState, request: CreatePartitionsRequest, 
         except KafkaError as error:
             code, message = error.code, str(error)
         if code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
-            message = None  # as Kafka has it, in this one answer
+            message = None  # Kafka sends no message in this one answer
         results.append(CreatePartitionsResponse.Topic(name=topic.name, error_code=code, error_message=message))
     return decided([] if request.validate_only else records, CreatePartitionsResponse(results=results))
 
 
 def grow_topic(state: ControllerState, topic: CreatePartitionsRequest.Topic) -> list[MetadataRecord]:
-    """Partitions are only ever added: keys would land elsewhere, offsets would vanish.  Raises KafkaError."""
+    """Return the records that add partitions to a topic.  Raises KafkaError.
+
+    Partitions are never removed, because their keys would move elsewhere and their offsets would vanish.
+    """
     existing = state.image.topic(topic.name)
     if existing is None:
         raise KafkaError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
@@ -254,7 +268,7 @@ def grow_topic(state: ControllerState, topic: CreatePartitionsRequest.Topic) -> 
 
 
 def delete_topics(state: ControllerState, request: DeleteTopicsRequest, now_ms: int) -> Decision:
-    """By name up to version 5, by name or id from 6 on.  A topic that is named both ways in one request stays."""
+    """Delete topics by name, or from version 6 on also by id.  A topic that one request names both ways is kept."""
     asked = [(topic.name, topic.topic_id) for topic in request.topics]
     asked += [(name, ZERO_UUID) for name in request.topic_names]
     if not state.settings.delete_topic_enable:  # the whole request is refused, without a message for each topic
@@ -291,14 +305,14 @@ def delete_topics(state: ControllerState, request: DeleteTopicsRequest, now_ms: 
 
 
 def deletion(name: str | None, topic_id: bytes, error: KafkaError | None = None) -> DeleteTopicsResponse.Topic:
-    """How it went with one topic."""
+    """Return the result of DeleteTopics for one topic."""
     if error is None:
         return DeleteTopicsResponse.Topic(name=name, topic_id=topic_id)
     return DeleteTopicsResponse.Topic(name=name, topic_id=topic_id, error_code=error.code, error_message=str(error))
 
 
 def found_topic(state: ControllerState, name: str | None, topic_id: bytes) -> tuple[str, bytes]:
-    """Name and id of the topic meant.  Raises KafkaError."""
+    """Return the name and the id of the topic that one of them identifies.  Raises KafkaError."""
     if name is not None and topic_id != ZERO_UUID:
         raise KafkaError(ErrorCode.INVALID_REQUEST, "You may not specify both topic name and topic id.")
     if name is None and topic_id == ZERO_UUID:

@@ -5,7 +5,7 @@ from random import Random
 from typing import Any
 
 from minikafka.controller.controller import Controller
-from minikafka.controller.image import MetadataImage, Partition
+from minikafka.controller.image import MetadataImage, PartitionRegistration
 from minikafka.controller.sessions import Overheard
 from minikafka.controller.state import ControllerSettings, Decision
 from minikafka.records.metadata_entries import decode_records, encode_records
@@ -25,7 +25,7 @@ class Cluster:
     """Every decision is appended and committed at once; time stands still until it is moved."""
 
     def __init__(self, brokers: int = 0, seed: int = 1, racks: str = "", **settings: Any) -> None:
-        """`racks`: a letter per broker."""
+        """Start a controller and its brokers.  `racks` has one letter per broker."""
         self.random = Random(seed)
         self.settings = ControllerSettings(**settings)
         self.now_ms = 1_000_000
@@ -57,7 +57,7 @@ class Cluster:
         return self.commit(self.controller.decide(request, self.now_ms))
 
     def tick(self) -> int:
-        """All that is due; the number of decisions."""
+        """Carry out all decisions that are due, and return their number."""
         count = 0
         while decisions := self.controller.tick(self.now_ms):
             for decision in decisions:
@@ -66,7 +66,7 @@ class Cluster:
         return count
 
     def fail_over(self, overheard: Mapping[int, Overheard] | None = None) -> None:
-        """Another controller, which knows the log, and what it has overheard, and nothing else."""
+        """Switch to a new controller, which knows only the log and the heartbeats that it has overheard."""
         self.controller = Controller(self.follower, self.settings, self.random)
         for decision in self.controller.activate(self.now_ms, overheard=overheard):
             self.commit(decision)
@@ -74,7 +74,7 @@ class Cluster:
     def register(
         self, broker_id: int, *, previous_epoch: int = -1, rack: str | None = None, again: bool = False
     ) -> Any:
-        """`previous_epoch`: of a clean stop.  `again`: the same process."""
+        """Register a broker.  `previous_epoch` is that of a clean stop; `again` means that the same process asks."""
         self.incarnations += not again
         incarnation = self.incarnations.to_bytes(16)
         if again:
@@ -101,7 +101,7 @@ class Cluster:
         )
 
     def silence(self, *broker_ids: int) -> None:
-        """These are not heard for a session's time; the others are."""
+        """Let a session timeout pass in which only the other brokers send heartbeats."""
         self.now_ms += self.settings.broker_session_timeout_ms
         for broker in list(self.image.brokers.values()):
             if broker.id not in broker_ids and not broker.fenced:
@@ -109,13 +109,13 @@ class Cluster:
         self.tick()
 
     def crash(self, broker_id: int) -> None:
-        """It stops uncleanly and comes back."""
+        """Stop a broker uncleanly, and bring it back."""
         self.silence(broker_id)
         self.register(broker_id)
         self.heartbeat(broker_id)
 
     def create(self, name: str, *assignments: list[int], **configs: str) -> Any:
-        """A topic with these replicas; `configs` with _ for dots."""
+        """Create a topic with these replicas.  The names in `configs` have _ for dots."""
         return self.ask(
             CreateTopicsRequest(
                 topics=[
@@ -136,13 +136,13 @@ class Cluster:
             )
         )
 
-    def partition(self, name: str, index: int = 0) -> Partition:
+    def partition(self, name: str, index: int = 0) -> PartitionRegistration:
         topic = self.image.topic(name)
         assert topic is not None
         return topic.partitions[index]
 
     def propose_unknown(self, topic_id: bytes) -> ErrorCode:
-        """The outcome for a partition of a topic that is not there."""
+        """Propose an ISR for a topic that does not exist, and return the error."""
         response = self.ask(
             AlterPartitionRequest(
                 broker_id=0,
@@ -155,7 +155,7 @@ class Cluster:
         return ErrorCode(response.topics[0].partitions[0].error_code)
 
     def propose(self, name: str, isr: list[int], index: int = 0, **changed: Any) -> Any:
-        """The leader asks for this ISR; `changed`: other fields of the proposal.  The outcome of the partition."""
+        """Propose this ISR as the leader, and return the partition's outcome.  `changed` overrides other fields."""
         partition = self.partition(name, index)
         leader = changed.pop("broker_id", partition.leader)
         epochs = changed.pop("epochs", {})
@@ -194,8 +194,8 @@ def directory(broker_id: int) -> bytes:
     return bytes([0xD0 + broker_id]) * 16
 
 
-def shown(partition: Partition) -> str:
-    """A partition in a line: leader, ISR, ELR, last known leader, epochs."""
+def shown(partition: PartitionRegistration) -> str:
+    """Format a partition as one line: leader, ISR, ELR, last known leader, epochs."""
     text = f"leader {partition.leader} isr {list(partition.isr)}"
     if partition.elr:
         text += f" elr {list(partition.elr)}"

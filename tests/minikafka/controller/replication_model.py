@@ -5,13 +5,13 @@ A broker here is a log in memory (`log`), what it knows of the partition (`view`
 knows of its followers.  Nothing is ever forced to disk: a killed process keeps its log, a power loss cuts it
 anywhere.  The leader answers a producer when its high watermark passes the record; `acknowledged` are those answers.
 
-Power may fail at one replica, and at the next only after the first is back in the ISR.  Who begins to lead, other
-than after an election that admits it may lose records, must hold everything acknowledged.
+Power may fail at one replica, and at the next only after the first is back in the ISR.  A new leader must hold every
+acknowledged record, except after an unclean election.
 """
 
 from random import Random
 
-from minikafka.controller.image import NO_LEADER, RECOVERING, MetadataImage, Partition
+from minikafka.controller.image import NO_LEADER, RECOVERING, MetadataImage, PartitionRegistration
 from minikafka.controller.isr import ANY_EPOCH
 from minikafka.wire.errors import ErrorCode
 from tests.minikafka.controller.cluster import Cluster
@@ -30,8 +30,8 @@ class Replica:
         self.clean_epoch = -1
         self.begin(None)
 
-    def begin(self, view: Partition | None) -> None:
-        """Another leader epoch: what was known of followers is forgotten."""
+    def begin(self, view: PartitionRegistration | None) -> None:
+        """Begin a new leader epoch, and forget what was known about the followers."""
         self.view = view
         self.seen: dict[int, tuple[int, int]] = {}  # follower -> its broker epoch, its log end offset
         self.proposed: frozenset[int] | None = None
@@ -45,7 +45,11 @@ class Replica:
 
 class Model:
     def __init__(self, seed: int, *, power: bool, kills_at_will: bool) -> None:
-        """`power`: unclean stops may lose the log's end.  Without `kills_at_will` one unclean stop at a time."""
+        """Set up the model.
+
+        power          an unclean stop may lose the log's tail
+        kills_at_will  if false, only one broker at a time stops uncleanly
+        """
         self.random = Random(seed)
         self.power, self.kills_at_will = power, kills_at_will
         self.cluster = Cluster(3, seed=seed, min_insync_replicas=MIN_ISR)
@@ -61,7 +65,7 @@ class Model:
             self.learn(broker_id)
 
     @property
-    def partition(self) -> Partition:
+    def partition(self) -> PartitionRegistration:
         return self.cluster.partition("t")
 
     def run(self, steps: int) -> None:
@@ -87,7 +91,7 @@ class Model:
                 assert again == self.cluster.image, "a snapshot is not the image"
 
     def check(self) -> None:
-        """What holds after every step, whatever happened."""
+        """Check the invariants, which must hold after every step."""
         image, now, before = self.cluster.image, self.partition, self.before
         assert len(set(now.replicas)) == len(now.replicas)
         assert set(now.isr) | set(now.elr) <= set(now.replicas)
@@ -106,7 +110,7 @@ class Model:
     # -- replication ---------------------------------------------------------------------------------------------
 
     def work(self, broker_id: int) -> None:
-        """A moment in which nothing fails: some records, some fetches, whatever follows from them."""
+        """Run a moment without failures: some records, some fetches, and their effects."""
         for act in (self.produce, self.fetch, self.fetch, self.expand, self.advance, self.produce):
             for each in REPLICAS:
                 if self.random.random() < 0.7:
@@ -119,7 +123,7 @@ class Model:
             leader.log.append((leader.view.leader_epoch, self.values))
 
     def fetch(self, broker_id: int) -> None:
-        """A follower says how far it is, cuts off what the leader never had, takes some of what it lacks."""
+        """Let a follower report its offset, truncate at the divergence, and copy some missing records."""
         follower = self.replicas[broker_id]
         if not follower.alive or follower.view is None or follower.view.leader in (NO_LEADER, broker_id):
             return
@@ -134,7 +138,7 @@ class Model:
         follower.log += leader.log[same : same + self.random.randrange(4)]
 
     def advance(self, broker_id: int) -> None:
-        """The high watermark passes what the whole ISR has, the larger one while a proposal is open; answers go out."""
+        """Advance the high watermark and acknowledge records.  While a proposal is open, the larger ISR counts."""
         leader = self.replicas[broker_id]
         if not leader.leads or len(leader.view.isr) < MIN_ISR:
             return
@@ -147,7 +151,7 @@ class Model:
         self.acknowledged += [value for _, value in leader.log[: leader.high_watermark] if value not in known]
 
     def learn(self, broker_id: int) -> None:
-        """A broker hears of the partition's state, if it is up and this registration of it counts."""
+        """Give a broker the partition's state, if it is up and its registration is current."""
         replica = self.replicas[broker_id]
         if not replica.alive:
             return
@@ -166,7 +170,7 @@ class Model:
         lost = [value for value in self.acknowledged if value not in held]
         if self.partition.leader_recovery_state == RECOVERING:
             self.recoveries += 1
-            if self.power and self.kills_at_will:  # more failed than was promised to survive
+            if self.power and self.kills_at_will:  # there were more failures than the guarantee covers
                 self.acknowledged = [value for value in self.acknowledged if value in held]
                 return
         assert not lost, f"broker {leader.id} leads without {len(lost)} acknowledged records"
@@ -189,7 +193,7 @@ class Model:
                 return
 
     def propose(self, leader: Replica, isr: frozenset[int]) -> None:
-        """The leader counts with both sets until it hears the outcome."""
+        """Propose an ISR.  The leader waits for both sets until it hears the outcome."""
         leader.proposed = isr
         epochs = {member: leader.seen[member][0] if member in leader.seen else ANY_EPOCH for member in isr}
         epochs[leader.id] = self.cluster.image.brokers[leader.id].epoch
@@ -210,12 +214,12 @@ class Model:
     # -- what happens to brokers --------------------------------------------------------------------------------------
 
     def silent(self, *broker_ids: int) -> None:
-        """A session's time passes for these and for all that are down."""
+        """Let the sessions of these brokers, and of all stopped ones, expire."""
         down = {replica.id for replica in self.replicas.values() if not replica.alive}
         self.cluster.silence(*down.union(broker_ids))
 
     def pause(self, broker_id: int) -> None:
-        """Too long, or cut off from the controller: fenced, and it does not know."""
+        """Fence a broker without its knowledge, as a long pause or a lost link to the controller would."""
         self.silent(broker_id)
 
     def resume(self, broker_id: int) -> None:

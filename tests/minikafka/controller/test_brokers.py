@@ -1,4 +1,4 @@
-"""Brokers come, live, go; and what that does to partitions."""
+"""The life cycle of brokers, and its effects on partitions."""
 
 import pytest
 
@@ -323,9 +323,9 @@ def test_a_broker_that_comes_back_without_one_of_its_directories_does_not_lead_w
 
 
 def without_second_directory(**settings) -> tuple[Cluster, bytes, bytes]:
-    """Brokers 0 and 1 hold a partition, and broker 0 comes back without the directory in which its replica lay.
+    """Let brokers 0 and 1 hold a partition, and restart broker 0 without the directory of its replica.
 
-    Returns the cluster, the id of the topic, and of the directory that broker 0 still has.
+    Returns the cluster, the topic's id, and the id of the directory that broker 0 still has.
     """
     cluster = Cluster(2, **settings)
     first, second = b"1" * 16, b"2" * 16
@@ -382,7 +382,7 @@ def test_a_new_controller_gives_everyone_a_fresh_session():
 
 
 def silences_borne(cluster: Cluster) -> dict[int, int]:
-    """Broker -> milliseconds from now until it is fenced, if it is not heard any more."""
+    """Return, for each broker, the milliseconds until it is fenced if it stays silent."""
     began, borne = cluster.now_ms, {}
     while len(borne) < len(cluster.image.brokers):
         cluster.tick()
@@ -394,7 +394,7 @@ def silences_borne(cluster: Cluster) -> dict[int, int]:
 
 
 def test_sessions_go_on_under_a_new_controller_that_has_overheard_heartbeats():
-    """Broker 0 was heard 900 ms ago, and died since; of broker 1 only an earlier life was, of broker 2 nothing."""
+    """Broker 0 was heard 900 ms ago and then died.  Broker 1 was heard only in an earlier epoch, and broker 2 never."""
     cluster = Cluster(3, broker_session_timeout_ms=2500)
     brokers, now = cluster.image.brokers, cluster.now_ms
     cluster.fail_over({0: Overheard(brokers[0].epoch, now - 900), 1: Overheard(brokers[1].epoch - 1, now - 900)})

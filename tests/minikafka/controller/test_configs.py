@@ -22,7 +22,7 @@ def cluster_with_topic(brokers=1, **configs):
 
 
 def alter(cluster, *changes, type=TOPIC, name="t", validate_only=False):
-    """Incrementally; each change a (setting, operation, value)."""
+    """Send IncrementalAlterConfigs.  Each change is (setting, operation, value)."""
     Resource = IncrementalAlterConfigsRequest.Resource
     response = cluster.ask(
         IncrementalAlterConfigsRequest(

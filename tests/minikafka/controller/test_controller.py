@@ -1,4 +1,4 @@
-"""The mind as a whole: the first entry, ids, features, elections on request and by the clock, order of append and answer."""
+"""The whole Controller: the first entry, ids, features, requested and periodic elections, order of append and answer."""
 
 import pytest
 

@@ -3,7 +3,7 @@
 import pytest
 
 from minikafka.controller.elections import Elected, Election, change, elect
-from minikafka.controller.image import NO_LEADER, RECOVERING, Partition
+from minikafka.controller.image import NO_LEADER, RECOVERING, PartitionRegistration
 from minikafka.records.metadata import PartitionChangeRecord
 
 TOPIC = bytes(15) + b"T"
@@ -11,7 +11,7 @@ TOPIC = bytes(15) + b"T"
 
 def partition(**fields):
     values = {"replicas": (1, 2, 3), "directories": (bytes(16),) * 3, "isr": (1, 2, 3), "leader": 1}
-    return Partition(**{**values, **fields})
+    return PartitionRegistration(**{**values, **fields})
 
 
 def alive(*brokers):

@@ -1,6 +1,6 @@
-"""The image follows the log, and can be told again as a shorter one."""
+"""The image follows the log, and can be turned back into a shorter log."""
 
-from minikafka.controller.image import Broker, Delta, Endpoint, Feature, MetadataImage, Partition, Topic
+from minikafka.controller.image import Broker, Delta, Endpoint, Feature, MetadataImage, PartitionRegistration, Topic
 from minikafka.records.metadata import (
     BrokerRegistrationChangeRecord,
     ClusterIdRecord,
@@ -28,7 +28,7 @@ A_PARTITION = PartitionRecord(
     partition_epoch=4,
     directories=[b"a" * 16, b"b" * 16],
 )
-THE_PARTITION = Partition(
+THE_PARTITION = PartitionRegistration(
     replicas=(1, 2), directories=(b"a" * 16, b"b" * 16), isr=(1, 2), leader=1, leader_epoch=3, partition_epoch=4
 )
 

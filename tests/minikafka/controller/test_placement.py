@@ -1,4 +1,4 @@
-"""Spread: leaders, replicas, racks, and what a dead broker leaves behind."""
+"""How evenly leaders and replicas are spread over brokers and racks, also after a broker dies."""
 
 from collections import Counter
 from random import Random
@@ -12,7 +12,7 @@ from minikafka.controller.placement import CannotPlace, in_turns_of_racks, place
 
 
 def brokers(racks, fenced=()):
-    """A broker per letter; "-" for no rack."""
+    """Return one broker for each letter, which names its rack; "-" means no rack."""
     return [
         Broker(id, 0, b"", rack=None if rack == "-" else rack, fenced=id in fenced) for id, rack in enumerate(racks)
     ]

@@ -1,4 +1,4 @@
-"""From a question to a committed answer, and what brokers are given of the log.  Raft itself is played by the test."""
+"""From a request to a committed answer, and how brokers fetch the log.  The test plays the part of Raft."""
 
 import asyncio
 from collections.abc import Callable
@@ -53,13 +53,13 @@ class Raft:
             self.machine.apply(*self.uncommitted.pop(0))
 
     def lose(self) -> None:
-        """Another leads, and writes its own entries in place of those that are not committed."""
+        """Let another node lead and overwrite the uncommitted entries."""
         self.index -= len(self.uncommitted)
         self.uncommitted.clear()
         self.machine.leadership(self.machine.term + 1, OTHER)
 
     def lead(self) -> None:
-        """This node leads the next term; an entry of no meaning comes first, as in every reign."""
+        """Let this node lead the next term, which begins with a no-op entry like every term."""
         self.index += 1
         self.machine.leadership(self.machine.term + 1, ME)
 
@@ -69,7 +69,7 @@ class Raft:
 
 
 class Desk:
-    """A controller with a log under the test's hand; answers are kept in the order they come."""
+    """A controller whose log the test drives.  Answers are kept in the order they come."""
 
     def __init__(self, world: World, **settings: Any) -> None:
         given = {
@@ -101,7 +101,7 @@ class Desk:
         return answers
 
     async def pass_time(self, seconds: float) -> None:
-        """With the ticks that `start` would set going, and everything committed at once."""
+        """Let time pass with the ticks that `start` would schedule, and commit everything at once."""
         for _ in range(round(seconds / TICK_S)):
             await asyncio.sleep(TICK_S)
             self.quorum._tick()
@@ -110,13 +110,13 @@ class Desk:
     # -- what brokers say ------------------------------------------------------------------------------------------------
 
     def active(self) -> "Desk":
-        """It leads, and its first entry is committed."""
+        """Make this controller the leader, and commit its first entry."""
         self.raft.lead()
         self.raft.commit()
         return self
 
     def register(self, broker: int = 7) -> int:
-        """Registered, committed, unfenced; its epoch."""
+        """Register and unfence a broker, commit that, and return its epoch."""
         self.ask(
             BrokerRegistrationRequest(
                 broker_id=broker, cluster_id=CLUSTER_ID, incarnation_id=bytes(16), log_dirs=[bytes([broker]) * 16]
@@ -143,12 +143,12 @@ class Desk:
 
 
 def errors(answers: list[Any]) -> list[Any]:
-    """Of answers to CreateTopics; None where another controller is to be asked."""
+    """Return the errors in answers to CreateTopics, with None where another controller must be asked."""
     return [answer and ErrorCode(answer.topics[0].error_code) for answer in answers]
 
 
 def at_desk(story: Callable[[Desk], Any], **settings: Any) -> Any:
-    """`story(desk)` in virtual time."""
+    """Run `story(desk)` in virtual time."""
     world = World(1, disk=DiskOptions(stall=0.0))
 
     async def scenario(world: World) -> Any:
@@ -229,7 +229,7 @@ def test_a_decision_stands_on_the_one_before_though_that_is_not_committed_yet():
 
 
 def test_an_answer_that_needs_no_entry_waits_for_those_before_it():
-    """That the topic exists is not true yet, and may never be."""
+    """The answer says that the topic exists, but its record is not committed yet and may never be."""
 
     async def story(desk: Desk) -> Any:
         desk.active().register()
@@ -303,7 +303,7 @@ def test_another_leaders_entry_at_the_same_place_does_not_answer_for_ours():
 
 
 def create_entry(desk: Desk) -> bytes:
-    """What another controller would write for the topic `theirs`."""
+    """Return the entry that another controller would write for the topic `theirs`."""
     desk.create("theirs")
     _, data = desk.raft.uncommitted.pop()
     desk.raft.index -= 1
@@ -311,7 +311,7 @@ def create_entry(desk: Desk) -> bytes:
 
 
 def test_what_was_not_committed_never_was():
-    """The next reign of the same controller begins from what is committed, not from what it had in mind."""
+    """When the same controller leads again, it begins from the committed image, not from its old working copy."""
 
     async def story(desk: Desk) -> Any:
         desk.active().register()
@@ -351,7 +351,7 @@ def test_a_refused_proposal_ends_the_reign_at_once():
 
 
 def test_a_controller_that_does_not_lead_hears_heartbeats_all_the_same():
-    """It answers none of them, and knows who was silent when it leads."""
+    """A standby answers no heartbeat, but it knows which brokers were silent once it leads."""
 
     async def story(desk: Desk) -> Any:
         epoch = desk.active().register()
@@ -444,7 +444,7 @@ def test_a_broker_that_has_everything_waits_as_long_as_it_wants_to():
 
 
 def test_one_that_only_asks_where_the_log_ends_is_told_when_its_time_is_over():
-    """Whatever is committed meanwhile; with no time to wait that is at once."""
+    """New commits do not end the wait.  Without a wait time, the answer comes at once."""
 
     async def story(desk: Desk) -> Any:
         desk.active().register()
@@ -494,7 +494,7 @@ def test_a_broker_that_has_fallen_behind_what_is_kept_is_given_a_snapshot():
 
 
 async def behind(desk: Desk) -> None:
-    """Twenty topics, and a broker that has none of them, and has just asked."""
+    """Create twenty topics, and start a fetch for a broker that has none of them."""
     desk.active().register()
     for number in range(20):
         desk.create(f"topic-{number}")
@@ -558,7 +558,7 @@ def test_a_snapshot_restores_the_image_and_where_it_stands():
 
 
 def test_a_snapshot_holds_what_was_applied_before_it_was_asked_for_and_no_more():
-    """It is written in turns: Raft cuts the log off where it was asked for."""
+    """The snapshot is encoded in slices, but Raft compacts its log at the index where it asked for the snapshot."""
 
     async def story(desk: Desk) -> Any:
         desk.active().register()
@@ -587,7 +587,7 @@ def test_after_a_restored_snapshot_brokers_behind_it_are_given_one_too():
         return [shown(answer) for answer in desk.take()], at
 
     given, at = at_desk(story)
-    assert given == [("snapshot", at + 2), [at + 2]]  # between them the entry of no meaning that begins a reign
+    assert given == [("snapshot", at + 2), [at + 2]]  # between them is the no-op entry that begins a term
 
 
 def test_entries_follow_a_snapshot_that_was_restored():
@@ -661,7 +661,7 @@ def test_a_new_controller_knows_all_that_the_old_one_had_answered():
 
 
 def test_a_controller_that_was_cut_off_decides_nothing_and_ends_with_the_others_image():
-    """What it had in mind alone is gone; its clients are sent elsewhere."""
+    """The isolated controller's uncommitted decisions are gone, and its clients are sent elsewhere."""
 
     async def story(nodes: Nodes) -> Any:
         first = active(nodes)
@@ -729,7 +729,7 @@ def test_producer_ids_are_never_given_twice_whoever_decides():
 
 
 async def ticking(desk: Desk, seconds: float) -> None:
-    """Time passes as in a process that runs."""
+    """Let time pass with regular ticks, as in a running process."""
     until = asyncio.get_running_loop().time() + seconds
     while asyncio.get_running_loop().time() < until:
         desk.quorum._tick()
@@ -737,7 +737,7 @@ async def ticking(desk: Desk, seconds: float) -> None:
 
 
 async def fenced_after(desk: Desk, seconds: float = 3.0) -> float | None:
-    """How long until the only broker is fenced, if it is not heard; None: longer than so many seconds."""
+    """Return the time until the only broker is fenced if it stays silent, or None if that exceeds `seconds`."""
     began = asyncio.get_running_loop().time()
     while (took := asyncio.get_running_loop().time() - began) < seconds:
         desk.quorum._tick()

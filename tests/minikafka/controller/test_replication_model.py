@@ -6,7 +6,7 @@ And the other way round: mistakes planted into the controller are found by the s
 import pytest
 
 from minikafka.controller import brokers, elections, isr, partitions
-from minikafka.controller.image import Partition
+from minikafka.controller.image import PartitionRegistration
 from minikafka.wire.errors import ErrorCode
 from tests.minikafka.controller.replication_model import Model
 
@@ -52,21 +52,21 @@ def election_from_elr_before_the_isr(monkeypatch):
 
 
 def leader_epoch_not_raised(monkeypatch):
-    right = Partition.merge
+    right = PartitionRegistration.merge
 
     def merge(self, change):
         return right(self, change)._replace(leader_epoch=self.leader_epoch)
 
-    monkeypatch.setattr(Partition, "merge", merge)
+    monkeypatch.setattr(PartitionRegistration, "merge", merge)
 
 
 def partition_epoch_not_raised(monkeypatch):
-    right = Partition.merge
+    right = PartitionRegistration.merge
 
     def merge(self, change):
         return right(self, change)._replace(partition_epoch=self.partition_epoch)
 
-    monkeypatch.setattr(Partition, "merge", merge)
+    monkeypatch.setattr(PartitionRegistration, "merge", merge)
 
 
 def unclean_registration_kept(monkeypatch):

@@ -1,10 +1,10 @@
-"""Topics: created, grown, deleted; the order of complaints and their words are Apache Kafka 4.1.1's."""
+"""Creating, growing and deleting topics.  The order and the texts of the errors are those of Apache Kafka 4.1.1."""
 
 from collections import Counter
 
 import pytest
 
-from minikafka.controller.image import UNASSIGNED_DIRECTORY, Partition
+from minikafka.controller.image import UNASSIGNED_DIRECTORY, PartitionRegistration
 from minikafka.wire.errors import ErrorCode
 from minikafka.wire.messages.topics import (
     CreatePartitionsRequest,
@@ -57,7 +57,7 @@ def test_a_new_partition_is_led_by_its_first_replica_that_can():
     cluster.silence(0)
     (answer,) = create(cluster, asked(partitions=-1, replicas=-1, assignments=[(0, [0, 2, 1])]))
     assert cluster.image.topics[answer.topic_id].partitions == [
-        Partition(
+        PartitionRegistration(
             replicas=(0, 2, 1),
             directories=(directory(0), directory(2), directory(1)),
             isr=(2, 1),
