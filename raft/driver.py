@@ -1,18 +1,18 @@
-"""What drives one node: messages, proposals and time in; files, sends and state machine out, in the one right order.
+"""The driver of one node: it passes in messages, proposals and ticks, then saves, sends and applies the results.
 
     step, propose, read, tick ──▶ Node ──▶ Ready ──▶ 1 save ──▶ 2 send ──▶ 3 apply ──▶ advance ──▶ next Ready
-                                                     one fsync    what must      answers to
-                                                     in flight    not precede it  those who wait
+                                                     one fsync    what needs     answers to
+                                                     in flight    the fsync      waiting callers
 
-The node changes only between two awaits: all that comes in within one turn of the loop, or while an fsync runs, is stepped
-at once and leaves in one next Ready, with one fsync for all of it (group commit).  No task, no lock, no await while the
-node's state is half changed; a proposal costs a future and an entry in a dict.
+The node takes each input at once.  All inputs of one turn of the loop, or of one running fsync, go into the next Ready
+and share one fsync (group commit).  Nothing awaits while the node's state is half changed, so no task and no lock are
+needed.  A proposal costs a future and an entry in a dict.
 
-An answer is due when the entry is applied, and to the right one: (index, term) must both be what `propose` got, as another
-leader's entry may have taken the place.  Then the proposal is lost for certain (ProposalLost).  When leadership goes away
-first, nobody here knows (OutcomeUnknown): the entry may be committed by the next leader, or not.
+A proposal is answered when its entry is applied.  Both index and term must equal what `propose` got, because another
+leader's entry may have taken the place.  In that case the proposal is certainly lost (ProposalLost).  If leadership is
+lost first, the next leader may or may not commit the entry (OutcomeUnknown).
 
-A failed write or fsync stops the node: what it would say from then on might be a promise over a hole.
+A failed write or fsync stops the node.  Otherwise it might acknowledge entries that are missing on its disk.
 
 Source: etcd's server/etcdserver/raft.go for the loop; Ongaro (2014 thesis) §10.2.1, the leader may send entries to others
 while it writes them itself.  Next: host.py, many drivers in one process.
@@ -35,7 +35,7 @@ logger = logging.getLogger("raft")
 
 
 class ProposalLost(Exception):
-    """Another entry was committed in its place: it was not carried out, and never will be."""
+    """Another entry was committed in the proposal's place.  The proposal was not applied, and never will be."""
 
 
 class OutcomeUnknown(Exception):
@@ -43,26 +43,26 @@ class OutcomeUnknown(Exception):
 
 
 class StateMachine(Protocol):
-    """What the log is for."""
+    """The application that the log replicates."""
 
     def apply(self, index: int, data: bytes) -> Any:
-        """Carry out one committed entry; returns what `propose` answers.  Must not raise: it would on every node."""
+        """Apply one committed entry and return the result for `propose`.  Must not raise: every node would stop."""
 
     def snapshot(self) -> bytes | Awaitable[bytes]:
-        """Everything that was applied before the call; where that is much to write down, it may be given later."""
+        """Return the state at the moment of the call.  A large state may be returned as an awaitable."""
 
     def restore(self, snapshot: bytes) -> None:
-        """Forget everything, and be what that snapshot says."""
+        """Replace the whole state by the snapshot."""
 
     def leadership(self, term: int, leader: int | None) -> None:
-        """Another term, or another leader of it; None while there is none that we know of.
+        """Take note of a new term or a new leader.  `leader` is None while no leader is known.
 
-        When it is this node, everything that was committed before it led has been applied by now.
+        If this node is the leader, everything committed before its election has been applied by now.
         """
 
 
 class Driver:
-    """One node of one group, alive.  Made and used on one event loop."""
+    """One running node of one group.  It is created and used on one event loop."""
 
     def __init__(
         self,
@@ -76,63 +76,71 @@ class Driver:
         snapshot_entries: int = 10_000,
         on_failed: Callable[[BaseException], None] = lambda error: None,
     ) -> None:
-        """
-        node              made from what `storage` had; nobody else may touch it from now on
-        machine           as it was at the node's `applied_index`
+        """Start to drive `node`.
+
+        node              created from the contents of `storage`; only the driver may use it from now on
+        machine           in its state at the node's `applied_index`
         send              hands one message to the network, which may lose it
-        read_ticks        after which a read that nobody confirmed is given up
+        read_ticks        the ticks after which an unconfirmed read fails
         snapshot_entries  how many entries are applied between two snapshots
-        on_failed         the disk failed, or a bug showed: the node has stopped, and the process had better end
+        on_failed         called after a disk failure or a bug; the node has stopped, and the process should end
         """
+        # The parts and their settings.
         self.node, self.storage, self.machine = node, storage, machine
         self.failure: BaseException | None = None
         self.stopped = False
         self._send, self._on_failed = send, on_failed
         self._tick_s, self._read_ticks, self._snapshot_entries = tick_s, read_ticks, snapshot_entries
         self._loop = asyncio.get_running_loop()
+        # The saving and the snapshots that are in progress.
         self._scheduled = self._saving = False
         self._snapshot_at = node.applied_index
         self._snapshotting: asyncio.Task[None] | None = None
         self._taken: tuple[int, bytes] | None = None  # a snapshot that came while something was being saved
         self._installing: asyncio.Task[None] | None = None
+        # The callers that wait: proposals by their index, and reads in three stages.
         self._proposals: dict[int, tuple[int, asyncio.Future[Any]]] = {}
         self._asked: list[asyncio.Future[None]] = []  # reads that begin in this turn, and share one round
         self._reads: dict[
             bytes, tuple[int, list[asyncio.Future[None]]]
-        ] = {}  # context: the tick it was begun at, who waits
-        self._due: list[tuple[int, list[asyncio.Future[None]]]] = []  # confirmed, until so much is applied
+        ] = {}  # by context: the tick at which the round began, and its reads
+        self._due: list[tuple[int, list[asyncio.Future[None]]]] = []  # confirmed; they wait until this index is applied
         self._ticks = self._rounds = 0
         self._elected: Leadership | None = None  # we lead, and have not applied our first entry yet
+        # Start the clock and the first turn.
         self._timer = self._loop.call_later(tick_s, self._tick)
         self._soon()
 
     # -- what comes in ------------------------------------------------------------------------------------------
 
     def step(self, message: Message) -> None:
-        """A message from a peer."""
+        """Pass a message from a peer to the node."""
         if not self.stopped:
             self.node.step(message)
             self._soon()
 
     def propose(self, data: bytes) -> asyncio.Future[Any]:
-        """What the machine answers, once this is committed and applied here.
+        """Propose a command.  Return a future of the machine's result, set when the command is applied here.
 
-        Raises NotLeader and the other `Refused` at once, the future ProposalLost or OutcomeUnknown.  Giving up waiting takes
-        nothing back.
+        Raises NotLeader or another `Refused` at once.  The future may raise ProposalLost or OutcomeUnknown.  Cancelling
+        the future does not withdraw the command.
         """
         self._check()
         return self._proposed(*self.node.propose(data))
 
     def append(self, data: bytes) -> int:
-        """As `propose`, for who learns from the machine what becomes of it: returns the index it will have if it is
-        committed.  When another node leads, or the same in another term, it may never be."""
+        """Propose a command without a future, and return the index that it will have if it is committed.
+
+        The caller learns the outcome from the machine.  If the leader or the term changes, the command may never be
+        committed.
+        """
         self._check()
         _, index = self.node.propose(data)
         self._soon()
         return index
 
     def propose_membership(self, target: Membership) -> asyncio.Future[Any]:
-        """None, once the first entry of the change is committed and applied here; errors as with `propose`."""
+        """Propose a new membership.  The future is done when its first entry is applied here.  Raises like `propose`."""
         self._check()
         return self._proposed(*self.node.propose_membership(target))
 
@@ -143,10 +151,10 @@ class Driver:
         return future
 
     def read(self) -> asyncio.Future[None]:
-        """Done when the machine is at least as new as at the moment of this call ([T] §6.4): then ask it.
+        """Return a future that is done when the machine has applied all that was committed before this call ([T] §6.4).
 
-        Works on a follower too, as long as it knows a leader.  All reads of one turn share one round of heartbeats.
-        Raises NotLeader at once, the future OutcomeUnknown.
+        The caller may then read from the machine.  This also works on a follower that knows a leader.  All reads of one
+        turn share one round of heartbeats.  Raises NotLeader at once.  The future may raise OutcomeUnknown.
         """
         self._check()
         if self.node.leader is None:
@@ -157,7 +165,7 @@ class Driver:
         return future
 
     def transfer_leadership(self, to: int) -> None:
-        """Begin to hand leadership over; `leadership` of the machine tells how it went.  Raises Refused, ValueError."""
+        """Begin to hand over leadership.  The machine's `leadership` gets the result.  Raises Refused, ValueError."""
         self._check()
         self.node.transfer_leadership(to)
         self._soon()
@@ -208,7 +216,7 @@ class Driver:
             fail(waiting, refused)
 
     def _save(self, ready: Ready) -> None:
-        """Steps 0 and 1; the rest at once, or when it is durable."""
+        """Do steps 0 and 1 of `Ready`.  The other steps follow at once, or after the fsync if one is needed."""
         for message in ready.messages_at_once:
             self._send(message)
         if ready.snapshot is not None:
@@ -244,7 +252,7 @@ class Driver:
             self._turn()
 
     def _finish(self, ready: Ready) -> None:
-        """Steps 2 to 4."""
+        """Do steps 2 to 4 of `Ready`: send, apply, advance."""
         for message in ready.messages:
             self._send(message)
         if ready.leadership is not None:
@@ -255,6 +263,7 @@ class Driver:
             self._apply(entry)
         self.node.advance(ready)
         applied = self.node.applied_index
+        # A confirmed read may go on once its index is applied.
         for read in ready.reads:
             _, waiting = self._reads.pop(read.context, (0, []))
             self._due.append((read.index, waiting))
@@ -287,7 +296,7 @@ class Driver:
             fail([self._proposals.pop(index)[1]], OutcomeUnknown("its entry is within a snapshot from another leader"))
 
     def _follow(self, now: Leadership) -> None:
-        """Somebody else leads, nobody, or we: then the machine hears of it when it has all that was there before us."""
+        """Report a change of leader to the machine.  Our own election is reported once our first entry is applied."""
         self._elected = None
         if now.role is not Role.LEADER:
             proposals, self._proposals = self._proposals, {}
@@ -307,7 +316,7 @@ class Driver:
             self._snapshotting = self._loop.create_task(self._receive(applied, taken))
 
     async def _receive(self, applied: int, taken: Awaitable[bytes]) -> None:
-        """A snapshot that comes late.  The log is left alone while something is saved that was taken from it."""
+        """Wait for the machine's snapshot, then compact the log.  If a Ready is being saved, compaction comes later."""
         try:
             self._taken = applied, await taken
         except Exception as error:
@@ -345,7 +354,7 @@ class Driver:
             self._on_failed(error)
 
     def stop(self) -> None:
-        """No further step is taken; who still waits learns that nobody knows."""
+        """Stop the node.  Every waiting proposal and read gets OutcomeUnknown."""
         self.stopped = True
         self._timer.cancel()
         for task in (self._snapshotting, self._installing):
@@ -359,14 +368,14 @@ class Driver:
 
 
 def succeed(waiting: Iterable[asyncio.Future[None]]) -> None:
-    """Wake those who still wait."""
+    """Complete the futures that are not done yet."""
     for future in waiting:
         if not future.done():
             future.set_result(None)
 
 
 def fail(waiting: Iterable[asyncio.Future[Any]], error: Exception) -> None:
-    """Tell those who still wait why they wait no longer."""
+    """Set `error` on the futures that are not done yet."""
     for future in waiting:
         if not future.done():
             future.set_exception(error)

@@ -1,13 +1,14 @@
-"""How a leader is chosen: timeouts, votes, and the question asked before the vote.
+"""How a leader is chosen: timeouts, pre-votes and votes.
 
     follower ──timeout──► pre-candidate ──a majority would──► candidate ──a majority does──► leader
         ▲                      │  ▲ timeout                      │  ▲ timeout                  │
         └──────────────────────┴──┴── a leader, a higher term ───┴──┴──────────────────────────┘
 
-An election costs a term, and a server that was cut off would come back with many: enough to depose a leader that everyone
-else is content with.  So it first asks who would vote for it, at its term + 1, changing nothing anywhere (pre-vote).  And
-whoever has heard from a leader within the minimum timeout does not even answer: that leader is alive, unless it asked for
-the election itself.  The other half of that bargain is CheckQuorum (node.py): a leader heard by nobody resigns.
+Every election raises the term.  A server that was cut off would return with a high term and depose a working leader.
+So a server first asks who would vote for it in its term + 1.  This pre-vote changes nothing on any server.
+
+A server that has heard from a leader within the minimum timeout does not answer at all (the lease), unless that leader
+asked for the election.  The lease needs CheckQuorum (node.py): a leader that hears from no majority steps down.
 
 Sources: [R] §5.2, §5.4.1, §6 (the lease); [T] §4.2.3, §6.2, §9.6.
 """
@@ -22,10 +23,10 @@ if TYPE_CHECKING:
 
 
 def campaign(node: "Node", *, transfer: bool = False) -> None:
-    """The election timeout passed, or (`transfer`) the leader asks this server to take over, which needs no pre-vote.
+    """Start an election.  `transfer` means that the leader asked for it, so it needs no pre-vote.
 
-    A server whose removal is in its log but not committed may be needed yet: only it may have what others lack.  So it
-    runs, without counting its own vote ([T] §4.2.2).
+    A server whose removal is in its log but not committed may have entries that all others lack.  So it still runs,
+    without counting its own vote ([T] §4.2.2).
     """
     if node.role is Role.LEADER or not node.log.gives_a_voice(node.id):
         return
@@ -36,7 +37,7 @@ def campaign(node: "Node", *, transfer: bool = False) -> None:
 
 
 def ask_around(node: "Node") -> None:
-    """Pre-vote: nothing that is saved changes, at any server."""
+    """Start a pre-vote, which changes no persistent state on any server."""
     node.become(Role.PRE_CANDIDATE)
     node.reset_election_timer()
     node.granted = {node.id}
@@ -49,7 +50,7 @@ def ask_around(node: "Node") -> None:
 
 
 def run_for_election(node: "Node", *, transfer: bool = False) -> None:
-    """[R] Figure 2, candidates: increment currentTerm, vote for self, reset election timer, send RequestVote."""
+    """Increment currentTerm, vote for self, reset the election timer and send RequestVote ([R] Figure 2, candidates)."""
     node.adopt_term(node.term + 1)
     node.vote = node.id
     node.become(Role.CANDIDATE)
@@ -60,28 +61,29 @@ def run_for_election(node: "Node", *, transfer: bool = False) -> None:
 
 
 def protects_leader(node: "Node", request: RequestVote | RequestPreVote) -> bool:
-    """Whether a live leader is known, so that the request is dropped before even its term is looked at ([R] §6)."""
+    """Return whether a live leader is known.  If so, the request is dropped before its term is looked at ([R] §6)."""
     if isinstance(request, RequestVote) and request.transfer:
         return False
     return node.leader is not None and node.election_elapsed < node.settings.election_ticks
 
 
 def answer_pre_vote(node: "Node", request: RequestPreVote) -> None:
-    """Would I, if asked in that term?  No timer is reset and no vote spent: many may be told yes."""
+    """Answer whether this server would vote for the sender.  No timer is reset and no vote used, so many may get a yes."""
     granted = request.term > node.term and node.log.is_older_or_same(request.last_index, request.last_term)
-    term = request.term if granted else node.term  # a refusal tells why: perhaps the asker's term is behind
+    term = request.term if granted else node.term  # a refusal shows the sender if its term is behind
     node.send(PreVoteReply(node.id, request.sender, term, granted))
 
 
 def answer_vote(node: "Node", request: RequestVote) -> None:
-    """[R] Figure 2, RequestVote RPC, receiver.  (A lower term was refused, a higher one adopted, in `Node.step`.)"""
-    # 2. One vote a term, first come first served; and only for a log that has all that may be committed, which is why
-    #    the comparison is with the end of the log and not with the commit index (§5.4.1).
+    """Grant or refuse a vote ([R] Figure 2, RequestVote RPC).  `Node.step` has dealt with lower and higher terms."""
+    # 2. There is one vote a term, first come first served.  The candidate must have every entry that may be committed, so
+    # we compare the ends of the logs and not the commit indexes (§5.4.1).
     free = node.vote is None or node.vote == request.sender
     granted = free and node.log.is_older_or_same(request.last_index, request.last_term)
     if granted:
         node.vote = request.sender
-        node.reset_election_timer()  # only when granting: else candidates that cannot win keep those who can from trying
+        # Reset only when granting.  Otherwise candidates that cannot win would keep the others from trying.
+        node.reset_election_timer()
     node.send(VoteReply(node.id, request.sender, node.term, granted))
 
 
@@ -93,13 +95,13 @@ def count_pre_vote(node: "Node", reply: PreVoteReply) -> None:
 
 
 def count_vote(node: "Node", reply: VoteReply) -> None:
-    """Only votes of this term come here: a late one from an earlier election was dropped in `Node.step`."""
+    """Count a vote of this term.  `Node.step` has dropped late votes of earlier elections."""
     if reply.granted:
         win_if_majority(node, reply.sender)
 
 
 def count_own_vote(node: "Node") -> None:
-    """Its vote for itself is durable, and counts only now, like any other: so no leader forgets that it was one."""
+    """Count a candidate's own vote once it is durable.  So a server cannot lead a term and forget that in a crash."""
     if node.role is Role.CANDIDATE and node.term_is_durable:
         win_if_majority(node, node.id)
 

@@ -1,12 +1,12 @@
-"""The replicated table as a server: what a client sends, and the four things it may be told.
+"""The replicated table as a server: what a client sends, and the five answers that it may get.
 
     request   [number, "propose", command] | [number, "read", key] | [number, "transfer", to]
               | [number, "members", change, node]
     answer    [number, "ok", value] | [number, "elsewhere", leader] | [number, "lost", None] | [number, "unknown", None]
               | [number, "refused", reason]
 
-Frames as between peers: a length of four bytes, then msgpack.  Answers may come in another order than the requests; the
-number tells which is which.  This is all that a service on Raft needs: try to propose or to read, and translate three
+Frames are the same as between peers: a length of four bytes, then msgpack.  Answers may come out of order, so each has
+the number of its request.  This is all that a service on Raft needs: try to propose or to read, and translate three
 exceptions.  minikafka's controller does the same with Kafka's requests and errors.
 """
 
@@ -27,10 +27,10 @@ from raft.transport import Frames, frame
 
 
 class ReplicatedTable(Table):
-    """The table, as the driver wants it."""
+    """The table as a `StateMachine` for the driver."""
 
     def leadership(self, term: int, leader: int | None) -> None:
-        """It does not mind who leads."""
+        """Ignore the change of leader."""
 
 
 class Client(Frames):
@@ -54,7 +54,7 @@ class Client(Frames):
             waiting.add_done_callback(lambda done: self._done(number, done, answer))
 
     def _begin(self, kind: str, argument: Any, *more: Any) -> tuple[asyncio.Future[Any], Callable[[Any], Any]]:
-        """What to wait for, and what to answer then."""
+        """Start a request.  Return the future to wait for, and a function that turns its result into the answer."""
         driver = self._driver
         if kind == "propose":
             return driver.propose(argument), lambda result: result
@@ -84,7 +84,7 @@ class Client(Frames):
 
 
 def changed(membership: Membership, change: str, node: int) -> Membership:
-    """The membership with one node more or less.  A new one listens first ("learn"), then it is given its vote ("add")."""
+    """Return the membership with one node more or less.  A new node first is a learner ("learn"), then a voter ("add")."""
     others, learners = membership.voters - {node}, membership.learners - {node}
     if change == "learn":
         return membership if node in membership.voters else Membership(membership.voters, learners | {node})

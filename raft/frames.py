@@ -3,8 +3,9 @@
     AppendEntries of group 7  ->  [7, 5, sender, to, term, previous_index, previous_term, [entry ...], commit]
                                   where an entry is [index, term, kind, data]
 
-Nothing names a field, so a declaration in messages.py is the wire format: a field may be added at the end, with a default,
-and then servers of two versions still understand each other; none may change its place.
+Fields have no names on the wire, so a declaration in messages.py is the wire format, and no field may change its place.
+A field with a default may be added at the end.  New servers then understand old ones, but old servers refuse the longer
+message.
 
 Next: transport.py carries these bytes.
 """
@@ -23,7 +24,7 @@ from raft.messages import MESSAGE_NUMBERS, AppendEntries, Entry, EntryKind, Inst
 
 
 class BadMessage(Exception):
-    """These bytes are no message of ours."""
+    """The bytes are not a Raft message."""
 
 
 KINDS = {number: kind for kind, number in MESSAGE_NUMBERS.items()}
@@ -33,7 +34,7 @@ FIELDS: dict[type[Any], Callable[[Any], tuple[Any, ...]]] = {
 
 
 def encode(group: int, message: Message) -> bytes:
-    """The payload of one message of that group."""
+    """Return the payload for one message of `group`."""
     kind = type(message)
     return cast(bytes, msgpack.packb((group, MESSAGE_NUMBERS[kind], *FIELDS[kind](message)), default=_nested))
 
@@ -43,11 +44,11 @@ def _nested(value: Any) -> Any:
         return (value.index, value.term, value.kind, value.data)
     if isinstance(value, Membership):
         return value.encode()
-    raise TypeError(f"no field of a message: {value!r}")
+    raise TypeError(f"a message cannot contain this value: {value!r}")
 
 
 def decode(payload: bytes) -> tuple[int, Message]:
-    """The group and the message.  Raises BadMessage."""
+    """Return the group and the message in `payload`.  Raises BadMessage."""
     try:
         group, number, *values = msgpack.unpackb(payload, use_list=False)
         kind = cast(Callable[..., Message], KINDS[number])
@@ -62,5 +63,5 @@ def decode(payload: bytes) -> tuple[int, Message]:
 
 
 def decode_entry(index: int, term: int, kind: int, data: bytes) -> Entry:
-    """An entry from its four fields."""
+    """Build an entry from its four fields."""
     return Entry(index, term, EntryKind(kind), data)

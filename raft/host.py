@@ -2,7 +2,7 @@
 
     host = Host(1, disk, "data/raft", cluster="c1", random=random)
     await host.listen(None, 9093)
-    host.dial({1: ("a", 9093), 2: ("b", 9093), 3: ("c", 9093)})      before `join`, or the first election is held in vain
+    host.dial({1: ("a", 9093), 2: ("b", 9093), 3: ("c", 9093)})      before `join`, or the first election fails
     table = Table()
     driver = host.join(0, table, founders=Membership.of(1, 2, 3))
     await driver.propose(b"...")
@@ -10,7 +10,7 @@
 Groups that are busy at the same time share fsyncs and writes to sockets without knowing of each other.  Kafka's metadata
 quorum is one group; RabbitMQ's quorum queues are hundreds, and share a log in the same way (the write-ahead log of `ra`).
 
-A disk that fails takes all groups with it: whoever started the host should end the process.  Next: example_server.py.
+A failed disk stops all groups, and the owner of the host should then end the process.  Next: example_server.py.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ logger = logging.getLogger("raft")
 
 
 class Host:
-    """All of Raft that one process takes part in."""
+    """All Raft groups of one process."""
 
     driver_class = Driver
 
@@ -51,14 +51,15 @@ class Host:
         segment_bytes: int = SEGMENT_BYTES,
         on_failed: Callable[[BaseException], None] = lambda error: None,
     ) -> None:
-        """
-        node_id    never given to another node, nor to this one after it lost its folder: it has voted
-        folder     ours alone
-        cluster    nodes of another one are refused
-        tick_s     `settings` counts in these
-        on_failed  called once: every group has stopped, and the process had better end
+        """Open the storage in `folder`.
 
-        Raises CorruptJournal, Unreadable, OSError: a node that has forgotten a part must not vote as if it were whole.
+        node_id    never reuse it, not even for this node after it lost its folder: the node would have forgotten its votes
+        folder     used by this host only
+        cluster    nodes of another cluster are refused
+        tick_s     the length of the ticks in `settings`
+        on_failed  called once: every group has stopped, and the process should end
+
+        Raises CorruptJournal, Unreadable, OSError, because a node that has lost a part of its state must not vote.
         """
         self.node_id, self.settings, self.tick_s = node_id, settings or Settings(), tick_s
         self.drivers: dict[int, Driver] = {}
@@ -72,7 +73,7 @@ class Host:
         return await self.transport.listen(host, port)
 
     def dial(self, addresses: Mapping[int, Address]) -> None:
-        """Where each peer is dialled from now on."""
+        """Set the address at which each peer is dialled from now on."""
         self.transport.dial(addresses)
 
     def join(
@@ -83,11 +84,11 @@ class Host:
         founders: Membership | None = None,
         snapshot_entries: int = 10_000,
     ) -> Driver:
-        """Take part in a group, as what was stored of it says.
+        """Start this node's part in a group from its stored state, and return the driver.
 
-        machine   empty; a snapshot that is found is restored into it
-        founders  whom the cluster was founded with, for a founding member's first start; None for who is added later, which
-                  waits to be spoken to
+        machine   an empty state machine; a stored snapshot is restored into it
+        founders  the first members of the group, for a founding member's first start; None for a node that is added
+                  later and waits until the leader contacts it
         """
         storage = self.store.group(group)
         if founders is not None and storage.is_new:
@@ -116,7 +117,7 @@ class Host:
         try:
             group, message = decode(payload)
         except BadMessage as error:
-            logger.warning("node %d sent no message of ours: %s", sender, error)
+            logger.warning("node %d sent an invalid message: %s", sender, error)
             return
         driver = self.drivers.get(group)
         if driver is not None and message.sender == sender and message.to == self.node_id:
@@ -129,12 +130,12 @@ class Host:
             self._on_failed(error)
 
     def stop(self) -> None:
-        """Leave without a word: to the others it is as if this node had died, and they can bear that."""
+        """Stop all groups without telling the peers.  To them this looks like a crash, which Raft tolerates."""
         for driver in self.drivers.values():
             driver.stop()
         self.transport.close()
 
     def close(self) -> None:
-        """Stop, and let go of the files."""
+        """Stop all groups and close the files."""
         self.stop()
         self.store.close()

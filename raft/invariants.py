@@ -6,14 +6,14 @@
     leader completeness       what is committed is in the log of every leader of a later term
     state machine safety      no two servers ever apply different entries at an index
     durability                what is committed is on the disks of a majority
-    memory                    term and vote survive what a server has said about them; the commit index does not go back
+    memory                    a server never forgets a term or vote that it has sent; the commit index does not go back
     reads                     an index to read at is not below what was committed when the read began
 
-Comparing whole logs after every event would be quadratic.  Instead each log is mirrored as a chain of hashes, each over
-the one before and its entry, so that equality of two prefixes is equality of two numbers.
+Comparing whole logs after every event would take quadratic time.  So each log is mirrored as a chain of hashes.  Each
+hash covers one entry and the hash before it, and two prefixes are equal if their last hashes are equal.
 
-Whoever drives the nodes (tests, simulation) reports here: `started`, `took` each Ready, `saved` it, `sent` its messages,
-`applied` its entries.  Source: [R] Figure 3 and its proofs in §5.4.3; [T] §3.6.
+The test or simulation that drives the nodes reports each event here: `started`, then `took`, `saved`, `sent` and
+`applied` for each Ready.  Source: [R] Figure 3 and its proofs in §5.4.3; [T] §3.6.
 """
 
 from collections.abc import Iterable
@@ -40,7 +40,7 @@ class Mirror:
         return len(self.chain) - 1
 
     def replace_from(self, entries: Iterable[Entry]) -> None:
-        """The effect of saving `entries`: they and nothing else from the first of them on."""
+        """Replace the log by `entries` from their first index on, as saving them would."""
         chain = self.chain
         for place, entry in enumerate(entries):
             if place == 0:
@@ -57,7 +57,7 @@ def linked(before: int, entry: Entry) -> int:
 
 @dataclass(slots=True)
 class Server:
-    """One server as seen so far, over all its lives."""
+    """What has been seen of one server, across all its restarts."""
 
     memory: Mirror = field(default_factory=Mirror)
     disk: Mirror = field(default_factory=Mirror)
@@ -66,10 +66,10 @@ class Server:
     led: int = 0
     """The term in which it was last seen leading."""
     membership: Membership = EMPTY
-    """The one in force at the Ready before: what was committed since may have been by its majority."""
+    """The membership at the previous Ready.  Its majority may have committed entries since then."""
     said_term: int = 0
     votes: dict[int, int] = field(default_factory=dict)
-    """Term -> for whom, as others were told."""
+    """For each term, the vote that the server's messages have announced."""
 
 
 class Invariants:
@@ -86,7 +86,7 @@ class Invariants:
     # -- what is reported ---------------------------------------------------------------------------------------------
 
     def started(self, node: Node, saved: SavedState) -> None:
-        """`node` begins a life from `saved`; its state machine stands at the node's `applied_index`."""
+        """Check that `node`, started from `saved`, has forgotten nothing.  Its state machine is at `applied_index`."""
         server = self.servers.setdefault(node.id, Server())
         where = f"server {node.id} restarted"
         check(node.term >= server.said_term, f"memory: {where} in term {node.term}, it spoke in {server.said_term}")
@@ -104,7 +104,7 @@ class Invariants:
         self._check_matching(node.id, mirror, saved.entries)
 
     def took(self, node: Node, ready: Ready) -> None:
-        """The node has handed out `ready`: its state as of now is checked."""
+        """Check the state of `node` just after it has handed out `ready`."""
         server = self.servers[node.id]
         if node.role is Role.LEADER and ready.entries and server.led == node.term:
             first = ready.entries[0].index
@@ -118,7 +118,7 @@ class Invariants:
             self._check_new_leader(node, server)
 
     def saved(self, id: int, hard_state: HardState | None, entries: Iterable[Entry], snapshot: Snapshot | None) -> None:
-        """This is durable on server `id`."""
+        """Record that the entries and the snapshot are durable on server `id`."""
         disk = self.servers[id].disk
         if snapshot is not None:
             disk.chain = self._mirror_of(SavedState(snapshot=snapshot)).chain
@@ -126,7 +126,7 @@ class Invariants:
         self._check_matching(id, disk, entries)
 
     def sent(self, message: Message) -> None:
-        """The message is on its way, so its sender is bound by it."""
+        """Record the term and vote that a sent message promises."""
         server = self.servers[message.sender]
         if message.promises:
             server.said_term = max(server.said_term, message.term)
@@ -136,7 +136,7 @@ class Invariants:
             self._voted(server, message.sender, message.term, message.to)
 
     def applied(self, id: int, entries: Iterable[Entry]) -> None:
-        """Server `id` has applied these to its state machine."""
+        """Check the entries that server `id` has applied to its state machine."""
         server = self.servers[id]
         for entry in entries:
             check(entry.index == server.applied + 1, f"server {id} applies {entry.index} after {server.applied}")
@@ -146,7 +146,7 @@ class Invariants:
             check(content == known, f"state machine safety: server {id} applies another entry at {entry.index}")
 
     def restored(self, id: int, snapshot: Snapshot) -> None:
-        """Server `id` has replaced its state machine by a snapshot."""
+        """Check that restoring `snapshot` did not move the state machine of server `id` backwards."""
         server = self.servers[id]
         check(snapshot.index >= server.applied, f"server {id} goes back from {server.applied} to {snapshot.index}")
         server.applied = snapshot.index
@@ -185,7 +185,7 @@ class Invariants:
         self.committed_in += [max(node.term, self.committed_in[-1])] * (commit - seen)
 
     def _check_matching(self, id: int, mirror: Mirror, entries: Iterable[Entry]) -> None:
-        """Of what is durable: an entry that only memory held may be forgotten, and its place in the term taken again."""
+        """Check log matching for durable entries.  Others may be lost in a crash, and their index and term reused."""
         for entry in entries:
             if entry.index < len(mirror.chain):
                 link = mirror.chain[entry.index]
@@ -211,7 +211,7 @@ class Invariants:
         check(before == candidate, f"election safety: server {id} votes for {before} and {candidate} in term {term}")
 
     def _mirror_of(self, saved: SavedState) -> Mirror:
-        """What was compacted away is what was committed there."""
+        """Return the mirror of a saved log.  The part in its snapshot is taken from the committed log."""
         index = saved.snapshot.index
         check(index <= self.committed.last_index, f"a snapshot holds {index}, committed is {self.committed.last_index}")
         mirror = Mirror(self.committed.chain[: index + 1])
@@ -220,7 +220,7 @@ class Invariants:
 
 
 def decides(membership: Membership, servers: set[int]) -> bool:
-    """Whether these are a majority, counted here once more rather than by what is to be checked."""
+    """Return whether `servers` are a majority.  This avoids `Membership.is_majority`, which is under test."""
     deciding = (membership.voters, membership.old_voters)
     return bool(membership.voters) and all(2 * len(voters & servers) > len(voters) for voters in deciding if voters)
 

@@ -3,13 +3,13 @@
     base           snapshot                                                                    last
      ├────────────────┼──────────────────────────────────────────────────────────────────────────┤
       kept for slow    state is here too ([R] §7)
-      followers             applied  ≤  applying  ≤  committed     what may be applied, was handed out, has been applied
-                            saved    ≤  taken     ≤  last          what exists, was handed out to be saved, is durable
+      followers             applied  ≤  applying  ≤  committed     what has been applied, was handed out, may be applied
+                            saved    ≤  taken     ≤  last          what is durable, was handed out to be saved, exists
 
-The two rows move apart from each other: a leader may know an entry committed by others before its own disk has it.  So
-commitment never looks at `saved`; only the leader's vote for its own entries does.
+The two rows move independently: an entry may be committed on other disks before the leader's own disk has it.  So
+`saved` does not limit `committed`.  It only decides whether the leader counts itself in the majority.
 
-Only a conflicting suffix is ever removed, and never a committed one: that would be a broken promise, so it is an assertion.
+Only a conflicting suffix is ever removed.  An assertion checks that it contains no committed entry.
 
 The log also knows the configurations in it: the newest one is in force, and cutting it away brings back the one before.
 
@@ -52,26 +52,26 @@ class Log:
         return self._entries[-1].term if self._entries else self.base_term
 
     def term_at(self, index: int) -> int | None:
-        """None where nothing is known: before the base and after the end."""
+        """Return the term of the entry at `index`, or None before the base and after the end."""
         place = index - self.base_index - 1
         if 0 <= place < len(self._entries):
             return self._entries[place].term
         return self.base_term if place == -1 else None
 
     def has(self, index: int, term: int) -> bool:
-        """The consistency check: then all before it is equal too, by the Log Matching Property ([R] §5.3)."""
+        """Return whether the log has this entry.  If so, all earlier entries match too (Log Matching, [R] §5.3)."""
         return self.term_at(index) == term
 
     def is_older_or_same(self, last_index: int, last_term: int) -> bool:
-        """Whether a log that ends so is at least as up-to-date as this: last term first, then length ([R] §5.4.1)."""
+        """Return whether a log with this last entry is at least as up-to-date as ours: by term, then length ([R] §5.4.1)."""
         return (self.last_term, self.last_index) <= (last_term, last_index)
 
     def slice(self, first: int, last: int) -> tuple[Entry, ...]:
-        """Entries first..last, inclusive, as far as there are any."""
+        """Return the entries from `first` to `last`, inclusive, as far as they exist."""
         return tuple(self._entries[max(first - self.base_index - 1, 0) : max(last - self.base_index, 0)])
 
     def batch(self, first: int, bytes_max: int) -> tuple[Entry, ...]:
-        """Entries from `first` on that fit in `bytes_max`; one, however large, if there is one."""
+        """Return the entries from `first` on that fit in `bytes_max`.  The first one is included whatever its size."""
         start = end = first - self.base_index - 1
         size = 0
         while end < len(self._entries):
@@ -82,10 +82,10 @@ class Log:
         return tuple(self._entries[start:end])
 
     def last_at_or_below(self, index: int, term: int) -> tuple[int, int]:
-        """(index, term) of the last entry at or before `index` whose term is not above `term`.
+        """Return (index, term) of the last entry at or before `index` whose term is not above `term`, or else of the base.
 
-        Two servers that do not agree at some entry can step over whole terms this way: an entry of a later term than any
-        the other has up to there cannot be shared.  If all known ones are of later terms, the base.
+        This lets two servers skip whole terms when they search for the divergence.  The other log has no term above
+        `term` up to `index`, so it cannot share an entry of such a term.
         """
         end = max(min(index, self.last_index) - self.base_index, 0)
         index = self.base_index + bisect_right(self._entries, term, hi=end, key=attrgetter("term"))
@@ -108,7 +108,7 @@ class Log:
         return next(membership for at, membership in reversed(self.configurations) if at <= index)
 
     def gives_a_voice(self, server: int) -> bool:
-        """Whether any configuration that may turn out to be the one in force, the committed one or a later, has it vote."""
+        """Return whether `server` is a voter in the committed configuration or in any later one."""
         open_ones = (membership for at, membership in self.configurations if at > self.committed)
         return self.membership_at(self.committed).may_vote(server) or any(each.may_vote(server) for each in open_ones)
 
@@ -127,7 +127,7 @@ class Log:
         """Take a leader's entries that follow a matching one: AppendEntries, steps 3 and 4 of [R] Figure 2."""
         for place, entry in enumerate(entries):
             if self.has(entry.index, entry.term):
-                continue  # a repeated or late message: what follows here may be newer than it, so nothing is cut
+                continue  # a repeated or late message: our later entries may be newer than it, so nothing is cut
             if entry.index <= self.last_index:
                 self._cut_from(entry.index)
             for new in entries[place:]:
@@ -143,7 +143,7 @@ class Log:
         self._forget_saved_from(index)
 
     def _forget_saved_from(self, index: int) -> None:
-        """What is being written at or after `index` will not count as saved when the write is done."""
+        """Stop counting entries from `index` on as saved, even when their write finishes later."""
         self.saved = min(self.saved, index - 1)
         self.taken = min(self.taken, index - 1)
         for write in self._saving:
@@ -165,7 +165,7 @@ class Log:
         self.taken = self.committed = self.applying = snapshot.index
 
     def compact(self, snapshot: Snapshot, kept: int) -> None:
-        """Forget entries before a snapshot of our own, but for the last `kept` ones."""
+        """Forget the entries up to a snapshot of our own, except the last `kept` ones."""
         membership_now = [(at, membership) for at, membership in self.configurations if at > snapshot.index]
         self.configurations = [(snapshot.index, snapshot.membership), *membership_now]
         self.snapshot = snapshot
@@ -177,7 +177,7 @@ class Log:
         self.base_index, self.base_term = base, term
 
     def hand_out_committed(self) -> tuple[Entry, ...]:
-        """Committed entries not handed out before, to be applied."""
+        """Return the committed entries that were not handed out before.  The caller applies them."""
         entries = self.slice(self.applying + 1, self.committed) if self.applying < self.committed else ()
         self.applying = self.committed
         return entries
@@ -185,20 +185,20 @@ class Log:
     # -- saving -------------------------------------------------------------------------------------------------------
 
     def take(self, number: int) -> tuple[Entry, ...]:
-        """Entries not handed out before, to be saved as write `number`."""
+        """Return the entries that were not handed out before.  The caller saves them as write `number`."""
         entries = self.slice(self.taken + 1, self.last_index) if self.taken < self.last_index else ()
         self.taken = self.last_index
         self._saving.append([number, self.last_index])
         return entries
 
     def was_saved(self, number: int) -> None:
-        """Writes up to `number` are durable: so are their entries, but for those which have been cut away since."""
+        """Mark the entries of all writes up to `number` as durable, except those that were cut away since."""
         while self._saving and self._saving[0][0] <= number:
             self.saved = max(self.saved, self._saving.popleft()[1])
 
 
 def rooted(saved: SavedState) -> tuple[int, int, list[Entry]]:
-    """(base index, base term, entries after it) of what was on the disk.
+    """Return the base index, the base term and the later entries of a saved log.
 
     A log that does not reach the snapshot, or disagrees with it, is older than it: the crash came after the snapshot was
     saved and before the log was cut.

@@ -7,11 +7,11 @@ its log, committed or not.  Two ways lead from one configuration to the next:
     joint consensus        C_old,new first: elections and commitment need a majority of the old AND of the new voters;
                            when that is committed, C_new
 
-`next_step` picks the shorter one.  Learners receive the log without a voice: a new server catches up as one, so that its
-empty disk does not count in any majority.
+`next_step` picks the shorter way.  Learners receive the log but do not vote.  A new server catches up as a learner, so
+that its empty disk does not count in any majority.
 
-Sources: [R] §6; [T] §4.1 to 4.3; D. Ongaro, "bug in single-server membership changes", raft-dev 2015 (the
-rule against it is in node.py).  Etcd differs: there a change takes effect when it is applied, not when it is appended.
+Sources: [R] §6; [T] §4.1 to 4.3; D. Ongaro, "bug in single-server membership changes", raft-dev 2015 (the rule against
+it is in reconfiguration.py).  In etcd a change takes effect when it is applied, not when it is appended.
 """
 
 from collections.abc import Callable, Collection
@@ -45,7 +45,7 @@ class Membership:
 
     @property
     def members(self) -> Ids:
-        """Everyone who is sent the log."""
+        """All servers that receive the log."""
         return self.voters | self.old_voters | self.learners
 
     def may_vote(self, server: int) -> bool:
@@ -57,30 +57,30 @@ class Membership:
     # -- majorities ---------------------------------------------------------------------------------------------------
 
     def is_majority(self, servers: Collection[int]) -> bool:
-        """Whether `servers` can decide: a majority of the voters, and of the old voters while there are any."""
+        """Return whether `servers` are a majority of the voters, and also of the old voters if there are any."""
         return majority_of(self.voters, servers) and (not self.old_voters or majority_of(self.old_voters, servers))
 
     def majority_reaches(self, position: Callable[[int], int]) -> int:
-        """The largest value that a majority has reached: of log indexes, of heartbeat rounds."""
+        """Return the largest position that a majority has reached, such as a log index or a heartbeat round."""
         reached = middle(self.voters, position)
         return min(reached, middle(self.old_voters, position)) if self.old_voters else reached
 
     # -- changes ------------------------------------------------------------------------------------------------------
 
     def next_step(self, target: "Membership") -> "Membership":
-        """The configuration to append on the way to `target`: itself if one voter or none differs, else the joint one."""
+        """Return the configuration to append next: `target` if at most one voter differs, otherwise the joint one."""
         if len(self.voters ^ target.voters) <= 1:
             return target
         return Membership(target.voters, target.learners, old_voters=self.voters)
 
     def without_old(self) -> "Membership":
-        """C_new of this C_old,new."""
+        """Return C_new, the configuration that follows this joint one."""
         return Membership(self.voters, self.learners)
 
     # -- bytes --------------------------------------------------------------------------------------------------------
 
     def encode(self) -> bytes:
-        """The data of a MEMBERSHIP entry: msgpack, three sorted lists."""
+        """Return the data of a MEMBERSHIP entry: three sorted lists in msgpack."""
         encoded: bytes = msgpack.packb([sorted(self.voters), sorted(self.learners), sorted(self.old_voters)])
         return encoded
 
@@ -105,7 +105,7 @@ def majority_of(voters: Ids, servers: Collection[int]) -> bool:
 
 
 def middle(voters: Ids, position: Callable[[int], int]) -> int:
-    """The value that a majority of `voters` has reached; 0 if there are none: nobody has agreed to anything."""
+    """Return the largest position that a majority of `voters` has reached, or 0 if there are no voters."""
     if not voters:
         return 0
     reached = sorted(map(position, voters), reverse=True)

@@ -1,6 +1,6 @@
 """What Raft writes down and what servers say to each other: plain values, no behaviour.
 
-The paper's two RPCs became pairs of one-way messages, since replies come late, twice, or never:
+The paper's RPCs are pairs of one-way messages here, since replies come late, twice, or never:
 
     message                 from → to                     answered by
     RequestPreVote          pre-candidate → voters        PreVoteReply           would you vote for me?     [T] §9.6
@@ -12,9 +12,9 @@ The paper's two RPCs became pairs of one-way messages, since replies come late, 
     TimeoutNow              leader → its successor        (a RequestVote)        leadership transfer        [T] §3.10
     ReadIndex               follower → leader             ReadIndexReply                                    [T] §6.4
 
-Every message names its `sender`, its receiver `to`, and the sender's `term`.  Which group a message belongs to, if a
-process runs many, is the transport's matter, outside of these.  `promises` marks those that speak for the sender's disk:
-they may leave only when what they promise is durable (see `Ready` in node.py).
+Every message names its `sender`, its receiver `to`, and the sender's `term`.  A process may run many groups, so
+frames.py adds the group.  `promises` marks the messages that claim something about the sender's disk.  They may be sent
+only when what they promise is durable (see `Ready` in ready.py).
 
 Source: [R] Figure 2 and Figure 13.  Next: membership.py, log.py.
 """
@@ -28,9 +28,9 @@ from raft.membership import EMPTY, Membership
 
 class EntryKind(IntEnum):
     COMMAND = 0
-    """`data` is the application's."""
+    """`data` is a command of the application."""
     NO_OP = 1
-    """A leader's first entry of its term: what is under it may be committed ([R] §8)."""
+    """A leader's first entry of its term.  Committing it commits all earlier entries ([R] §8)."""
     MEMBERSHIP = 2
     """`data` is a Membership, in force from the moment it is in the log."""
 
@@ -44,7 +44,7 @@ class Entry:
 
     @property
     def size(self) -> int:
-        """Bytes it is counted for in limits: its data and a small charge for being there at all."""
+        """The bytes that the entry counts for in limits: its data and a small fixed overhead."""
         return len(self.data) + ENTRY_OVERHEAD
 
 
@@ -65,7 +65,7 @@ class HardState:
 
 @dataclass(frozen=True, slots=True)
 class Snapshot:
-    """All that the log said up to `index`, in the application's own words: `data` (client sessions included)."""
+    """The application's state after the entries up to `index`.  `data` includes the client sessions."""
 
     index: int = 0
     term: int = 0
@@ -78,14 +78,14 @@ class Snapshot:
 class SavedState:
     """What a server finds on its disk when it starts.
 
-    A founding member of a cluster starts from `founding(membership)`, the same on each; a server that will be added later
-    from an empty `SavedState()`: it knows nobody, so it waits to be spoken to.
+    All founding members of a cluster start from the same `founding(membership)`.  A server that is added later starts
+    from an empty `SavedState()`.  It knows no other server, so it waits until the leader contacts it.
     """
 
     hard_state: HardState = HardState()
     snapshot: Snapshot = Snapshot()
     entries: tuple[Entry, ...] = ()
-    """Consecutive; the first may lie before `snapshot.index` + 1 (the kept tail, or a crash before the cut), not after."""
+    """Consecutive entries that begin at `snapshot.index` + 1, or earlier (the kept tail, or a crash before the cut)."""
 
     @classmethod
     def founding(cls, membership: Membership) -> "SavedState":
@@ -94,7 +94,7 @@ class SavedState:
 
 @dataclass(slots=True)
 class RequestPreVote:
-    """`term` is the term it would run in: its own + 1.  Changes nothing at the receiver."""
+    """`term` is the term that the sender would run in: its own + 1.  Nothing changes at the receiver."""
 
     promises: ClassVar[bool] = False
     sender: int
@@ -150,10 +150,10 @@ class AppendEntries:
 
 @dataclass(slots=True)
 class AppendReply:
-    """Agreed: the logs are equal up to `index`.  Refused: `index` is the previous_index that did not match, and
+    """If `agreed`, the logs are equal up to `index`.  Otherwise `index` is the previous_index that did not match.
 
-    hint_index   the follower's last entry at or before `index` whose term is not above the one asked for,
-    hint_term    its term: the leader need not ask about anything above in a later term than that.
+    hint_index   the follower's last entry at or before `index` whose term is not above previous_term
+    hint_term    the term of that entry; the leader can skip its own entries of later terms
     """
 
     promises: ClassVar[bool] = True  # entries up to `index`
@@ -206,7 +206,7 @@ class InstallSnapshot:
 
 @dataclass(slots=True)
 class SnapshotReply:
-    """`offset` bytes of the snapshot at `last_index` are here.  Fewer than were sent: start again from there."""
+    """The follower has `offset` bytes of the snapshot at `last_index`.  The leader continues from there."""
 
     promises: ClassVar[bool] = True  # the snapshot, once it is whole
     sender: int
@@ -215,7 +215,7 @@ class SnapshotReply:
     last_index: int
     offset: int
     installed: bool = False
-    """The whole of it is durable (or was not needed): the log goes on after `last_index`."""
+    """Whether the whole snapshot is durable or was not needed.  If so, the log continues after `last_index`."""
 
 
 @dataclass(slots=True)
@@ -228,7 +228,7 @@ class TimeoutNow:
 
 @dataclass(slots=True)
 class ReadIndex:
-    """`context` is the asker's own mark, handed back with the answer."""
+    """The sender chooses `context`, and gets it back with the answer."""
 
     promises: ClassVar[bool] = False
     sender: int
@@ -278,4 +278,4 @@ MESSAGE_NUMBERS: dict[type[Message], int] = {
     ReadIndex: 12,
     ReadIndexReply: 13,
 }
-"""Their names on the wire: fixed for ever, so that servers of two versions can talk."""
+"""The number of each message on the wire.  The numbers never change, so that servers of two versions can talk."""

@@ -5,16 +5,17 @@ The paper's Figure 2, and where it is here:
     State                       `Node.__init__`, log.py (the entries), progress.py (what a leader knows of each follower)
     RequestVote RPC             election.answer_vote
     AppendEntries RPC           replication.receive_append
-    Rules: all servers          `Node.step`, the first lines; applying is the caller's (ready.py)
+    Rules: all servers          `Node.step`, the first lines; the caller applies entries (ready.py)
     Rules: followers            `RULES` below, `Node.tick`
     Rules: candidates           election.py
     Rules: leaders              replication.py
 
-Beyond the figure: pre-vote and the lease (election.py), CheckQuorum (`Node.tick`), snapshots.py, reading.py, transfer.py,
-reconfiguration.py.  Each is a chapter of functions over one `Node`; the table says who listens to what.
+Beyond the figure: pre-vote and the lease (election.py), CheckQuorum (`Node.tick`), snapshots.py, reading.py,
+transfer.py,
+reconfiguration.py.  Each is a module of functions that take a `Node`.  `RULES` says which role handles which message.
 
-The same messages, ticks and dice give the same outputs, always: that is what lets simulation find mistakes, and a trace
-tell a story.
+The same messages, ticks and random numbers always give the same outputs.  So a simulation can find a bug and repeat it,
+and a trace can show a run step by step.
 
 Source: [R] Ongaro & Ousterhout, "In Search of an Understandable Consensus Algorithm", extended version, 2014;
 [T] Ongaro's thesis, 2014.  The shape is etcd's raft.
@@ -71,9 +72,9 @@ __all__ = [
 
 class Node:
     def __init__(self, id: int, saved: SavedState, settings: Settings, random: Random, applied: int = 0) -> None:
-        """A server that starts from what is `saved` on its disk.
+        """Start a server from what is `saved` on its disk.
 
-        applied   the last entry its state machine has; `saved.snapshot.index` or more, or 0 for just that
+        applied   the last entry that its state machine has applied; 0 means `saved.snapshot.index`, the minimum
         """
         self.id = id
         self.settings = settings
@@ -82,8 +83,8 @@ class Node:
         # Persistent state on all servers ([R] Figure 2); the caller saves it.
         self.log = Log(saved)
         self.term, self.vote = saved.hard_state.term, saved.hard_state.vote
-        if self.log.last_term > self.term:  # the power went between the entries and the hard state they came with, and
-            self.term, self.vote = self.log.last_term, id  # with the vote: it counts as spent, on whomever
+        if self.log.last_term > self.term:  # a power failure kept the entries but lost their hard state
+            self.term, self.vote = self.log.last_term, id  # we may have voted in that term, so the vote counts as used
 
         # Volatile state on all servers.
         self.log.commit_to(min(max(saved.hard_state.commit, applied), self.log.last_index))
@@ -110,11 +111,11 @@ class Node:
         self._last_hard_state = saved.hard_state
         self._last_leadership = self._leadership()
 
-        if self.membership.is_only_voter(id):  # nobody could object: why wait?
+        if self.membership.is_only_voter(id):  # no other server can lead, so it need not wait for a timeout
             self.campaign()
 
     def _begin_leadership(self) -> None:
-        """Volatile state on leaders: reinitialized after election."""
+        """Reset the volatile state on leaders ([R] Figure 2)."""
         self.progress: dict[int, Progress] = {}
         """nextIndex and matchIndex of each other member."""
         self.round = 0
@@ -176,7 +177,7 @@ class Node:
             rule(self, message)
 
     def _refuse_outdated(self, message: Message) -> None:
-        """A sender of a lower term learns ours from the answer, and steps down; its replies are about nothing any more."""
+        """Refuse a request of a lower term, so that its sender learns our term and steps down.  Drop a reply."""
         match message:
             case RequestPreVote():
                 self.send(PreVoteReply(self.id, message.sender, self.term, False))
@@ -190,7 +191,7 @@ class Node:
                 self.send(SnapshotReply(self.id, message.sender, self.term, message.last_index, 0))
 
     def tick(self) -> None:
-        """A unit of time has passed."""
+        """Advance the timers by one tick."""
         self.election_elapsed += 1
         if self.role is not Role.LEADER:
             if self.election_elapsed >= self.election_timeout:
@@ -207,7 +208,7 @@ class Node:
             self._check_quorum()
 
     def _check_quorum(self) -> None:
-        """A leader that a majority has not answered for an election timeout is cut off: it resigns ([T] §6.2)."""
+        """Step down if no majority has answered during the last election timeout ([T] §6.2)."""
         heard = {self.id, *(member for member, progress in self.progress.items() if progress.recently_active)}
         if not self.membership.is_majority(heard):
             self.become_follower(leader=None)
@@ -221,8 +222,8 @@ class Node:
     def propose(self, data: bytes) -> tuple[int, int]:
         """Append a command; replication begins with the next Ready.
 
-        Returns (term, index): it is committed if an entry of this very term is committed at this index, lost if one of
-        another term is, and until then unknown.  Raises NotLeader, TransferUnderWay, TooMuchUncommitted.
+        Returns (term, index).  The command is committed if an entry of this term is committed at this index.  It is
+        lost if an entry of another term is.  Raises NotLeader, TransferUnderWay, TooMuchUncommitted.
         """
         self._take_requests()
         size = len(data)
@@ -231,7 +232,7 @@ class Node:
         return self.append(EntryKind.COMMAND, data)
 
     def propose_membership(self, target: Membership) -> tuple[int, int]:
-        """Begin a change to `target`, through a joint configuration if it takes one; that is then left by itself.
+        """Begin a change to `target`.  If it needs a joint configuration, the second step follows automatically.
 
         Returns (term, index) of the first entry.  Raises NotLeader, TransferUnderWay, ChangeUnderWay, ValueError.
         """
@@ -239,28 +240,28 @@ class Node:
         return reconfiguration.propose(self, target)
 
     def transfer_leadership(self, to: int) -> None:
-        """Hand over to a voter; `Ready.leadership` tells if it worked.  Raises NotLeader, TransferUnderWay, ValueError."""
+        """Hand over to a voter; `Ready.leadership` shows the result.  Raises NotLeader, TransferUnderWay, ValueError."""
         self._take_requests()
         transfer.begin(self, to)
 
     def read_index(self, context: bytes) -> None:
         """Ask for an index to read at; the answer is a ReadState with this context in some Ready.
 
-        After a change of leader or a lost message there is none: ask again after a while.  Raises NotLeader if no leader
-        is known.
+        No answer comes after a change of leader or a lost message, so ask again after a while.  Raises NotLeader if no
+        leader is known.
         """
         reading.ask(self, context)
 
     def compact(self, index: int, snapshot_data: bytes) -> Snapshot | None:
-        """Take `snapshot_data` as the state at `index`, and forget the log before it, but for a tail.
+        """Take `snapshot_data` as the state at `index`, and forget the log before it, except for a tail.
 
         index   at most `applied_index`: the last entry that the data includes
 
-        Returns the snapshot for the caller to save; once that is durable, the stored log may be cut to `first_index`.  None
-        if there is one as new already, or if this server has not learned yet who its cluster is.
+        Returns the snapshot for the caller to save.  Once it is durable, the stored log may be cut to `first_index`.
+        Returns None if the current snapshot already covers `index`, or if this server does not know the members yet.
         """
         if index > self.applied_index:
-            raise ValueError(f"entry {index} is not applied yet, {self.applied_index} is")
+            raise ValueError(f"entry {index} is not applied yet; the last applied entry is {self.applied_index}")
         if index <= self.log.snapshot.index:
             return None
         membership, term = self.log.membership_at(index), self.log.term_at(index)
@@ -279,7 +280,7 @@ class Node:
     # -- outputs ------------------------------------------------------------------------------------------------------
 
     def has_ready(self) -> bool:
-        """Whether `ready` has anything to do for the caller."""
+        """Return whether `ready` has any work for the caller."""
         log, before, led = self.log, self._last_hard_state, self._last_leadership
         return bool(
             self._at_once
@@ -295,7 +296,7 @@ class Node:
         )
 
     def ready(self) -> Ready:
-        """What is to be done, once; the caller does it in the order that `Ready` states."""
+        """Return the work that is new since the last call.  The caller does it in the order that `Ready` states."""
         self._send_what_is_due()
         log = self.log
         self._number += 1
@@ -319,7 +320,7 @@ class Node:
         return ready
 
     def advance(self, ready: Ready) -> None:
-        """All of `ready` is done: saved, sent, applied."""
+        """Take note that the caller has saved, sent and applied all of `ready`."""
         if ready.hard_state is not None:
             self._durable_term = ready.hard_state.term
             election.count_own_vote(self)
@@ -329,7 +330,7 @@ class Node:
         if ready.committed:
             self.log.applied = max(self.log.applied, ready.committed[-1].index)
         if self.role is Role.LEADER:
-            replication.advance_commit(self)  # its own disk counts for it only now
+            replication.advance_commit(self)  # the leader's own disk counts in the majority only now
 
     def _send_what_is_due(self) -> None:
         if self.role is Role.LEADER:
@@ -346,7 +347,7 @@ class Node:
         return Leadership(self.term, self.leader, self.role)
 
     def send(self, message: Message) -> None:
-        """Queue a message behind what it promises; any message promises the term it names."""
+        """Queue a message.  It waits for the save if it promises something, or if our term is not durable yet."""
         if message.promises or not self.term_is_durable:
             self._after_save.append(message)
         else:
@@ -355,7 +356,7 @@ class Node:
     # -- roles --------------------------------------------------------------------------------------------------------
 
     def adopt_term(self, term: int) -> None:
-        """A term begins with the vote unspent."""
+        """Enter a higher term, in which this server has not voted yet."""
         assert term > self.term
         self.term, self.vote = term, None
 
@@ -363,17 +364,17 @@ class Node:
         """Change roles, with no leader known yet."""
         if self.role is Role.LEADER:
             self._begin_leadership()
-            self.reset_election_timer()  # as a leader it had none
+            self.reset_election_timer()  # a leader has no election timer
         self.role, self.leader = role, None
         self.granted = set()
 
     def become_follower(self, leader: int | None) -> None:
-        """The election timer runs on: a higher term alone is no sign of a leader."""
+        """Become a follower.  The election timer keeps running, because a higher term alone is no sign of a leader."""
         self.become(Role.FOLLOWER)
         self.leader = leader
 
     def become_leader(self) -> None:
-        """Upon election ([R] Figure 2): volatile state anew, and an entry to commit the older ones under (§8)."""
+        """Become the leader ([R] Figure 2), and append a no-op with which older entries will be committed (§8)."""
         self.become(Role.LEADER)
         self.leader, self.incoming = self.id, None
         self.election_elapsed = 0
@@ -384,26 +385,26 @@ class Node:
         self.append(EntryKind.NO_OP, b"")
 
     def reset_election_timer(self) -> None:
-        """A new draw each time, so that two that have collided do not collide again ([R] §5.2)."""
+        """Draw a new random timeout, so that two candidates that collided are unlikely to collide again ([R] §5.2)."""
         self.election_elapsed = 0
         shortest = self.settings.election_ticks
         self.election_timeout = self.random.randrange(shortest, 2 * shortest)
 
     def heard_from_leader(self, leader: int) -> None:
-        """A message of this term that only its leader sends."""
+        """Follow `leader`, which has sent a message that only the leader of this term sends."""
         if self.role is not Role.FOLLOWER:
             self.become_follower(leader)
         self.leader = leader
         self.reset_election_timer()
 
     def heard_from(self, member: int) -> Progress | None:
-        """An answer of this term, to this leader; None if it is from someone who is gone."""
+        """Mark `member` as active and return its progress, or return None if it is no longer a member."""
         progress = self.progress.get(member)
         if progress is not None:
             progress.recently_active = True
         return progress
 
-    # -- what the chapters share --------------------------------------------------------------------------------------
+    # -- shared by the other modules ----------------------------------------------------------------------------------
 
     def append(self, kind: EntryKind, data: bytes) -> tuple[int, int]:
         """Put an entry at the end of a leader's log, which never changes otherwise (Leader Append-Only)."""
@@ -417,24 +418,24 @@ class Node:
         return sorted(self.membership.all_voters - {self.id})
 
     def match_index(self, server: int) -> int:
-        """Up to where `server` durably has this leader's log; its own disk is no different."""
+        """Return the index up to which this leader's log is durable on `server`, which may be the leader itself."""
         return self.log.saved if server == self.id else self.progress[server].match_index
 
     def acknowledged_round(self, server: int) -> int:
-        """The last heartbeat round that `server` answered; its own is answered before it is asked."""
+        """Return the last heartbeat round that `server` answered.  The leader itself counts for the next round too."""
         return self.round + 1 if server == self.id else self.progress[server].acknowledged_round
 
     def has_committed_in_its_term(self) -> bool:
-        """Then, and only then, does a leader know all that was committed before it ([T] §6.4)."""
+        """Return whether an entry of this term is committed.  Only then is a leader's commit index current ([T] §6.4)."""
         return self.log.term_at(self.log.committed) == self.term
 
 
 FROM_A_LEADER = (AppendEntries, Heartbeat, InstallSnapshot, TimeoutNow)
-"""Whoever sends these in a term is its leader."""
+"""The messages that only the leader of a term sends."""
 
 
 def speaks_of_a_future_term(message: Message) -> bool:
-    """Pre-votes name a term that nobody is in yet."""
+    """Return whether the message is part of a pre-vote and names a term that has not begun."""
     return isinstance(message, RequestPreVote) or (isinstance(message, PreVoteReply) and message.granted)
 
 
@@ -462,4 +463,4 @@ RULES: dict[tuple[Role, type[Message]], Callable[[Node, Any], None]] = {
     )
     for role in roles
 }  # fmt: skip
-"""What is not in it is dropped: votes for an election that is over, answers to a leader that is none any more."""
+"""The handler for each role and message.  Other messages are dropped: late votes, answers to a former leader."""

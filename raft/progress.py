@@ -1,8 +1,8 @@
 """What a leader knows of one follower, and how much it sends before hearing back.
 
-    PROBE        where do our logs meet?  One message at a time, until one is agreed to
-    REPLICATE    they meet: messages go out one after another as if each had arrived, up to a window
-    SNAPSHOT     it needs what the log no longer has: nothing but the chunks of a snapshot
+    PROBE        the leader searches for the last common entry: one message at a time, until one is agreed to
+    REPLICATE    the logs match: messages go out without waiting for answers, up to a window
+    SNAPSHOT     the follower needs entries that the log no longer has: it gets only the chunks of a snapshot
 
         refused, or a message was lost            agreed
      ┌──────────────► PROBE ──────────────────────────► REPLICATE ─┐
@@ -11,7 +11,7 @@
             compacted ▼  │ installed, or a new one asked for
                      SNAPSHOT
 
-`next_index` is a guess and may go back; `match_index` is knowledge and only grows within a term ([R] Figure 2).
+`next_index` is a guess and may go back.  `match_index` is certain and only grows within a term ([R] Figure 2).
 
 Source: [R] Figure 2 "Volatile state on leaders"; the three states are etcd's (its doc.go and tracker).
 """
@@ -49,17 +49,17 @@ class Progress:
         self.told_commit = 0
         """The commit index in the last AppendEntries."""
         self.acknowledged_round = 0
-        """The latest heartbeat round it answered."""
+        """The latest heartbeat round that the follower answered."""
         self.recently_active = True
-        """Heard since the leader last counted (CheckQuorum); a new one has the benefit of the doubt."""
+        """Whether the follower has answered since the last CheckQuorum.  A new follower counts as active."""
         self.flow = Flow.PROBE
         self.probe_sent = False
         self.in_flight: deque[int] = deque()
         """The last index of each message sent and not agreed to, in REPLICATE."""
         self.snapshot: Snapshot | None = None
-        """The one being sent: kept even if the leader makes a newer one meanwhile."""
+        """The snapshot being sent.  It is kept even if the leader takes a newer one."""
         self.offset = 0
-        """Bytes of it that have arrived."""
+        """The bytes of `snapshot` that have arrived."""
         self.checksum: int | None = None
 
     def may_send(self, window: int) -> bool:
@@ -68,7 +68,7 @@ class Progress:
         return self.flow is Flow.REPLICATE and len(self.in_flight) < window
 
     def sent(self, last_index: int) -> None:
-        """A message with entries up to `last_index` (none: next_index - 1) has gone out."""
+        """Record a sent message with entries up to `last_index`, which is next_index - 1 for an empty message."""
         if self.flow is Flow.PROBE:
             self.probe_sent = True
         elif last_index >= self.next_index:
@@ -76,7 +76,7 @@ class Progress:
             self.in_flight.append(last_index)
 
     def agreed(self, index: int) -> bool:
-        """The logs are equal up to `index`; whether that is news.  Answers come out of order, so never less than before."""
+        """Record that the logs are equal up to `index`.  Return whether this is new, as answers may come out of order."""
         while self.in_flight and self.in_flight[0] <= index:
             self.in_flight.popleft()
         is_news = index > self.match_index
@@ -85,9 +85,9 @@ class Progress:
         return is_news
 
     def refused(self, index: int, last_common: int) -> bool:
-        """Nothing matched at `index`, and the logs can meet at `last_common` at best; False if that is old news."""
+        """Probe again at `last_common` after the follower refused `index`.  Return False if the refusal is outdated."""
         if index <= self.match_index or (self.flow is Flow.PROBE and index != self.next_index - 1):
-            return False  # it has agreed to more meanwhile, or this answers a probe before the last
+            return False  # the follower has since agreed to more, or this answers an earlier probe
         self.probe_from(max(min(index, last_common + 1), self.match_index + 1))
         return True
 

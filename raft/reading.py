@@ -1,16 +1,16 @@
 """Reads that are not in the log and yet see everything written before they began.
 
-A leader may answer from its own state only if it is still the leader, which it cannot know from its own clock, and if its
-state has all that was committed before.  So ([T] §6.4):
+A leader may answer from its own state only if it is still the leader, and if that state includes all that was committed
+before.  Its own clock cannot prove that it still leads.  So a read takes four steps ([T] §6.4):
 
     1. it has committed an entry of its own term: until then its commit index may lag behind earlier leaders'
     2. readIndex = commitIndex
     3. one round of heartbeats, begun after the read came, is answered by a majority: no later leader existed then
     4. the state machine has applied readIndex; answer
 
-One round serves all reads that came before it went out.  A follower asks the leader for the index and then answers by its
-own state, which spreads the work.  A lease would spare step 3 and trust clocks instead: a paused process does not notice
-that its lease has run out, so there is none here.
+One round serves all reads that came before it went out.  A follower asks the leader for the index and then answers from
+its own state, which spreads the work.  A read lease would save step 3, but it trusts clocks: a paused process does not
+notice that its lease has run out.  So there are no read leases here.
 
 Source: [T] §6.4, §6.4.1.
 """
@@ -30,9 +30,9 @@ class WaitingRead:
     asker: int
     context: bytes
     index: int | None
-    """The commit index when it came, or None while that does not count for this term."""
+    """The commit index when the read came, or None if the leader had not yet committed an entry of its term."""
     round: int
-    """The first heartbeat round that begins after it came."""
+    """The first heartbeat round that begins after the read came."""
 
 
 def ask(node: "Node", context: bytes) -> None:
@@ -52,11 +52,11 @@ def accept(node: "Node", asker: int, context: bytes) -> None:
     index = node.log.committed if node.has_committed_in_its_term() else None
     node.waiting_reads.append(WaitingRead(asker, context, index, node.round + 1))
     node.round_due = True
-    release(node)  # a leader alone needs nobody's answer
+    release(node)  # a leader that is the only voter needs no answers
 
 
 def release(node: "Node") -> None:
-    """Let go the reads for which steps 1 to 3 are done: they are in order, so the first that is not ends it."""
+    """Release the reads for which steps 1 to 3 are done.  They are in order, so stop at the first unfinished one."""
     if not node.waiting_reads or not node.has_committed_in_its_term():
         return
     acknowledged = node.membership.majority_reaches(node.acknowledged_round)

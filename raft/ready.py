@@ -1,8 +1,9 @@
 """What goes into a node besides messages, and what comes out: settings, refusals, and `Ready`, the list of things to do.
 
-The node does nothing itself: it has no disk, no socket, no clock.  Its caller asks `ready()` what there is to do, does it
-in the order that `Ready` states, and reports with `advance()`.  That order is where most of Raft's safety lives once the
-algorithm is right, which is why it is written down once, here, and nowhere else.
+The node does nothing itself: it has no disk, no socket, no clock.  Its caller asks `ready()` what there is to do, does
+it
+in the order that `Ready` states, and reports with `advance()`.  Even a correct algorithm is unsafe if the caller breaks
+that order, so the order is defined in this one place.
 
 Source: [R] §5.6 and Figure 2 ("updated on stable storage before responding to RPCs"); [T] §10.2.1; the shape is etcd's.
 """
@@ -22,21 +23,24 @@ class Role(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """Times are ticks, sizes bytes."""
+    """The settings of a node.  Times are in ticks, and sizes in bytes."""
 
     election_ticks: int = 10
-    """The minimum election timeout T; each server draws its own from [T, 2T), again at each reset.  Well above a round
-    trip and an fsync: lower finds dead leaders sooner, and mistakes slow ones for dead."""
+    """The minimum election timeout T.  At each reset, a server draws its timeout from [T, 2T).
+
+    T should be well above a round trip plus an fsync.  A lower T detects dead leaders sooner, but mistakes slow ones
+    for dead.
+    """
     heartbeat_ticks: int = 1
     append_bytes_max: int = 1 << 20
-    """Of entries in one message."""
+    """The most bytes of entries in one message."""
     appends_in_flight_max: int = 64
-    """Messages to one follower that it has not answered."""
+    """The most unanswered messages to one follower."""
     uncommitted_bytes_max: int = 64 << 20
-    """Proposals a leader without a majority will hold before it refuses more."""
+    """The bytes of uncommitted proposals that a leader holds before it refuses more."""
     snapshot_chunk_bytes: int = 1 << 20
     snapshot_bytes_max: int = 1 << 30
-    """Larger ones are not received."""
+    """A follower ignores larger snapshots."""
     kept_entries: int = 1000
     """Entries kept before a snapshot, so that a follower that is a little behind needs none."""
 
@@ -46,7 +50,7 @@ class Refused(Exception):
 
 
 class NotLeader(Refused):
-    """Ask `leader`, if one is known."""
+    """This server is not the leader.  Ask `leader`, if one is known."""
 
     def __init__(self, leader: int | None) -> None:
         super().__init__(f"the leader is server {leader}" if leader is not None else "no leader is known")
@@ -92,9 +96,9 @@ class Ready:
                             below what is applied
     4. `advance(ready)`
 
-    Several may be under way: `ready()` may be called again before the last was advanced, and steps taken in between; but
-    saving, step 2, applying and advancing go in the order in which they were handed out.  So many groups may put their
-    step 1 into one file and one fsync.
+    Several may be under way: the caller may call `step()` and `ready()` before it has advanced the last Ready.  But it
+    must do each of steps 1 to 4 in the order in which they were handed out.  This lets many groups put their step 1
+    into one file and one fsync.
     """
 
     number: int
@@ -102,11 +106,11 @@ class Ready:
     entries: tuple[Entry, ...]
     snapshot: Snapshot | None
     must_sync: bool
-    """False if nothing is saved that a promise rests on: a new commit index alone may wait for the next fsync."""
+    """False if no promise depends on what is saved.  A new commit index alone may wait for the next fsync."""
     messages_at_once: list[Message]
     messages: list[Message]
     committed: tuple[Entry, ...]
-    """Every kind of entry, once each, in order; only COMMAND is the application's."""
+    """Entries of every kind, once each and in order.  Only COMMAND entries are for the application."""
     reads: list[ReadState]
     leadership: Leadership | None
-    """Who leads, when that changed since the last Ready."""
+    """The term, leader and role, if any of them has changed since the last Ready."""

@@ -1,15 +1,15 @@
-"""Changing who the servers are, while they work.
+"""Adding and removing servers while the cluster works.
 
     C_old ──append──► C_new                         one voter more or less, or learners: majorities overlap anyway
-    C_old ──append──► C_old,new ──committed──► C_new   several at once: the joint one first, left by itself
+    C_old ──append──► C_old,new ──committed──► C_new   several at once: the joint one first, then C_new automatically
 
-A change is an entry, in force on each server from the moment it is in its log.  Two rules keep it safe: one change at a
-time, each committed before the next begins; and a leader begins none before it has committed an entry of its own term.
-The paper lacked the second.  Without it two leaders of different terms, each with an uncommitted change to the same old
-configuration, could form majorities that do not overlap ([B]).
+A change is an entry.  It is in force on a server as soon as it is in that server's log.  Two rules keep this safe.
+First, each change is committed before the next begins.  Second, a leader begins no change before it has committed an
+entry of its own term.  The paper lacked the second rule.  Without it, two leaders of different terms could each append
+a change to the same old configuration, and form majorities that do not overlap ([B]).
 
-A leader that removes itself leads until that is committed, without counting itself, and then steps down.  One that is
-removed without hearing of it would start elections; pre-vote and the lease make them harmless ([T] §4.2.3).
+A leader that removes itself leads until that is committed, without counting itself, and then steps down.  A server that
+never hears of its removal starts elections, but pre-vote and the lease make them harmless ([T] §4.2.3).
 
 Sources: [R] §6; [T] §4.1 to 4.3; [B] D. Ongaro, "bug in single-server membership changes", raft-dev, July 2015.
 """
@@ -46,7 +46,7 @@ def append(node: "Node", membership: Membership) -> tuple[int, int]:
 
 
 def follow(node: "Node") -> None:
-    """Start sending to those who have joined, from the end of the log back to where they are; leave those who are gone."""
+    """Start to probe new members from the end of the log, and forget removed members."""
     members = node.membership.members - {node.id}
     for gone in node.progress.keys() - members:
         del node.progress[gone]
@@ -55,7 +55,7 @@ def follow(node: "Node") -> None:
 
 
 def committed(node: "Node") -> None:
-    """The commit index moved: if the newest configuration is beneath it, take the step that follows."""
+    """Take the next step of a change, if the commit index has reached the newest configuration."""
     if node.log.membership_index > node.log.committed:
         return
     if node.membership.is_joint:

@@ -1,11 +1,11 @@
 """How the log gets from the leader to everyone, and when an entry is committed.
 
-The leader sends each member the entries after those it has, naming the one before them; the member refuses unless it has
-that one too.  By induction two logs that agree on an entry agree on all before it (the Log Matching Property).  A refusal
-says where the logs could meet at best, so that the leader steps back over a term a round trip, not over an entry.
+The leader sends each member the entries that it lacks, and names the entry before them.  The member refuses unless it
+has that entry too.  By induction, two logs that agree on an entry agree on all before it (the Log Matching Property).
+A refusal names the last entry that could match.  So each round trip takes the leader back a whole term, not one entry.
 
-Replication is not done when something is proposed but when the caller asks what is `ready`: whatever came meanwhile goes
-out in one message.
+Entries are sent when the caller asks what is `ready`, not when they are proposed.  So all proposals since the last
+Ready share one message.
 
 Source: [R] §5.3, §5.4.2 and Figure 2 (AppendEntries RPC, Rules for Servers: Leaders).
 """
@@ -42,7 +42,7 @@ def send_append(node: "Node", member: int, progress: Progress) -> None:
 
 
 def append(node: "Node", member: int, progress: Progress, limit: int) -> None:
-    """One AppendEntries of at most `limit` bytes of entries; none at all if that is 0."""
+    """Send one AppendEntries with about `limit` bytes of entries at most.  If `limit` is 0, it has no entries."""
     log, previous = node.log, progress.next_index - 1
     previous_term = log.term_at(previous)
     assert previous_term is not None
@@ -53,10 +53,10 @@ def append(node: "Node", member: int, progress: Progress, limit: int) -> None:
 
 
 def send_heartbeats(node: "Node") -> None:
-    """A new round: who answers it still took this server for the leader after the round began."""
+    """Begin a new round.  A member that answers it still accepted this leader after the round began."""
     node.round += 1
     for member, progress in node.progress.items():
-        commit = min(progress.match_index, node.log.committed)  # never more than it is known to hold
+        commit = min(progress.match_index, node.log.committed)  # never more than the member is known to hold
         node.send(Heartbeat(node.id, member, node.term, commit, node.round))
 
 
@@ -64,21 +64,21 @@ def send_heartbeats(node: "Node") -> None:
 
 
 def receive_append(node: "Node", message: AppendEntries) -> None:
-    """[R] Figure 2, AppendEntries RPC, receiver."""
-    # 1. A lower term was refused in `Node.step`; this is the leader of our term, so whoever ran against it gives in.
+    """Accept or refuse the leader's entries ([R] Figure 2, AppendEntries RPC, receiver)."""
+    # 1. `Node.step` has refused lower terms.  The sender leads our term, so a candidate becomes its follower.
     node.heard_from_leader(message.sender)
     log, previous = node.log, message.previous_index
-    if previous < log.base_index:  # a late message about entries that our snapshot has taken in
+    if previous < log.base_index:  # a late message about entries that our snapshot already covers
         node.send(AppendReply(node.id, message.sender, node.term, True, log.committed))
         return
-    # 2. Without the entry before them the new ones prove nothing.  Say where we might meet.
+    # 2. Refuse if we lack the entry before the new ones, and name the last entry that could match.
     if not log.has(previous, message.previous_term):
         hint_index, hint_term = log.last_at_or_below(previous, message.previous_term)
         node.send(AppendReply(node.id, message.sender, node.term, False, previous, hint_index, hint_term))
         return
     # 3. and 4. Only a conflict cuts the log: a message that is merely shorter may be old.
     log.merge(message.entries)
-    # 5. What lies after this message's last entry may be another leader's leftovers, whatever leaderCommit says.
+    # 5. Commit no further than this message reaches: our later entries may be left over from another leader.
     last_new = previous + len(message.entries)
     log.commit_to(min(message.commit, last_new))
     node.send(AppendReply(node.id, message.sender, node.term, True, last_new))
@@ -106,7 +106,7 @@ def count_append(node: "Node", reply: AppendReply) -> None:
 
 
 def agreed(node: "Node", member: int, progress: Progress, index: int) -> None:
-    """`member` has our log up to `index`, durably."""
+    """Record that our log up to `index` is durable on `member`."""
     is_news = progress.agreed(index)
     if progress.flow is Flow.PROBE or (progress.snapshot is not None and index >= progress.snapshot.index):
         progress.replicate()
@@ -122,7 +122,8 @@ def count_heartbeat(node: "Node", reply: HeartbeatReply) -> None:
         return
     progress.acknowledged_round = max(progress.acknowledged_round, reply.round)
     reading.release(node)
-    # It is alive, so what it has not answered may be lost.  Ask again, with nothing in hand: a refusal will say.
+    # The member is alive, so messages that it has not answered may be lost.  Ask again.  An AppendEntries without entries
+    # is enough: the member refuses it if something is missing.
     if progress.flow is Flow.SNAPSHOT:
         snapshots.send_chunk(node, reply.sender, progress)
     elif progress.flow is Flow.PROBE:
@@ -139,10 +140,11 @@ def count_heartbeat(node: "Node", reply: HeartbeatReply) -> None:
 
 
 def advance_commit(node: "Node") -> None:
-    """[R] Figure 2: if N > commitIndex, a majority of matchIndex[i] >= N, and log[N].term == currentTerm: commitIndex = N.
+    """Set commitIndex = N if N > commitIndex, a majority of matchIndex[i] >= N, and log[N].term == currentTerm.
 
-    The last condition is Figure 8: an entry of an earlier term on a majority may still be replaced, by a leader whose log
-    ends in a later term.  It is committed beneath the first entry of our own term, never by counting.
+    This rule is in [R] Figure 2, and Figure 8 explains its last condition.  Even if a majority has an entry of an
+    earlier term, a leader whose log ends in a later term may replace it.  So such an entry is never committed by
+    counting, only together with an entry of our own term.
     """
     log = node.log
     reached = node.membership.majority_reaches(node.match_index)

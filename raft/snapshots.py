@@ -1,16 +1,18 @@
-"""A follower that needs entries the leader no longer has is sent the state instead: in chunks, put together here.
+"""Sending a snapshot, in chunks, to a follower that needs entries which the leader no longer has.
 
     leader                                      follower
-      │── InstallSnapshot offset 0, chunk ────────►│  begins a file in memory, keyed by who sends what
+      │── InstallSnapshot offset 0, chunk ────────►│  begins a buffer for this snapshot of this leader
       │◄───────────────── SnapshotReply offset n ──│
-      │── InstallSnapshot offset n, chunk ────────►│  whole and its checksum right: it replaces the log
+      │── InstallSnapshot offset n, chunk ────────►│  if complete and the checksum is right, it replaces the log
       │◄──────── SnapshotReply installed ──────────│  sent when the snapshot is durable
 
-One chunk is under way at a time; a lost one is sent again at the next heartbeat's answer.  The follower says what it has,
-so either side may restart in the middle.  A snapshot of what the follower has committed, or has in its log, is not needed:
-the first would take it back in time, the second would throw away what follows.
+One chunk is under way at a time.  A lost chunk is sent again when the next heartbeat is answered.  The follower reports
+how much it has, so either side may restart in the middle.
 
-Source: [R] §7 and Figure 13; [T] chapter 5.  Figure 13 marks the last chunk with `done`; here its end tells.
+The follower skips a snapshot whose last entry it has committed, because its state would move backwards.  It also skips
+one whose last entry is in its log, because the later entries would be lost.
+
+Source: [R] §7 and Figure 13; [T] chapter 5.  Figure 13 marks the last chunk with `done`; here `size` shows the end.
 """
 
 from dataclasses import dataclass, field
@@ -65,7 +67,7 @@ def count_chunk(node: "Node", reply: SnapshotReply) -> None:
     snapshot = progress.snapshot
     if progress.flow is not Flow.SNAPSHOT or snapshot is None or snapshot.index != reply.last_index:
         return
-    if reply.offset != progress.offset and reply.offset <= len(snapshot.data):  # the same again is a repeated message
+    if reply.offset != progress.offset and reply.offset <= len(snapshot.data):  # an equal offset is a repeated reply
         progress.offset = reply.offset
         send_chunk(node, reply.sender, progress)
 
@@ -74,10 +76,10 @@ def count_chunk(node: "Node", reply: SnapshotReply) -> None:
 
 
 def receive_chunk(node: "Node", message: InstallSnapshot) -> None:
-    """[R] Figure 13, InstallSnapshot RPC, receiver.  (1., a lower term, was refused in `Node.step`.)"""
+    """Take one chunk ([R] Figure 13, InstallSnapshot RPC, receiver).  `Node.step` has refused lower terms (step 1)."""
     node.heard_from_leader(message.sender)
     log = node.log
-    # 6. If the log has the snapshot's last entry, all up to there is equal: keep it, and what follows it.
+    # 6. If the log has the snapshot's last entry, it matches up to there.  Keep the whole log.
     if message.last_index <= log.committed or log.has(message.last_index, message.last_term):
         log.commit_to(message.last_index)
         node.incoming = None
@@ -85,7 +87,7 @@ def receive_chunk(node: "Node", message: InstallSnapshot) -> None:
         return
     if message.size > node.settings.snapshot_bytes_max:
         return
-    # 2. to 4. A chunk belongs to one snapshot by one leader, and follows what is here; else say what is here.
+    # 2. to 4. Add the chunk if it continues the same snapshot of the same leader.  Report how much we have.
     key = (message.term, message.last_index, message.last_term, message.size, message.checksum)
     if node.incoming is None or node.incoming.key != key:
         node.incoming = Incoming(key)
@@ -95,7 +97,7 @@ def receive_chunk(node: "Node", message: InstallSnapshot) -> None:
     if len(data) < message.size:
         answer(node, message, len(data))
         return
-    # 5., 7. and 8. Whole: it takes the place of the log, and then of the state machine.
+    # 5., 7. and 8. The snapshot is complete.  It replaces the log, and then the state machine.
     node.incoming = None
     if crc32(data) != message.checksum:
         answer(node, message, 0)

@@ -1,22 +1,21 @@
 """What a Raft node must not forget: its term and vote, its log, its snapshot.  Many groups share one journal and one fsync.
 
-    folder/journal/     one durable.journal for all groups; each record says whose it is, and what:
+    folder/journal/     one durable.journal for all groups; each record names its group and its kind:
                             [group, ENTRIES, entry, entry ...]      from the first one's index on, they replace the log
                             [group, STATE, term, vote, commit]      the newest counts
-                            [group, SNAPSHOT, index, term]          the log begins behind it
+                            [group, SNAPSHOT, index, term]          the log begins after this index
     folder/snapshots/   <group>-<index>-<term>.snapshot             a file each, written aside and renamed
 
 Nothing is ever cut from the end of the journal: the new leader's entries replace the old leader's by being read later.
 
-A snapshot is two steps, and the power may fail between them:
+A snapshot is saved in two steps, and the power may fail between them:
 
-    file durable, no record yet     the file is the newest there is, and is used: the log before it goes when it is read,
-                                    all of the log if its entry at that index is of another term (§7, figure 13, steps 6, 7);
-                                    and the record is written now
-    record without its file         cannot be: the record is written when the file is durable, older files go after that
+    file durable, no record yet     The file is used, and the record is written now.  The log up to the snapshot is dropped.
+                                    If its entry there has another term, all of it is dropped (§7, figure 13, steps 6, 7).
+    record without its file         Impossible: the record is written when the file is durable.  Older files are deleted last.
 
-The record is not for the node that crashes in between, but for the entries that come after it: they continue the
-snapshot, while what stands before the record in the journal may be another history altogether.
+The record is needed for the entries that come after it.  They continue the snapshot, while the entries before the
+record may belong to a different history.
 
 Source: Ongaro and Ousterhout (2014), figure 2 "persistent state", §7; etcd's server/storage/wal for the order of the steps.
 Next: driver.py says when to save what, and what must wait for it.
@@ -48,7 +47,7 @@ class Unreadable(Exception):
 
 
 def was_founded(disk: Disk, folder: str) -> bool:
-    """Whether a node has ever kept its state in `folder`.  No file is touched.  Raises OSError."""
+    """Return whether a node has ever kept its state in `folder`.  No file is changed.  Raises OSError."""
     snapshots = join(folder, "snapshots")
     return disk.exists(snapshots) and bool(disk.listdir(snapshots))
 
@@ -64,7 +63,7 @@ class Store:
         on_broken: Callable[[OSError], None] = lambda error: None,
         segment_bytes: int = SEGMENT_BYTES,
     ) -> None:
-        """Read everything back.  Raises CorruptJournal, Unreadable, OSError: do not start a node on what is left.
+        """Read the journal and the snapshots.  Raises CorruptJournal, Unreadable, OSError; then no node may start.
 
         on_broken  called when an fsync failed: no group may go on
         """
@@ -84,18 +83,18 @@ class Store:
             if name.endswith(SUFFIX):
                 self.group(int(name.split("-")[0])).found_snapshot(join(self.snapshots, name))
             else:
-                disk.unlink(join(self.snapshots, name))  # of a snapshot that a crash cut short
+                disk.unlink(join(self.snapshots, name))  # the temporary file of a snapshot, left by a crash
         for group in self._groups.values():
             group.settle()
 
     def group(self, group_id: int) -> GroupStorage:
-        """What is stored of one group; empty when it is new."""
+        """Return the storage of one group.  It is empty if the group is new."""
         if group_id not in self._groups:
             self._groups[group_id] = GroupStorage(self, group_id)
         return self._groups[group_id]
 
     def groups(self) -> list[int]:
-        """The groups there are."""
+        """Return the ids of all groups, sorted."""
         return sorted(self._groups)
 
     def _replay(self, position: int, record: bytes) -> None:
@@ -109,7 +108,7 @@ class Store:
         return self.journal.append([cast(bytes, msgpack.packb(record)) for record in records])
 
     def when_durable(self, callback: Callable[[], None]) -> None:
-        """Call it, in a turn of its own, when all that is written by now is durable; one fsync serves all who ask."""
+        """Call `callback` in a later turn, when all that is written by now is durable.  Callers share one fsync."""
         self._waiting.append((self.journal.written, callback))
         self.journal.sync()
         self._durable(self.journal.durable)
@@ -120,10 +119,10 @@ class Store:
             loop.call_soon(self._waiting.popleft()[1])
 
     def collect(self) -> None:
-        """Let go of the segments that no group needs any more.
+        """Delete the segments that no group needs any more.
 
-        The state of a group that has been silent for long may be the only thing in an old segment that still counts: it
-        is written again, and so nobody pins the journal but by a log that is not compacted.
+        An old segment may still hold the latest state of an idle group.  That state is written again.  So only entries
+        that are not compacted can keep a segment from being deleted.
         """
         journal = self.journal
         limit = min([group.first_entry_at() for group in self._groups.values()] + [journal.segments[-1].base])
@@ -147,7 +146,7 @@ class GroupStorage:
         self._hard_state = HardState()
         self._snapshot: Snapshot | None = None
         self._entries: list[Entry] = []
-        self._records: deque[tuple[int, int]] = deque()  # of entries: position, last index
+        self._records: deque[tuple[int, int]] = deque()  # for each ENTRIES record: position, last index
         self._state: list[Any] | None = None
         self._mark: list[Any] | None = None
         self._state_at = self._mark_at = 0
@@ -155,7 +154,7 @@ class GroupStorage:
     # -- reading back -------------------------------------------------------------------------------------------
 
     def replay(self, position: int, kind: int, fields: list[Any]) -> None:
-        """One record, as it is read from the journal."""
+        """Apply one record that was read from the journal."""
         if kind == ENTRIES:
             self._replay_entries(position, [decode_entry(*each) for each in fields])
         elif kind == STATE:
@@ -176,12 +175,12 @@ class GroupStorage:
         self._records.append((position, entries[-1].index))
 
     def _begin_behind(self, index: int, term: int) -> None:
-        """The log goes up to `index`; all of it, unless its entry there is of that term."""
+        """Drop the entries up to `index`.  Drop the later ones too, unless the entry at `index` has this term."""
         log = self._entries
         place = index - log[0].index if log else -1
         if 0 <= place < len(log) and log[place].term == term:
             del log[: place + 1]
-        elif place >= 0:  # below: it begins behind `index` already, as older segments are gone
+        elif place >= 0:  # if negative, the log already begins after `index`, because older segments are gone
             log.clear()
         self._forget_records(index)
 
@@ -190,7 +189,7 @@ class GroupStorage:
             self._records.popleft()
 
     def found_snapshot(self, path: str) -> None:
-        """A snapshot's file; they come in the order of their names, the newest last.  Raises CorruptJournal."""
+        """Load a snapshot file.  Files come in the order of their names, the newest last.  Raises CorruptJournal."""
         content = self.store.disk.read(path)
         (_, record), *rest = whole_records(path, content, base=0)
         if rest:
@@ -199,7 +198,7 @@ class GroupStorage:
         self._snapshot = Snapshot(index, term, Membership.decode(membership), data)
 
     def settle(self) -> None:
-        """Everything is read: does it fit together?  Raises Unreadable."""
+        """Check that the log and the snapshot fit together, after both are read.  Raises Unreadable."""
         index, term = (self._snapshot.index, self._snapshot.term) if self._snapshot else (0, 0)
         if self._mark is not None and self._mark[2] > index:
             raise Unreadable(f"group {self.group_id}: the snapshot of entry {self._mark[2]} is missing")
@@ -217,7 +216,7 @@ class GroupStorage:
         return self._snapshot is None and self._hard_state == HardState() and not self._entries
 
     def take(self) -> SavedState:
-        """What was found at the start, for a node to go on from.  Once: from then on the node keeps it."""
+        """Return the state that was read at the start.  Call this only once: afterwards the node keeps the state."""
         saved = SavedState(self._hard_state, self._snapshot or Snapshot(), tuple(self._entries))
         self._entries, self._snapshot = [], None
         return saved
@@ -225,16 +224,17 @@ class GroupStorage:
     # -- writing ------------------------------------------------------------------------------------------------
 
     def found(self, membership: Membership) -> None:
-        """Store the membership a cluster is founded with, the same on each of its members; before anything else.
+        """Store the first membership of a cluster, before anything else.  It must be the same on all members.
 
-        Only on a disk that never held this node: a voter that forgot its vote might vote twice in one term.  Blocks.
+        Use this only for a node that has never run: a voter that forgot its vote might vote twice in one term.  This
+        call blocks.
         """
         assert self.is_new, "a cluster is founded once"
         self._snapshot = Snapshot(membership=membership)
         replace_file(self.store.disk, self._path(self._snapshot), packed_snapshot(self._snapshot))
 
     def save(self, hard_state: HardState | None, entries: Iterable[Entry]) -> None:
-        """Write entries, then the state; durable when `store.when_durable` says so.  Raises OSError."""
+        """Write the entries, then the state.  Use `store.when_durable` to wait for the fsync.  Raises OSError."""
         packed = [(entry.index, entry.term, entry.kind, entry.data) for entry in entries]
         records: list[list[Any]] = [[self.group_id, ENTRIES, *packed]] if packed else []
         if hard_state is not None:
@@ -244,10 +244,10 @@ class GroupStorage:
         if packed:
             self._records.append((position, packed[-1][0]))
         if hard_state is not None:
-            self._state_at = position  # or a little behind it
+            self._state_at = position  # a lower bound: the state's record may follow that of the entries
 
     async def save_snapshot(self, snapshot: Snapshot) -> None:
-        """Keep this one instead of those before; its file is durable at the return, its record when the store says so.
+        """Save `snapshot` and delete older ones.  On return its file is durable, but its record is only written.
 
         Raises OSError.
         """
@@ -267,11 +267,11 @@ class GroupStorage:
         return join(self.store.snapshots, f"{self.group_id}-{snapshot.index:020}-{snapshot.term:020}{SUFFIX}")
 
     def first_entry_at(self) -> int:
-        """The position of the oldest record whose entries are needed; behind everything when there is none."""
+        """Return the position of the oldest record whose entries are needed, or the end of the journal if none is."""
         return self._records[0][0] if self._records else self.store.journal.written
 
     def write_state_again(self, limit: int) -> None:
-        """Write what stands before `limit` and still counts at the end of the journal."""
+        """Append the latest SNAPSHOT and STATE records again if they are before position `limit`."""
         if self._mark is not None and self._mark_at < limit:
             self._mark_at = self.store.write(self._mark)
         if self._state is not None and self._state_at < limit:
@@ -279,6 +279,6 @@ class GroupStorage:
 
 
 def packed_snapshot(snapshot: Snapshot) -> bytes:
-    """A snapshot's file: one record of the journal's kind, so that damage is found."""
+    """Return the contents of a snapshot file: one journal record, whose checksum reveals damage."""
     fields = (snapshot.index, snapshot.term, snapshot.membership.encode(), snapshot.data)
     return encode_record(cast(bytes, msgpack.packb(fields)))

@@ -1,8 +1,8 @@
-"""A leader that wants to go hands over without waiting for anyone's timeout.
+"""Leadership transfer: a leader hands over without waiting for an election timeout.
 
-It takes no more proposals, brings its successor level with its own log, and tells it to start an election now.  That
-election skips pre-vote, and its requests are marked, since voters would protect the leader they hear from.  If nothing
-has come of it after an election timeout, the leader goes on as before.
+The leader takes no more proposals, lets its successor catch up, and tells it to start an election now.  That election
+skips the pre-vote.  Its requests are marked, because voters would otherwise protect the current leader.  If the
+transfer has not succeeded after an election timeout, the leader goes on as before.
 
 Source: [T] §3.10.
 """
@@ -34,14 +34,14 @@ def hand_over_if_level(node: "Node", member: int) -> None:
 
 
 def tick(node: "Node") -> None:
-    """The successor has had its chance: take proposals again."""
+    """Count one tick of the transfer.  After an election timeout, give up and take proposals again."""
     node.transfer_elapsed += 1
     if node.transfer_elapsed >= node.settings.election_ticks:
         node.successor = None
 
 
 def to_most_advanced(node: "Node") -> None:
-    """A leader that has removed itself names the voter that can win, and leaves."""
+    """Ask the voter with the most entries to start an election.  A leader does this after it has removed itself."""
     voters = [voter for voter in sorted(node.membership.voters) if voter in node.progress]
     best = max(voters, key=lambda voter: node.progress[voter].match_index)
     node.send(TimeoutNow(node.id, best, node.term))

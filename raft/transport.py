@@ -1,4 +1,4 @@
-"""Frames between peers: each node dials every other, sends on the connection it dialled, and hears on those it accepted.
+"""Frames between peers: each node dials every other, sends on the connection it dialled, and reads those it accepted.
 
      0        4                          Raft asks little of its network: frames may be lost, doubled or late, and it copes.
     +--------+----------------+          So nothing is queued for a peer that is away, and little for one that is slow:
@@ -8,13 +8,13 @@
     dialler    hello ▶ frame ▶ frame ▶ ▶ empty ▶ frame ...        hello: ["mini-raft", version, cluster, from, to]
     acceptor        ◀ empty               ◀ empty                 the hello is right; I am still here
 
-The empty frames are there because a TCP connection to a machine without power looks healthy for many minutes: a dialler
-asks once a second, and after three seconds of silence it gives up and dials anew.  The hello names both ends and the
-cluster, so that an address that was mistyped, or given to another machine, joins no two clusters.
+A TCP connection to a machine without power looks healthy for many minutes.  So a dialler sends an empty frame once a
+second, and dials again after three seconds without an answer.  The hello names both ends and the cluster, so that a
+mistyped or reassigned address cannot join two clusters.
 
-Where a peer is dialled is told apart from what it advertises to clients: a relay that delays or cuts can stand between
-any two.  What a payload means is frames.py's matter.  RabbitMQ uses Erlang's distribution here, etcd HTTP streams, Kafka
-its own requests, fetched by the followers.  Next: host.py hands payloads to the groups of this node.
+The address at which a peer is dialled is separate from the one that it advertises to clients.  So a relay can be put
+between any two peers.  frames.py defines the payloads.  For this job RabbitMQ uses Erlang's distribution, etcd uses
+HTTP streams, and Kafka's followers use Fetch requests.  Next: host.py hands payloads to the groups of this node.
 """
 
 from __future__ import annotations
@@ -29,32 +29,32 @@ import msgpack
 
 Address = tuple[str, int]
 Receive = Callable[[int, bytes], None]
-"""sender, payload"""
+"""A callback that takes the sender and the payload."""
 
 VERSION = 1
 EMPTY = bytes(4)
-PAYLOAD_MAX = 64 * 1024 * 1024  # bytes; more is no frame of ours
-QUEUE_BYTES = 8 * 1024 * 1024  # unsent to one peer, past which its frames are dropped
+PAYLOAD_MAX = 64 * 1024 * 1024  # bytes; a larger frame closes the connection
+QUEUE_BYTES = 8 * 1024 * 1024  # if more is queued for one peer, further frames are dropped
 CONNECT_S = 1.0
 ASK_S, SILENCE_S = 1.0, 3.0
 BACKOFF_S = 0.05, 1.0  # the wait before dialling again: first, and at most
-IDLE_S = 60.0  # a peer to whom nothing was sent for so long is hung up on
+IDLE_S = 60.0  # a connection on which nothing was sent for this long is closed
 
 logger = logging.getLogger("raft")
 
 
 def frame(payload: bytes) -> bytes:
-    """The payload with its length before it."""
+    """Return the payload with its length before it."""
     return len(payload).to_bytes(4, "big") + payload
 
 
 class Frames(asyncio.Protocol):
-    """Cuts what comes in into payloads.  Override `payload`."""
+    """A protocol that cuts incoming bytes into payloads.  Override `payload`."""
 
     def __init__(self) -> None:
         self.lost: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._pieces: list[bytes] = []
-        self._missing = 0  # bytes until the first frame is whole; joined once, not once per piece
+        self._missing = 0  # bytes until the first frame is complete; only then are the pieces joined
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast(asyncio.Transport, transport)
@@ -64,10 +64,10 @@ class Frames(asyncio.Protocol):
             self.lost.set_result(None)
 
     def payload(self, payload: bytes) -> None:
-        """One whole payload, not empty."""
+        """Handle one complete payload, which is not empty."""
 
     def empty(self) -> None:
-        """An empty frame."""
+        """Handle an empty frame."""
 
     def data_received(self, data: bytes) -> None:
         self._pieces.append(data)
@@ -79,7 +79,7 @@ class Frames(asyncio.Protocol):
             size = int.from_bytes(data[place : place + 4], "big")
             end = place + 4 + size
             if size > PAYLOAD_MAX:
-                logger.warning("a frame of %d bytes announced: not one of ours", size)
+                logger.warning("a peer announced a frame of %d bytes, which is too large", size)
                 self.transport.abort()
                 return
             if len(data) < place + 4 or len(data) < end:
@@ -98,7 +98,7 @@ class Dialled(Frames):
 
     def __init__(self, hello: bytes) -> None:
         super().__init__()
-        self.welcome = False  # it has answered
+        self.welcome = False  # whether the peer has answered
         self._hello = hello
         self._heard = 0.0
         self._gathered: list[bytes] = []
@@ -127,7 +127,7 @@ class Dialled(Frames):
         self._timer = self._loop.call_later(ASK_S, self._ask)
 
     def send(self, payload: bytes) -> bool:
-        """In one write with all that is sent in this turn of the loop.  False: it was dropped."""
+        """Queue a payload; all payloads of one turn share a write.  Return False if it was dropped."""
         if self.transport.is_closing() or self.transport.get_write_buffer_size() > QUEUE_BYTES:
             return False
         if not self._gathered:
@@ -142,12 +142,12 @@ class Dialled(Frames):
 
 
 class Accepted(Frames):
-    """A peer's connection to us, for hearing it."""
+    """A peer's connection to us, for receiving."""
 
     def __init__(self, owner: Transport) -> None:
         super().__init__()
         self._owner = owner
-        self.sender: int | None = None  # until the hello
+        self.sender: int | None = None  # None until the hello arrives
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         super().connection_made(transport)
@@ -173,7 +173,7 @@ class Accepted(Frames):
 
 
 class Peer:
-    """One other node: where it is dialled, and the connection there when it stands."""
+    """One other node: its address, and our connection to it if there is one."""
 
     def __init__(self, address: Address, hello: bytes, random: Random) -> None:
         self.address, self.dropped = address, 0
@@ -218,14 +218,15 @@ class Peer:
 class Transport:
     """All connections of one node with its peers.
 
-    accepted   those that peers dialled, heard or not yet
-    dropped    frames that were not sent, by peer, stand in `peers[id].dropped`
+    accepted   the connections that peers dialled, including those without a hello yet
+    peers      the peers that we dial; `peers[id].dropped` counts the frames that were not sent
     """
 
     def __init__(self, node_id: int, receive: Receive, *, cluster: str, random: Random) -> None:
-        """
-        receive  called with each payload that comes in, and who sent it
-        cluster  nodes of another one are refused
+        """Create a transport that has no connections yet.
+
+        receive  called with the sender and the payload of each incoming frame
+        cluster  nodes of another cluster are refused
         """
         self.node_id, self.cluster, self.receive = node_id, cluster, receive
         self.addresses: dict[int, Address] = {}
@@ -242,24 +243,24 @@ class Transport:
         return int(self._server.sockets[0].getsockname()[1])
 
     def accept(self) -> Accepted:
-        """A protocol for one accepted connection, for owners with a listener of their own."""
+        """Return a protocol for one accepted connection, for owners with a listener of their own."""
         return Accepted(self)
 
     def dial(self, addresses: Mapping[int, Address]) -> None:
-        """Where each peer is dialled from now on: when something is to be sent to it, and as long as it is."""
+        """Set the address of each peer.  A peer is dialled on the first send, and stays connected while it is used."""
         self.addresses = dict(addresses)
         for node_id, peer in list(self.peers.items()):
             if self.addresses.get(node_id) != peer.address:
                 self._hang_up_on(node_id)
 
     def send(self, to: int, payload: bytes) -> None:
-        """Send it, or drop it: never wait, never pile up."""
+        """Send a payload, or drop it if the peer is not connected or too slow.  This never waits."""
         peer = self.peers.get(to) or self._dial(to)
         if peer is not None:
             peer.send(payload, self._loop.time())
 
     def knock(self, node_ids: Iterable[int]) -> None:
-        """Dial them now: they will be spoken to, and what is sent before a connection stands is lost."""
+        """Dial these nodes before they are needed, because a frame that is sent without a connection is lost."""
         for node_id in node_ids:
             if node_id not in self.peers and node_id != self.node_id:
                 self._dial(node_id)
@@ -275,14 +276,14 @@ class Transport:
         self.peers.pop(node_id).close()
 
     def _hang_up_on_the_idle(self) -> None:
-        """Nodes that have left the cluster: nobody speaks to them any more."""
+        """Close the connections on which nothing was sent for IDLE_S, such as those to removed nodes."""
         self._look = self._loop.call_later(IDLE_S, self._hang_up_on_the_idle)
         for node_id, peer in list(self.peers.items()):
             if self._loop.time() - peer.used > IDLE_S:
                 self._hang_up_on(node_id)
 
     def sender_of(self, hello: bytes) -> int | None:
-        """Who says hello, when it is meant for us."""
+        """Return the id of the node that sent `hello`, or None if the hello is not meant for us."""
         try:
             match msgpack.unpackb(hello):
                 case ["mini-raft", 1, self.cluster, int(sender), self.node_id]:
@@ -295,12 +296,12 @@ class Transport:
         return None
 
     def replace_older(self, sender: int) -> None:
-        """A peer that dials anew has given up its older connection, even if we have not noticed."""
+        """Close the older connections of `sender`.  A peer that dials again has given them up."""
         for older in [each for each in self.accepted if each.sender == sender]:
             older.transport.abort()
 
     def close(self) -> None:
-        """End every connection and listen no more."""
+        """Close every connection and stop listening."""
         self._look.cancel()
         self.dial({})
         for connection in list(self.accepted):
