@@ -1,5 +1,9 @@
-"""A client of our own, on the wire declarations of the broker: what `mini kafka topics|produce|consume|...` stand on.
+"""The client behind `mini kafka topics|produce|consume|...`.  It works with any Kafka since 2.4.
 
-connection.py one socket, versions agreed on first; cluster.py who leads what, and whom to ask; then a chapter per task:
-partitioner.py, producer.py, consumer.py with group_member.py and assignors.py, admin.py.  It speaks to any Kafka since 2.4.
+It uses the broker's wire declarations.  connection.py is one socket and agrees on versions.  cluster.py knows which
+broker to ask.  Each task has a module: partitioner.py, producer.py, consumer.py with group_member.py and assignors.py,
+admin.py.
+
+A *place* is a topic's name and a partition number.  A *share* is the assignment of one member of a group.  A *promise*
+is the future of one produced record.  A *lane* is one of the two connections to a broker.
 """

@@ -1,8 +1,8 @@
-"""What tools ask: topics, settings and groups, made, shown, changed and deleted.
+"""Admin requests, which create, describe, change and delete topics, settings and groups.
 
-Each function is one question in a cluster's terms, routed to whoever answers it: the controller (by way of any broker)
-for topics and settings, each broker for its own, each coordinator for its groups.  A refusal comes back as KafkaError
-with the broker's own words.
+Each function sends its request to the node that can answer it.  The controller, reached through any broker, handles
+topics and settings.  A broker handles its own settings, and a coordinator its groups.  A refusal is raised as
+KafkaError with the broker's message.
 
 Source: Kafka's `KafkaAdminClient`; KIP-4, KIP-195, KIP-222, KIP-226, KIP-339, KIP-496.
 """
@@ -70,7 +70,7 @@ async def create_topic(
     assignments: Sequence[Sequence[int]] = (),
     configs: Mapping[str, str] | None = None,
 ) -> None:
-    """Make a topic; -1: as the brokers are set.  assignments: the brokers of each partition, by hand.  Raises KafkaError."""
+    """Create a topic.  -1 means the brokers' default.  `assignments` lists each partition's brokers.  Raises KafkaError."""
     topic = CreateTopicsRequest.Topic(
         name=name,
         num_partitions=partitions,
@@ -88,7 +88,7 @@ async def create_topic(
 
 
 async def delete_topic(cluster: Cluster, name: str) -> None:
-    """Raises KafkaError."""
+    """Delete a topic.  Raises KafkaError."""
     request = DeleteTopicsRequest(
         topics=[DeleteTopicsRequest.Topic(name=name)], topic_names=[name], timeout_ms=TIMEOUT_MS
     )
@@ -99,7 +99,7 @@ async def delete_topic(cluster: Cluster, name: str) -> None:
 async def add_partitions(
     cluster: Cluster, name: str, count: int, assignments: Sequence[Sequence[int]] | None = None
 ) -> None:
-    """Widen a topic to `count` partitions in all.  Raises KafkaError."""
+    """Grow a topic to a total of `count` partitions.  Raises KafkaError."""
     placed = None
     if assignments is not None:
         placed = [CreatePartitionsRequest.Topic.Assignment(broker_ids=list(each)) for each in assignments]
@@ -110,9 +110,10 @@ async def add_partitions(
 
 
 async def eligible_leaders(cluster: Cluster, names: Sequence[str]) -> dict[Place, tuple[list[int], list[int]]]:
-    """Of each partition the replicas that may lead though not in sync (KIP-966), and the last that were known.
+    """Return each partition's eligible leader replicas (KIP-966), and the last known ones.
 
-    Raises KafkaError; nothing is found with brokers that do not tell.
+    These replicas may lead although they are not in sync.  The result is empty if the brokers are too old to report
+    them.  Raises KafkaError.
     """
     found: dict[Place, tuple[list[int], list[int]]] = {}
     request = DescribeTopicPartitionsRequest(topics=[DescribeTopicPartitionsRequest.Topic(name=name) for name in names])
@@ -141,7 +142,7 @@ async def eligible_leaders(cluster: Cluster, names: Sequence[str]) -> dict[Place
 async def describe_configs(
     cluster: Cluster, kind: int, names: Iterable[str], keys: list[str] | None = None
 ) -> dict[str, list[Config]]:
-    """The settings of resources of one kind, by the resource's name.  Of a broker only it knows all.  Raises KafkaError."""
+    """Return the settings of each named resource.  A broker is asked for its own settings.  Raises KafkaError."""
     found: dict[str, list[Config]] = {}
     for name in names:
         resource = DescribeConfigsRequest.Resource(resource_type=kind, resource_name=name, configuration_keys=keys)
@@ -194,7 +195,7 @@ async def _controller(cluster: Cluster, request: Any) -> Any:
 
 
 async def list_groups(cluster: Cluster, states: Iterable[str] = ()) -> list[ListGroupsResponse.Group]:
-    """The groups of all brokers, by name.  Raises KafkaError."""
+    """Return the groups of all brokers, sorted by name.  Raises KafkaError."""
     request = ListGroupsRequest(states_filter=list(states))
     groups: list[ListGroupsResponse.Group] = []
     for node in sorted(cluster.brokers):
@@ -209,7 +210,7 @@ async def list_groups(cluster: Cluster, states: Iterable[str] = ()) -> list[List
 
 
 async def describe_group(cluster: Cluster, group: str) -> Group:
-    """State and members.  One that does not exist is in the state "Dead".  Raises KafkaError."""
+    """Return a group's state and members.  A group that does not exist has the state "Dead".  Raises KafkaError."""
     request = DescribeGroupsRequest(groups=[group])
 
     async def attempt() -> Group:
@@ -223,7 +224,7 @@ async def describe_group(cluster: Cluster, group: str) -> Group:
 
 
 async def delete_group(cluster: Cluster, group: str) -> None:
-    """Forget an empty group and its offsets.  Raises KafkaError."""
+    """Delete an empty group and its offsets.  Raises KafkaError."""
 
     async def attempt() -> None:
         answer: DeleteGroupsResponse = await cluster.ask_coordinator(group, DeleteGroupsRequest(groups_names=[group]))
@@ -234,7 +235,7 @@ async def delete_group(cluster: Cluster, group: str) -> None:
 
 @dataclass(frozen=True)
 class Committed:
-    """What a group has committed of a partition."""
+    """The offset that a group has committed for a partition."""
 
     offset: int
     leader_epoch: int
@@ -244,8 +245,9 @@ class Committed:
 async def committed_offsets(
     cluster: Cluster, group: str, places: Iterable[Place] | None = None
 ) -> dict[Place, Committed]:
-    """Offsets of a group, of all its partitions by default; none for those without.  Raises KafkaError."""
+    """Return a group's committed offsets, by default all.  Partitions without one are left out.  Raises KafkaError."""
     wanted = None if places is None else _by_topic(places)
+    # Versions before 8 ask about one group, and later ones about a list.  Fill in both forms.
     Old, New = OffsetFetchRequest.Topic, OffsetFetchRequest.Group
     topics = None if wanted is None else [Old(name=name, partition_indexes=parts) for name, parts in wanted.items()]
     asked = (
@@ -280,7 +282,7 @@ async def commit_offsets(
     member_id: str = "",
     instance_id: str | None = None,
 ) -> None:
-    """Commit, as a member of a generation or, for an empty group, as nobody.  Raises KafkaError."""
+    """Commit offsets as a member of a generation.  An empty group needs no member.  Raises KafkaError."""
     Topic = OffsetCommitRequest.Topic
     request = OffsetCommitRequest(
         group_id=group,
@@ -309,7 +311,7 @@ async def commit_offsets(
 
 
 async def delete_offsets(cluster: Cluster, group: str, places: Iterable[Place]) -> dict[Place, KafkaError]:
-    """Forget offsets of partitions nobody of the group reads; returns the refusals.  Raises KafkaError."""
+    """Delete the offsets of partitions that no member reads, and return the refusals.  Raises KafkaError."""
     Topic = OffsetDeleteRequest.Topic
     request = OffsetDeleteRequest(
         group_id=group,
@@ -340,7 +342,7 @@ def _by_topic(places: Iterable[Place]) -> dict[str, list[int]]:
 
 
 def _raise_for_group(cluster: Cluster, group: str, code: int) -> None:
-    """A coordinator's error; NOT_COORDINATOR also means that the next attempt begins by asking who is."""
+    """Raise a coordinator's error.  If the coordinator has moved or is unavailable, the next attempt looks it up."""
     if code in (ErrorCode.NOT_COORDINATOR, ErrorCode.COORDINATOR_NOT_AVAILABLE):
         cluster.forget_coordinator(group)
     raise_for(code)

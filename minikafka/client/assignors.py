@@ -1,11 +1,11 @@
 """How a group's leader shares the partitions among the members.
 
                  topics a and b, three partitions each, members x and y
-    range        x: a0 a1 b0 b1    y: a2 b2         each topic cut in runs: same numbers of both topics meet in one member
+    range        x: a0 a1 b0 b1    y: a2 b2         each topic is cut in ranges: one member gets the same numbers of both
     roundrobin   x: a0 a2 b1       y: a1 b0 b2      dealt like cards: the most even
 
-Only the leader runs this; the coordinator passes the shares on unread.  So what a group may use is up to its members, and
-all must know one that all have named.
+Only the leader runs this, and the coordinator passes the shares on without reading them.  So a group can use any
+assignor that all its members offer.
 
 Source: Kafka's `RangeAssignor`, `RoundRobinAssignor`.
 """
@@ -16,14 +16,14 @@ from itertools import cycle
 Place = tuple[str, int]
 Shares = dict[str, list[Place]]
 Assignor = Callable[[Mapping[str, list[str]], Mapping[str, int]], Shares]
-"""(topics that each member wants, partitions of each topic) -> the shares.
+"""A function from (topics of each member, partition count of each topic) to the shares.
 
-Members come in the order that counts: by instance id or member id.
+The order of the members matters.  The caller sorts them by instance id or member id.
 """
 
 
 def share_by_range(wanted: Mapping[str, list[str]], partitions: Mapping[str, int]) -> Shares:
-    """Runs of neighbouring partitions, topic by topic; the first members get one more when it does not come out even."""
+    """Give each member a range of each topic.  If the partitions do not divide evenly, the first members get one more."""
     shares: Shares = {member: [] for member in wanted}
     for topic in sorted(partitions):
         members = [member for member, topics in wanted.items() if topic in topics]
@@ -36,7 +36,7 @@ def share_by_range(wanted: Mapping[str, list[str]], partitions: Mapping[str, int
 
 
 def share_by_turns(wanted: Mapping[str, list[str]], partitions: Mapping[str, int]) -> Shares:
-    """All partitions of all topics, one to each member in turn; those who do not want the topic are passed over."""
+    """Give out all partitions round robin, skipping members that do not subscribe to the topic."""
     shares: Shares = {member: [] for member in wanted}
     turns = cycle(wanted)
     for topic in sorted(partitions):
@@ -49,4 +49,4 @@ def share_by_turns(wanted: Mapping[str, list[str]], partitions: Mapping[str, int
 
 
 ASSIGNORS: dict[str, Assignor] = {"range": share_by_range, "roundrobin": share_by_turns}
-"""By the names under which members offer them."""
+"""The assignors, by the names under which members offer them."""

@@ -1,15 +1,16 @@
-"""The cluster as a client sees it: who leads what, one connection to each broker, and whom to ask what.
+"""The cluster as a client sees it: the leaders, the connections, and which broker gets which request.
 
     bootstrap addresses ── Metadata ──> brokers, topics ──> ask(node)             the leader of a partition
                                                             ask_any               what every broker knows
                                                             ask_controller        topics and settings
                                                             ask_coordinator       a group
 
-A client's picture of the cluster is always a little old.  It is not kept fresh by asking often, but corrected by errors:
-NOT_LEADER_OR_FOLLOWER says that the picture is wrong, and the next attempt begins with a new one.  So nothing here is
-done once: `retrying` repeats what the error table says may be repeated, with pauses that grow.
+A client's cached metadata is always a little old.  It is refreshed after errors, not on a timer: NOT_LEADER_OR_FOLLOWER
+shows that it is wrong, so the next attempt fetches it again.  `retrying` repeats a request after every error that the
+error table marks as retriable, with growing pauses.
 
-The controller is not dialled.  Since KRaft any broker passes requests on to it (KIP-590), and Metadata names one.
+The client never connects to the controller.  Since KRaft any broker forwards requests to it (KIP-590), and Metadata
+names a broker for that.
 
 Source: Kafka's `Metadata`, `NetworkClient`; KIP-580 for the pauses.
 """
@@ -37,12 +38,12 @@ PAUSE_S, PAUSE_MAX_S = 0.1, 1.0
 GROUP = 0
 
 DATA, COORDINATION = "data", "coordination"
-"""Lanes: answers come in order, so a heartbeat would wait behind a fetch.  Groups have a connection of their own."""
+"""The two lanes to a broker.  Answers come in order, so on a shared connection a heartbeat would wait behind a fetch."""
 
 
 @dataclass(frozen=True)
 class Broker:
-    """Where a node is reached."""
+    """The address of a broker."""
 
     node_id: int
     host: str
@@ -51,8 +52,8 @@ class Broker:
 
 
 @dataclass(frozen=True)
-class Partition:
-    """A partition as the last Metadata had it.  leader: -1 while there is none."""
+class PartitionInfo:
+    """A partition as the last Metadata response described it.  `leader` is -1 while there is none."""
 
     index: int
     leader: int
@@ -62,14 +63,18 @@ class Partition:
     offline: list[int]
 
 
+Partition = PartitionInfo
+"""An alias for programs that import this name.  The broker's `Partition` is in replication/partition.py."""
+
+
 @dataclass(frozen=True)
 class Topic:
-    """A topic, its partitions in order of their numbers."""
+    """A topic, with its partitions in the order of their numbers."""
 
     name: str
     topic_id: bytes
     internal: bool
-    partitions: list[Partition]
+    partitions: list[PartitionInfo]
 
     @property
     def led(self) -> list[int]:
@@ -79,7 +84,7 @@ class Topic:
 
 @dataclass(frozen=True)
 class Timeouts:
-    """Seconds.  dial: to connect; request: until an answer; total: of all attempts at one thing."""
+    """Timeouts in seconds: `dial` for connecting, `request` for one answer, `total` for all attempts together."""
 
     dial: float = 5.0
     request: float = 30.0
@@ -91,7 +96,7 @@ class Cluster:
     """One client's view.  Use it as `async with Cluster(...) as cluster`, on one event loop.
 
     bootstrap  addresses to ask first; one that answers is enough
-    random     for the pauses, and for whom to ask
+    random     varies the pauses, and chooses a broker to ask
     """
 
     bootstrap: Sequence[Address]
@@ -123,7 +128,7 @@ class Cluster:
         await self.retrying(lambda: self.refresh([]))
 
     def close(self) -> None:
-        """Leave all connections."""
+        """Close all connections."""
         connections, self._connections = self._connections, {}
         for connection in connections.values():
             connection.close()
@@ -131,15 +136,16 @@ class Cluster:
     # -- whom to ask --------------------------------------------------------------------------------------------------
 
     async def ask(self, node_id: int, request: Any, timeout_s: float | None = None, lane: str = DATA) -> Any:
-        """The answer of one broker.  Raises KafkaError: NETWORK_EXCEPTION when it is not reached, REQUEST_TIMED_OUT."""
+        """Return one broker's answer.  Raises KafkaError: NETWORK_EXCEPTION if it is unreachable, REQUEST_TIMED_OUT."""
         connection = await self.connection(node_id, lane)
         return await connection.ask(request, self.timeouts.request if timeout_s is None else timeout_s)
 
     async def ask_any(self, request: Any) -> Any:
-        """The answer of some broker: of those in the picture, then of the bootstrap addresses.
+        """Return the answer of any broker.  Try the known brokers first, then the bootstrap addresses.
 
         Raises KafkaError(BROKER_NOT_AVAILABLE) when none can be reached.
         """
+        # Prefer brokers to which a connection is open.
         nodes = sorted(self.brokers, key=lambda node: ((node, DATA) not in self._connections, self.random.random()))
         for node in nodes:
             try:
@@ -163,27 +169,27 @@ class Cluster:
         raise KafkaError(ErrorCode.BROKER_NOT_AVAILABLE, f"no broker answers ({'; '.join(failures)})")
 
     async def ask_controller(self, request: Any) -> Any:
-        """The controller's answer, which a broker passes on."""
+        """Return the controller's answer, which a broker forwards."""
         if self.controller_id in self.brokers:
             return await self.ask(self.controller_id, request)
         return await self.ask_any(request)
 
     async def ask_coordinator(self, group: str, request: Any, timeout_s: float | None = None) -> Any:
-        """The answer of the group's coordinator.  One that turns out to be another's: `forget_coordinator`."""
+        """Return the answer of the group's coordinator.  If it says NOT_COORDINATOR, call `forget_coordinator`."""
         node = await self.coordinator(group)
         try:
             return await self.ask(node, request, timeout_s, COORDINATION)
         except asyncio.CancelledError:
-            # the answer to JoinGroup may take minutes, and the answers behind it as long: LeaveGroup shall not wait
+            # The answer to JoinGroup may take minutes.  Close the connection, so that LeaveGroup does not wait behind it.
             if connection := self._connections.get((node, COORDINATION)):
                 connection.abort("nobody waits for the answer any more")
             raise
         except KafkaError:
-            self.forget_coordinator(group)  # it may be dead, and another one the coordinator by now
+            self.forget_coordinator(group)  # it may be dead, and another broker may be the coordinator by now
             raise
 
     async def coordinator(self, group: str) -> int:
-        """The broker that coordinates `group`.  Raises KafkaError, COORDINATOR_NOT_AVAILABLE among others."""
+        """Return the id of the group's coordinator.  Raises KafkaError, for example COORDINATOR_NOT_AVAILABLE."""
         node = self._coordinators.get(group)
         if node is None:
             request = FindCoordinatorRequest(key=group, key_type=GROUP, coordinator_keys=[group])
@@ -195,11 +201,11 @@ class Cluster:
         return node
 
     def forget_coordinator(self, group: str) -> None:
-        """An answer said that it is another: ask again next time."""
+        """Forget the group's coordinator, so that the next request looks it up again."""
         self._coordinators.pop(group, None)
 
     async def connection(self, node_id: int, lane: str = DATA) -> ClientConnection:
-        """The one connection to a broker, made when it is first needed.  Raises KafkaError(NETWORK_EXCEPTION)."""
+        """Return a lane's connection to a broker, and open it if needed.  Raises KafkaError(NETWORK_EXCEPTION)."""
         key = node_id, lane
         async with self._dialling.setdefault(key, asyncio.Lock()):
             connection = self._connections.get(key)
@@ -207,7 +213,7 @@ class Cluster:
                 return connection
             broker = self.brokers.get(node_id)
             if broker is None:
-                raise KafkaError(ErrorCode.NETWORK_EXCEPTION, f"nobody has said where broker {node_id} is")
+                raise KafkaError(ErrorCode.NETWORK_EXCEPTION, f"the address of broker {node_id} is unknown")
 
             def lost(link: PeerLink) -> None:
                 if self._connections.get(key) is link:
@@ -223,13 +229,13 @@ class Cluster:
             self._connections[key] = connection
             return connection
 
-    # -- the picture --------------------------------------------------------------------------------------------------
+    # -- cached metadata ----------------------------------------------------------------------------------------------
 
     async def refresh(self, topics: Iterable[str] | None = None) -> dict[str, KafkaError]:
-        """Ask for Metadata of the brokers and of `topics`, None: of all there are.  Returns the topics' errors.
+        """Fetch the metadata of the brokers and of `topics` (None means all).  Return the topics' errors.
 
-        Raises KafkaError: BROKER_NOT_AVAILABLE; LEADER_NOT_AVAILABLE when the answer comes from a broker that has just
-        started and knows of none, not even itself: then the picture stays as it was.
+        Raises KafkaError: BROKER_NOT_AVAILABLE, or LEADER_NOT_AVAILABLE if the broker has just started and knows no
+        brokers, not even itself.  The cached metadata then stays as it was.
         """
         names = None if topics is None else [MetadataRequest.Topic(name=name) for name in topics]
         answer: MetadataResponse = await self.ask_any(
@@ -252,7 +258,7 @@ class Cluster:
         return errors
 
     async def topic(self, name: str, patience_s: float | None = None) -> Topic:
-        """A topic, known or asked for, and created by the asking where that is on.
+        """Return a topic from the cache, or fetch its metadata.  With `auto_create`, fetching may create the topic.
 
         Raises KafkaError: UNKNOWN_TOPIC_OR_PARTITION when it is not there after `patience_s`, INVALID_TOPIC_EXCEPTION.
         """
@@ -268,7 +274,7 @@ class Cluster:
         return await self.retrying(look, patience_s)
 
     def leader(self, topic: str, partition: int) -> int:
-        """The broker that leads a partition, by the picture.
+        """Return the id of a partition's leader, from the cached metadata.
 
         Raises KafkaError, UNKNOWN_TOPIC_OR_PARTITION or LEADER_NOT_AVAILABLE, after which a `refresh` may help.
         """
@@ -283,9 +289,9 @@ class Cluster:
     # -- trying again -------------------------------------------------------------------------------------------------
 
     async def retrying(self, attempt: Callable[[], Awaitable[T]], total_s: float | None = None) -> T:
-        """What `attempt` returns, once it does.
+        """Call `attempt` until it succeeds, and return its result.
 
-        Raises its KafkaError when that is none that another attempt may cure, or when `total_s` have passed.
+        Raises its KafkaError if the error is not retriable, or if `total_s` would pass before the next attempt.
         """
         loop = asyncio.get_running_loop()
         deadline = loop.time() + (self.timeouts.total if total_s is None else total_s)
@@ -301,7 +307,7 @@ class Cluster:
 
 
 class Pauses:
-    """Between attempts: doubled each time up to a second, a fifth of it left to chance, lest all come back at once."""
+    """Pauses between attempts.  They double up to a second, and vary by 20% so that clients do not retry together."""
 
     def __init__(self, random: Random) -> None:
         self._random, self._pause_s = random, PAUSE_S
@@ -312,13 +318,13 @@ class Pauses:
 
 
 def raise_for(code: int, message: str | None = None) -> None:
-    """Raises KafkaError for an error code that is one."""
+    """Raise KafkaError unless `code` is NONE."""
     if code:
         raise KafkaError(error_named(code), message)
 
 
 def parse_bootstrap(text: str) -> list[Address]:
-    """`host:port,host:port` as addresses; without a port 9092.  Raises ValueError."""
+    """Return the addresses in `host:port,host:port`.  The default port is 9092.  Raises ValueError."""
     found = []
     for each in text.split(","):
         host, _, port = each.strip().rpartition(":") if ":" in each else (each.strip(), "", "9092")
@@ -330,7 +336,7 @@ def parse_bootstrap(text: str) -> list[Address]:
 
 def _topic(each: MetadataResponse.Topic) -> Topic:
     partitions = [
-        Partition(
+        PartitionInfo(
             one.partition_index, one.leader_id, one.leader_epoch, one.replica_nodes, one.isr_nodes, one.offline_replicas
         )
         for one in sorted(each.partitions, key=lambda one: one.partition_index)
@@ -346,9 +352,9 @@ def _reason(error: BaseException) -> str:
     if isinstance(error, TimeoutError):
         return "no answer in time"
     if isinstance(error, OSError) and error.errno is not None and error.errno > 0:
-        return os.strerror(error.errno)  # asyncio's text names the address, which we have said
+        return os.strerror(error.errno)  # asyncio's text would repeat the address
     return str(error)
 
 
 def _forget(link: PeerLink) -> None:
-    """Nobody counts on a bootstrap connection."""
+    """Ignore the loss of a bootstrap connection, which is used only once."""

@@ -2,11 +2,12 @@
 
     connect ── ApiVersions ──> the versions of every API there ── ask(request) ──> the answer
 
-A client speaks with brokers older and newer than itself: of each API it takes the newest version that both know
-(KIP-35).  What a version cannot express is left out when encoding, see wire/types.py.  Questions may follow each other
-without waiting; the broker answers in order.
+A client talks to brokers older and newer than itself.  For each API it uses the newest version that both know (KIP-35).
+Encoding leaves out the fields that a version lacks; see wire/types.py.  Requests may be pipelined, and the broker
+answers in order.
 
-Source: KIP-35, KIP-511.  Our nodes among themselves need none of that: peer_link.py, on which this stands.
+Source: KIP-35, KIP-511.  This builds on peer_link.py, which our nodes use among themselves without agreeing on
+versions.
 """
 
 from __future__ import annotations
@@ -27,32 +28,32 @@ if TYPE_CHECKING:
 
 SOFTWARE = ("mini-kafka", "0.1.0")
 HELLO_VERSION = 3
-"""In which ApiVersions is asked; every broker since 2.4 knows it."""
+"""The version of our ApiVersions request.  Every broker since 2.4 knows it."""
 
 NEWEST = {"Produce": 12}
-"""Where this client stays below what brokers offer: it produces to topics by name, and version 13 wants their ids."""
+"""Limits on the versions that this client uses.  It produces to topics by name, but Produce 13 needs topic ids."""
 
 Versions = dict[int, tuple[int, int]]
 
 
 class ClientConnection(PeerLink):
-    """As `connect` makes it.  Lost ones answer everything with NETWORK_EXCEPTION, which may be tried again."""
+    """A connection opened by `connect`.  Once it is lost, every request fails with the retriable NETWORK_EXCEPTION."""
 
     def __init__(self, connections: OpenConnections, client_id: str, on_lost: Callable[[PeerLink], None]) -> None:
         super().__init__(connections, client_id, on_lost)
         self.versions: Versions = {API_VERSIONS: (HELLO_VERSION, HELLO_VERSION)}
 
     def version_for(self, api: Api) -> int:
-        """The newest version that both sides know.  Raises KafkaError(UNSUPPORTED_VERSION)."""
+        """Return the newest version that both sides know.  Raises KafkaError(UNSUPPORTED_VERSION)."""
         ours = api.request.__versions__ if api.offered == NEVER else api.offered
         first, last = self.versions.get(api.key, (1, 0))
         lowest, highest = max(first, api.request.__versions__.first), min(last, NEWEST.get(api.name, ours.last or 0))
         if lowest > highest:
-            raise KafkaError(ErrorCode.UNSUPPORTED_VERSION, f"the broker does not speak {api.name} as we do")
+            raise KafkaError(ErrorCode.UNSUPPORTED_VERSION, f"the broker supports none of our versions of {api.name}")
         return highest
 
     async def ask(self, request: Any, timeout_s: float) -> Any:
-        """The response.  Raises KafkaError: NETWORK_EXCEPTION, REQUEST_TIMED_OUT, UNSUPPORTED_VERSION."""
+        """Return the response to `request`.  Raises KafkaError: NETWORK_EXCEPTION, REQUEST_TIMED_OUT, UNSUPPORTED_VERSION."""
         answer: asyncio.Future[Any] = self.loop.create_future()
 
         def answered(response: Struct | None) -> None:
@@ -64,7 +65,7 @@ class ClientConnection(PeerLink):
             async with asyncio.timeout(timeout_s):
                 response = await answer
         except TimeoutError:
-            # what comes later answers this question and not the next, so the connection is of no more use
+            # Answers come in order, so later requests would wait behind this one.  Close the connection.
             self.abort("no answer in time")
             raise KafkaError(ErrorCode.REQUEST_TIMED_OUT, f"no answer within {timeout_s:g} s") from None
         if response is None:
@@ -80,7 +81,7 @@ class ClientConnection(PeerLink):
         self.call_in(self.version_for(api), request, answered)
 
     def tell(self, request: Any) -> None:
-        """Send `request` that has no answer: Produce with acks=0.  Raises KafkaError."""
+        """Send a request that gets no answer: Produce with acks=0.  Raises KafkaError."""
         if not self.is_open or self.closing:
             raise KafkaError(ErrorCode.NETWORK_EXCEPTION)
         version = self.version_for(APIS[request.__api_key__])

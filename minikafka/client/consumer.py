@@ -1,14 +1,14 @@
-"""A consumer of partitions named by hand: where to begin, fetch, unpack, skip what is not for it.
+"""A consumer of partitions that its caller assigns.  It fetches batches, unpacks them and filters the records.
 
     assign ──> positions ──> one Fetch per leader, always under way ──> fetched, not yet read ──> poll ──> records
                    ^                                                                               |
                    +-------------------------------------------------------------------------------+
 
-A consumer is its positions: the broker keeps nothing of it but, if it likes, offsets it committed (group_consumer.py).
-A fetch waits at the broker until there is something, so an idle consumer costs two requests a second per leader.
+The consumer keeps its own positions.  The broker stores only the offsets that it commits (group_consumer.py).  A fetch
+waits at the broker for records, up to `max_wait_ms`, so an idle consumer sends two requests a second per leader.
 
-Whole batches are fetched, as they lie in the log: the first may begin before the position, the last be cut off.  Control
-batches are not for users; with `read_committed` neither are records of aborted transactions, which the broker names.
+Batches arrive as they are in the log.  The first may begin before the position, and the last may be cut off.  Control
+batches are skipped.  With `read_committed`, so are the records of the aborted transactions that the broker lists.
 
 Left out: fetch sessions (KIP-227), the nearest replica (KIP-392), truncation found by leader epochs (KIP-320).
 
@@ -39,7 +39,7 @@ NO_SESSION = -1
 
 
 class Consumed(NamedTuple):
-    """A record and where it lay.  timestamp_type: "CreateTime" or "LogAppendTime"."""
+    """A record with its partition and offset.  `timestamp_type` is "CreateTime" or "LogAppendTime"."""
 
     topic: str
     partition: int
@@ -53,7 +53,7 @@ class Consumed(NamedTuple):
 
 @dataclass(frozen=True)
 class ConsumerSettings:
-    """`reset`: where to begin when the position is unknown or gone: EARLIEST, LATEST, or None for an error."""
+    """A consumer's settings.  `reset` replaces an unknown or deleted position: EARLIEST, LATEST, or None for an error."""
 
     reset: int | None = LATEST
     read_committed: bool = False
@@ -65,25 +65,25 @@ class ConsumerSettings:
 
 @dataclass
 class Fetched:
-    """What a leader sent of one partition, not yet unpacked."""
+    """The data that a leader sent for one partition, not yet unpacked."""
 
     place: Place
-    offset: int  # that was asked for; when the position has moved elsewhere since, this is of no use
+    offset: int  # the requested offset; if the position has changed since, the data is dropped
     data: FetchResponse.Topic.Partition
 
 
 class Consumer:
-    """Use it as `async with Consumer(cluster, settings) as consumer`."""
+    """A consumer without a group.  Use it as `async with Consumer(cluster, settings) as consumer`."""
 
     def __init__(self, cluster: Cluster, settings: ConsumerSettings | None = None) -> None:
         self.cluster = cluster
         self.settings = settings or ConsumerSettings()
         self.positions: dict[Place, int] = {}
-        """Of each assigned partition the offset to be read next."""
+        """The next offset to read in each assigned partition."""
         self.ends: dict[Place, int] = {}
-        """High watermarks, or last stable offsets, as the latest answers told them."""
+        """The high watermarks, or last stable offsets, from the latest answers."""
         self._fetched: deque[Fetched] = deque()
-        self._ready: deque[deque[Consumed]] = deque()  # what was one answer's of one partition
+        self._ready: deque[deque[Consumed]] = deque()  # one deque for each partition of each answer
         self._asking: set[int] = set()  # leaders with a fetch under way
         self._not_before: dict[Place, float] = {}
         self._pauses: dict[Place, Pauses] = {}
@@ -121,21 +121,21 @@ class Consumer:
         self.ends.clear()
 
     def seek(self, place: Place, offset: int) -> None:
-        """Read on from `offset`."""
+        """Continue to read the partition at `offset`."""
         assert place in self.positions
         self.positions[place] = offset
         self._ready = deque(records for records in self._ready if place_of(records[0]) != place)
 
     def at_end(self) -> bool:
-        """Whether everything that the brokers told of has been read."""
+        """Return whether every partition has been read up to the end that its leader last reported."""
         return not self._ready and all(
             place in self.ends and position >= self.ends[place] for place, position in self.positions.items()
         )
 
     async def poll(self, timeout_s: float, max_records: int = 500) -> list[Consumed]:
-        """The next records, [] when none came in time.  Each partition's are in order.
+        """Return the next records, or [] if none came in time.  The records of each partition are in order.
 
-        Raises KafkaError for what no further attempt will cure, OFFSET_OUT_OF_RANGE without `reset` among others.
+        Raises KafkaError for errors that are not retriable, for example OFFSET_OUT_OF_RANGE without `reset`.
         """
         deadline = self._loop.time() + timeout_s
         while True:
@@ -166,7 +166,7 @@ class Consumer:
     # -- fetching -----------------------------------------------------------------------------------------------------
 
     def _fetch_more(self) -> float | None:
-        """Ask each leader for the partitions of which nothing is at hand.  Returns when to look again, None: on news."""
+        """Start fetches for the partitions without buffered data.  Return when the next pause ends, or None."""
         now = self._loop.time()
         at_hand = {each.place for each in self._fetched} | {place_of(records[0]) for records in self._ready}
         wanted: dict[int, list[Place]] = {}
@@ -261,7 +261,7 @@ class Consumer:
             await self._reset(gone)
 
     async def _refresh(self, places: Iterable[Place]) -> None:
-        with suppress(KafkaError):  # nobody answers: after the pause we shall see
+        with suppress(KafkaError):  # if no broker answers, we try again after the pause
             await self.cluster.refresh(sorted({topic for topic, _ in places}))
         self._news.set()
 
@@ -285,7 +285,7 @@ class Consumer:
     # -- unpacking ----------------------------------------------------------------------------------------------------
 
     def _unpack(self, enough: int) -> None:
-        """Until `enough` records are ready: what lies packed is smaller, and can be thrown away when we seek."""
+        """Unpack only until `enough` records are ready.  Packed data is smaller, and a seek may discard it anyway."""
         while self._fetched and sum(map(len, self._ready)) < enough:
             fetched = self._fetched.popleft()
             if self.positions.get(fetched.place) != fetched.offset:
@@ -297,7 +297,7 @@ class Consumer:
                 return
             if records:
                 self._ready.append(records)
-            else:  # nothing for us in there: go on behind it
+            else:  # all records were filtered out, so continue after them
                 self.positions[fetched.place] = end_of(fetched)
 
 
@@ -306,11 +306,11 @@ def place_of(record: Consumed) -> Place:
 
 
 def records_of(fetched: Fetched, read_committed: bool) -> Iterator[Consumed]:
-    """The records at and after the offset that was asked for.  Raises BadBatch."""
+    """Yield the records at and after the requested offset.  Raises BadBatch."""
     data, (topic, partition) = fetched.data.records, fetched.place
     assert data is not None
     begun = deque(sorted(fetched.data.aborted_transactions or [], key=lambda each: each.first_offset))
-    aborted: set[int] = set()  # producers within a transaction that came to nothing
+    aborted: set[int] = set()  # the producers whose current transaction is aborted
     for position, batch in walk(data):
         while begun and begun[0].first_offset <= batch.last_offset:
             aborted.add(begun.popleft().producer_id)
@@ -330,7 +330,7 @@ def records_of(fetched: Fetched, read_committed: bool) -> Iterator[Consumed]:
 
 
 def end_of(fetched: Fetched) -> int:
-    """The offset behind the last whole batch."""
+    """Return the offset after the last complete batch."""
     assert fetched.data.records is not None
     end = fetched.offset
     for _, batch in walk(fetched.data.records):

@@ -1,10 +1,10 @@
-"""A consumer whose partitions are its share of a group's, and whose positions are kept by the coordinator.
+"""A consumer that reads its share of a group's partitions, and commits its positions to the coordinator.
 
     poll ──> must we join?  commit what was read, give the share back, join, begin at the committed offsets ──> fetch
         └──> every `commit_every_s`: commit
 
-What poll has handed out is committed by the next poll at the earliest, so a consumer that dies reads some records again:
-at least once.  Committing before handing out would lose some instead: at most once.
+Records that `poll` has returned are committed by the next poll at the earliest.  So if a consumer dies, some records
+are read again (at least once).  Committing before returning them would lose some instead (at most once).
 
 Source: Kafka's `ConsumerCoordinator`.
 """
@@ -26,9 +26,9 @@ LOOK_S = 0.1
 
 
 class GroupConsumer(Consumer):
-    """Use it as `async with GroupConsumer(cluster, group, topics) as consumer`; poll it, or it does not join.
+    """A consumer in a group.  Use it as `async with GroupConsumer(cluster, group, topics) as consumer`.
 
-    commit_every_s  None: only `commit` commits
+    It joins the group only when it is polled.  If `commit_every_s` is None, only `commit` commits offsets.
     """
 
     def __init__(
@@ -51,14 +51,14 @@ class GroupConsumer(Consumer):
         return self
 
     async def close(self) -> None:
-        """Commit, leave the group, end."""
+        """Stop fetching, commit, and leave the group."""
         await super().close()
         await self._commit_before_giving_up_the_share()
-        with suppress(KafkaError):  # then the session ends by itself
+        with suppress(KafkaError):  # if this fails, the session expires later
             await self.member.leave()
 
     async def poll(self, timeout_s: float, max_records: int = 500) -> list[Consumed]:
-        """As Consumer.poll; `timeout_s` counts from when there is a share to read.  Raises KafkaError."""
+        """Return the next records, like Consumer.poll.  `timeout_s` starts again after a join.  Raises KafkaError."""
         deadline = self._loop.time() + timeout_s
         while True:
             if self.member.failure is not None:
@@ -74,7 +74,7 @@ class GroupConsumer(Consumer):
                 return records
 
     async def commit(self) -> None:
-        """Keep the positions.  Raises KafkaError, of AGAIN when the share is ours no more."""
+        """Commit the positions.  Raises KafkaError, with a code in AGAIN if the share is no longer ours."""
         moved = {place: offset for place, offset in self.positions.items() if self.committed.get(place) != offset}
         if not moved:
             return
@@ -90,7 +90,7 @@ class GroupConsumer(Consumer):
         self.committed.update(moved)
 
     async def _commit_quietly(self) -> None:
-        """What comes to nothing now is made up for by the next time, or by whoever reads after us."""
+        """Commit, and ignore retriable errors.  The next commit, or the partition's next owner, makes up for them."""
         assert self.commit_every_s is not None
         self._commit_due = self._loop.time() + self.commit_every_s
         try:

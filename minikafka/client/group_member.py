@@ -1,15 +1,15 @@
-"""A member of a consumer group: join, share or be given a share, stay alive, leave.
+"""A member of a consumer group: it joins, gets its share, sends heartbeats, and leaves.
 
-    JoinGroup ──> all members are in ──> the leader shares ──> SyncGroup ──> the own share ──┐
+    JoinGroup ──> all members are in ──> the leader shares ──> SyncGroup ──> our own share ──┐
         ^                                                                                    v
-        └──── REBALANCE_IN_PROGRESS, or the coordinator knows us no more ──── Heartbeat, every few seconds
+        └──── REBALANCE_IN_PROGRESS, or the coordinator has forgotten us ──── Heartbeat, every few seconds
 
-The coordinator answers a JoinGroup only when it has heard of all the others, or waited long enough: so it may take as
-long as `rebalance_timeout_ms`.  In between nobody reads: this is the eager protocol, in which all shares are given back
-before new ones are made.  (Cooperative groups, KIP-429, keep most of theirs; our member does not.)
+The coordinator answers a JoinGroup only when all members have joined, or when `rebalance_timeout_ms` has passed.  No
+member reads while it waits.  This is the eager protocol, in which all shares are given back before new ones are
+assigned.  (Members of cooperative groups, KIP-429, keep most of their partitions.)
 
-What a member holds of the group is a generation number.  Whoever acts with an old one is refused, which is how a member
-that slept through its session cannot commit over its successor.
+Each rebalance begins a new generation, and requests with an old generation are refused.  So a member whose session has
+expired cannot overwrite the commits of its successor.
 
 Source: KIP-62, KIP-345 (static members), KIP-394 (member id first); Kafka's `AbstractCoordinator`.
 """
@@ -47,13 +47,17 @@ SUBSCRIPTION_VERSION = 1
 GRACE_S = 5.0
 
 AGAIN = {ErrorCode.REBALANCE_IN_PROGRESS, ErrorCode.ILLEGAL_GENERATION, ErrorCode.UNKNOWN_MEMBER_ID}
-"""Not failures of the member: it shall join again, after the last two as somebody new to the coordinator."""
+"""The errors after which a member joins again.  After the last two, it joins without its old member id."""
 ELSEWHERE = {ErrorCode.NOT_COORDINATOR, ErrorCode.COORDINATOR_NOT_AVAILABLE}
 
 
 @dataclass(frozen=True)
 class MemberSettings:
-    """assignors: names of `ASSIGNORS`, the best first.  instance_id: of a static member, which may restart unnoticed."""
+    """A member's settings.
+
+    assignors    names from `ASSIGNORS`, the preferred one first
+    instance_id  set for a static member, which may restart without a rebalance
+    """
 
     assignors: Sequence[str] = ("range",)
     session_timeout_ms: int = 45_000
@@ -63,7 +67,7 @@ class MemberSettings:
 
 
 class GroupMember:
-    """Membership in one group.  `must_join` says that the share it has is no longer its own."""
+    """Membership in one group.  `must_join` is true while the member has no valid share."""
 
     def __init__(
         self, cluster: Cluster, group: str, topics: Sequence[str], settings: MemberSettings | None = None
@@ -73,10 +77,10 @@ class GroupMember:
         self.member_id = ""
         self.generation = -1
         self.must_join = True
-        self.failure: KafkaError | None = None  # for which no joining again will do: the member was fenced, say
+        self.failure: KafkaError | None = None  # an error that joining again cannot cure, such as being fenced
 
     async def join(self) -> list[Place]:
-        """Our share of the next generation.  Raises KafkaError."""
+        """Join the next generation and return our share.  Raises KafkaError."""
         while True:
             try:
                 return await self.cluster.retrying(self._join_once, self.settings.rebalance_timeout_ms / 1000)
@@ -129,10 +133,10 @@ class GroupMember:
             if joined.error_code != ErrorCode.MEMBER_ID_REQUIRED:
                 self._check(joined.error_code)
                 return joined
-            self.member_id = joined.member_id  # now the coordinator knows whom it waits for, should we not come back
+            self.member_id = joined.member_id  # with an id, the coordinator does not count our retries as new members
 
     async def _share(self, joined: JoinGroupResponse) -> dict[str, list[Place]]:
-        """We are the leader: everybody's share."""
+        """Compute the shares of all members.  Only the group's leader does this."""
         wanted = {
             member.member_id: decode_of_consumer(ConsumerProtocolSubscription, member.metadata).topics
             for member in sorted(joined.members, key=turn_of)
@@ -147,7 +151,7 @@ class GroupMember:
         return ASSIGNORS[joined.protocol_name or ""](wanted, partitions)
 
     async def beat_for_ever(self) -> None:
-        """Heartbeats, while there is a generation to be alive in.  Sets `must_join` or `failure`."""
+        """Send heartbeats while the member is part of a generation.  Errors set `must_join` or `failure`."""
         while self.failure is None:
             await asyncio.sleep(self.settings.heartbeat_ms / 1000)
             if self.must_join:
@@ -180,7 +184,7 @@ class GroupMember:
                 raise  # else the answer is about a generation that is over
 
     async def leave(self) -> None:
-        """Tell the coordinator, so that the others need not wait for our session to end.  A static member stays in."""
+        """Leave the group, so that the others need not wait for our session to expire.  A static member stays in."""
         if not self.member_id or self.settings.instance_id is not None:
             return
         member = LeaveGroupRequest.Member(
@@ -205,7 +209,7 @@ class GroupMember:
 
 
 def encode_share(share: Sequence[Place]) -> bytes:
-    """Partitions as a ConsumerProtocolAssignment."""
+    """Encode partitions as a ConsumerProtocolAssignment."""
     topics: dict[str, list[int]] = {}
     for topic, partition in share:
         topics.setdefault(topic, []).append(partition)
@@ -218,16 +222,16 @@ def encode_share(share: Sequence[Place]) -> bytes:
 
 
 def decode_share(data: bytes) -> list[Place]:
-    """And back; nothing at all is an empty share, as a leader's that forgot us.  Raises KafkaError(CORRUPT_MESSAGE)."""
+    """Decode a share.  It has no bytes if the leader left us out.  Raises KafkaError(UNKNOWN_SERVER_ERROR)."""
     if not data:
         return []
     try:
         assignment = decode_of_consumer(ConsumerProtocolAssignment, data)
     except WireError as error:
-        raise KafkaError(ErrorCode.UNKNOWN_SERVER_ERROR, f"a share that cannot be read: {error}") from None
+        raise KafkaError(ErrorCode.UNKNOWN_SERVER_ERROR, f"the assignment cannot be read: {error}") from None
     return [(each.topic, partition) for each in assignment.assigned_partitions for partition in each.partitions]
 
 
 def turn_of(member: JoinGroupResponse.Member) -> tuple[bool, str]:
-    """The order in which members are served: those with a name of their own first, so that theirs is the same each time."""
+    """Return a member's sort key.  Static members come first, so that they get the same share each time."""
     return member.group_instance_id is None, member.group_instance_id or member.member_id

@@ -16,11 +16,11 @@ Place = tuple[str, int]
 """A topic and one of its partitions."""
 
 LATEST, EARLIEST, MAX_TIMESTAMP = -1, -2, -3
-"""What may be asked for instead of a time."""
+"""Special values that may be given instead of a time."""
 
 
 class Found(NamedTuple):
-    """offset: -1 when no record is that young.  timestamp_ms: of the record, -1 for an end of the log."""
+    """An offset and its record's timestamp.  `offset` is -1 if all records are older; a log's ends have timestamp -1."""
 
     offset: int
     timestamp_ms: int
@@ -29,11 +29,11 @@ class Found(NamedTuple):
 async def find_offsets(
     cluster: Cluster, wanted: Mapping[Place, int], read_committed: bool = False
 ) -> dict[Place, Found]:
-    """For each partition the offset for a time in ms, or for LATEST, EARLIEST or MAX_TIMESTAMP.
+    """Return each partition's offset for a time in ms, or for LATEST, EARLIEST or MAX_TIMESTAMP.
 
-    read_committed  the end is the last stable offset then
+    read_committed  makes LATEST the last stable offset
 
-    Raises KafkaError when the last attempt of the cluster's `timeouts.total` failed.
+    Raises KafkaError if no attempt succeeds within the cluster's `timeouts.total`.
     """
     found: dict[Place, Found] = {}
 

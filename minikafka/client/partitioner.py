@@ -1,14 +1,14 @@
-"""Which partition a record goes to: the one it names, else by its key, else by turns that last a batch.
+"""How a producer chooses the partition of a record.
 
     explicit partition       as it says
     a key                    murmur2(key) & 0x7fffffff, modulo the number of partitions
     no key                   one partition until its batch is full, then the next (KIP-480, "sticky")
 
-The hash is part of the contract: records of one key lie in one partition, in order, whichever client wrote them, and so
-every client must hash alike.  It breaks when partitions are added: keys move from then on.  A record without key is free
-to go anywhere, so it goes where it fills a batch: turns by record would send many small batches instead of few large ones.
+Every client must use the same hash, so that all records of a key are in one partition, in order.  Adding partitions
+breaks this, because keys then move.  A record without a key may go anywhere, so it goes where it fills a batch.
+Changing the partition after every record would send many small batches instead of a few large ones.
 
-Java's own client weighs partitions by the length of their queues, too (KIP-794); turns are left out of that here.
+The Java client also weighs partitions by the length of their queues (KIP-794).  This client does not.
 
 Source: Austin Appleby's MurmurHash2, with Kafka's seed (`Utils.murmur2`); KIP-480.
 """
@@ -22,7 +22,7 @@ MASK = 0xFFFFFFFF
 
 
 def murmur2(data: bytes) -> int:
-    """The 32 bits, unsigned, that Kafka's clients hash `data` to."""
+    """Return the hash that Kafka's clients use for keys, as an unsigned 32-bit number."""
     length = len(data)
     whole = length & ~3
     state = SEED ^ length
@@ -37,22 +37,22 @@ def murmur2(data: bytes) -> int:
 
 
 def partition_of_key(key: bytes, partitions: int) -> int:
-    """Where records of `key` lie in a topic of that many partitions."""
+    """Return the partition of `key` in a topic with that many partitions."""
     return (murmur2(key) & 0x7FFFFFFF) % partitions
 
 
 class Partitioner:
-    """Chooses for every topic of one producer.  `random` gives each topic its first turn, so that not all begin at 0."""
+    """The partitioner of one producer.  `random` picks each topic's first partition, so that not all begin at 0."""
 
     def __init__(self, random: Random) -> None:
         self._random = random
         self._turns: dict[str, int] = {}
 
     def choose(self, topic: str, key: bytes | None, partitions: int, available: Sequence[int]) -> int:
-        """The partition for a record that names none.
+        """Return the partition for a record that names none.
 
-        partitions  how many the topic has; keys are spread over all of them, led or not, as they must stay where they are
-        available   those that have a leader now; only they get records without key
+        partitions  how many the topic has; keys use all of them, even without a leader, because a key must not move
+        available   the partitions that have a leader now; records without a key go to these
         """
         if key is not None:
             return partition_of_key(key, partitions)
@@ -62,6 +62,6 @@ class Partitioner:
         return choices[self._turns[topic] % len(choices)]
 
     def batch_is_full(self, topic: str) -> None:
-        """The next record without key begins a batch elsewhere."""
+        """Move on to the next partition for records without a key."""
         if topic in self._turns:
             self._turns[topic] += 1

@@ -1,19 +1,20 @@
-"""A producer: records in, batches out, one promise per record.
+"""A producer: it collects records into batches, and returns a future (a promise) for each record.
 
     send ──> partition chosen ──> queue of its batches ──> linger or full ──> one request per leader ──> promises kept
                                         ^                                           |
                                         +--------- an error that may be tried again +
 
-Records wait for company: a batch leaves when it is full, or `linger_ms` after its first record.  The cost of a request is
-the same for one record and for a thousand, on both sides.
+A batch is sent when it is full, or `linger_ms` after its first record.  Batching pays because the fixed cost of a
+request, on both sides, is the same for one record and for a thousand.
 
-Order.  Of each partition one batch is under way at a time, and it is tried again before the next one leaves, so records
-arrive in the order they were sent, come what may.  (Java's client allows five under way and lets the broker refuse those
-that arrive too early, by their sequence numbers.)
+Order.  Each partition has one batch under way at a time, and retries it before the next one is sent.  So records always
+arrive in the order in which they were sent.  (The Java client allows five under way.  The broker then uses their
+sequence numbers to refuse batches that arrive too early.)
 
-Idempotence (KIP-98).  A batch whose answer was lost is sent again, and would lie in the log twice.  With a producer id
-and a sequence number per partition the leader knows it: the second time it answers where the first one went.  A batch
-given up may or may not have been written; what comes after it begins under a new id, since the numbers have a hole.
+Idempotence (KIP-98).  A batch whose answer was lost is sent again, and would be in the log twice.  The leader
+recognises the duplicate by its producer id and its sequence number in the partition, and answers with the first copy's
+offset.  A batch that is given up may or may not have been written.  That may leave a gap in the sequence, so later
+batches use a new producer id.
 
 Source: Kafka's `RecordAccumulator`, `Sender`; KIP-98, KIP-480.  Next: consumer.py.
 """
@@ -40,16 +41,16 @@ from serving.background import Background
 from serving.clock import Clock
 
 SEQUENCE_MASK = 0x7FFFFFFF
-RECORD_OVERHEAD = 24  # bytes that a record takes beside its contents, at most nearly always
+RECORD_OVERHEAD = 24  # the bytes of a record besides its contents; rarely exceeded
 
 PAUSE_AFTER_ERROR_S = 0.1
 GRACE_S = 5.0
-"""The broker waits for its replicas as long as the request says; its answer then takes its time."""
+"""Extra time for the answer to arrive, since the broker may wait for its replicas for the whole request timeout."""
 LOST_COUNT = {ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, ErrorCode.UNKNOWN_PRODUCER_ID, ErrorCode.INVALID_PRODUCER_EPOCH}
 
 
 class Delivered(NamedTuple):
-    """Where a record lies.  offset and timestamp_ms are -1 where nobody has said: with acks=0, or for a duplicate."""
+    """Where a record was stored.  `offset` is -1 if the broker did not report it: with acks=0, or for some duplicates."""
 
     topic: str
     partition: int
@@ -63,7 +64,10 @@ Place = tuple[str, int]
 
 @dataclass(frozen=True)
 class ProducerSettings:
-    """acks: -1 all in-sync replicas, 1 the leader, 0 nobody.  Sizes in bytes, before compression."""
+    """A producer's settings.  Sizes are in bytes, before compression.
+
+    acks  -1 waits for all in-sync replicas, 1 for the leader, 0 for no answer
+    """
 
     acks: int = -1
     codec: Codec = Codec.NONE
@@ -72,43 +76,43 @@ class ProducerSettings:
     batch_bytes: int = 16 * 1024
     request_bytes: int = 1024 * 1024
     buffer_bytes: int = 32 * 1024 * 1024
-    delivery_timeout_ms: int = 120_000  # from `send` until the promise is kept or broken
+    delivery_timeout_ms: int = 120_000  # from `send` until the record is delivered or given up
     request_timeout_ms: int = 30_000
 
     def __post_init__(self) -> None:
         assert self.acks in (-1, 0, 1)
-        assert self.acks == -1 or not self.idempotent, "idempotence stands on acks=all: the log must not lose its count"
+        assert self.acks == -1 or not self.idempotent, "idempotence needs acks=all, or sequence numbers can be lost"
 
 
 @dataclass
 class Batch:
     """Records of one partition that travel together."""
 
-    due: float  # by the loop's time: when it leaves, full or not
+    due: float  # the loop time at which the batch is sent, full or not
     expires: float
-    settled: asyncio.Future[None]  # when its promises are kept or broken
+    settled: asyncio.Future[None]  # done when all promises of the batch are done
     records: list[Record] = field(default_factory=list)
     promises: list[Promise] = field(default_factory=list)
     size: int = 0
-    bytes: bytes | bytearray = b""  # built when it leaves: from then on it is sent as it is, again and again
+    bytes: bytes | bytearray = b""  # built for the first attempt; retries send the same bytes
     sequence: int = -1
     producer_id: int = -1
 
 
 @dataclass
 class Queue:
-    """What waits for one partition."""
+    """The batches that wait for one partition."""
 
     batches: deque[Batch] = field(default_factory=deque)
     under_way: bool = False
     not_before: float = 0.0  # a pause after an error
     pauses: Pauses | None = None
     sequence: int = 0
-    producer_id: int = -1  # whose sequence this is
+    producer_id: int = -1  # the producer id to which `sequence` belongs
 
 
 class Producer:
-    """Use it as `async with Producer(cluster, clock, settings) as producer`; leaving sends what still waits."""
+    """A producer.  Use it as `async with Producer(cluster, clock, settings) as producer`; a normal exit flushes."""
 
     def __init__(self, cluster: Cluster, clock: Clock, settings: ProducerSettings | None = None) -> None:
         self.cluster, self.clock = cluster, clock
@@ -149,10 +153,10 @@ class Producer:
         headers: Sequence[Header] = (),
         timestamp_ms: int = -1,
     ) -> Promise:
-        """Queue a record; await what is returned to know where it lies.
+        """Queue a record, and return a promise of its partition and offset.
 
-        Waits for the topic's metadata, and for room while `buffer_bytes` wait already.  Raises KafkaError for a topic or
-        partition that is not there; the promise raises it for all that happens later.
+        Waits for the topic's metadata, and for space if `buffer_bytes` are already queued.  Raises KafkaError if the
+        topic or partition does not exist.  The promise raises all later errors.
         """
         known = await self.cluster.topic(topic)
         if partition is None:
@@ -172,6 +176,7 @@ class Producer:
     def _append(self, place: Place, record: Record, size: int) -> Promise:
         queue = self._queues.setdefault(place, Queue())
         batch = queue.batches[-1] if queue.batches else None
+        # Begin a new batch if there is none, if the last one was sent already, or if the record does not fit in it.
         if batch is None or batch.bytes or (batch.records and batch.size + size > self.settings.batch_bytes):
             if batch is not None and not batch.bytes:
                 batch.due = 0.0
@@ -192,7 +197,7 @@ class Producer:
         return promise
 
     async def flush(self) -> None:
-        """Until every record sent so far has been answered for; without waiting for company."""
+        """Send all queued records without lingering, and wait until each is delivered or given up."""
         self._flushing += 1
         self._wake.set()
         try:
@@ -214,7 +219,7 @@ class Producer:
                 continue
 
     async def _send_what_is_due(self) -> float | None:
-        """Start a request per leader; returns seconds until more will be due, None when only news change that."""
+        """Send the due batches to their leaders.  Return the seconds until more are due, or None if no batch is waiting."""
         now = self._loop.time()
         due: list[Place] = []
         soonest: float | None = None
@@ -226,6 +231,7 @@ class Producer:
                 self._give_up(queue, KafkaError(ErrorCode.REQUEST_TIMED_OUT, "not delivered in time"))
                 self._wake.set()
                 continue
+            # A retry or a flush does not linger, but it still waits for the pause after an error.
             at = max(queue.not_before, 0.0 if self._flushing or batch.bytes else batch.due)
             if at <= now:
                 due.append(place)
@@ -251,7 +257,7 @@ class Producer:
         return leaders
 
     def _fitting(self, places: Iterable[Place]) -> Iterable[list[tuple[Place, Batch]]]:
-        """The first batch of each place, in requests that are not too large; they are under way from now on."""
+        """Group the first batch of each place into requests that fit `request_bytes`, and mark them as under way."""
         request: list[tuple[Place, Batch]] = []
         size = 0
         for place in places:
@@ -286,14 +292,14 @@ class Producer:
         )
 
     async def _deliver(self, leader: int, request: list[tuple[Place, Batch]]) -> None:
-        """One request and what comes of it."""
+        """Send one request, then complete, retry or fail each of its batches."""
         failed: dict[Place, KafkaError] = {}
         try:
             answers = await self._ask(leader, request)
             for place, batch in request:
                 answer = answers.get(place)
                 if answer is None:
-                    failed[place] = KafkaError(ErrorCode.UNKNOWN_SERVER_ERROR, "the answer does not mention it")
+                    failed[place] = KafkaError(ErrorCode.UNKNOWN_SERVER_ERROR, "the answer lacks this partition")
                 elif answer.error_code in (ErrorCode.NONE, ErrorCode.DUPLICATE_SEQUENCE_NUMBER):
                     self._keep_promises(place, self._queues[place], batch, answer)
                 else:
@@ -325,7 +331,7 @@ class Producer:
         answer: ProduceResponse = await self.cluster.ask(leader, message, timeout_s)
         return {(each.name, one.index): one for each in answer.responses for one in each.partition_responses}
 
-    # -- what comes of a batch ----------------------------------------------------------------------------------------
+    # -- the outcome of a batch ---------------------------------------------------------------------------------------
 
     def _keep_promises(self, place: Place, queue: Queue, batch: Batch, answer: ProduceResponse.Topic.Partition) -> None:
         self._leave_queue(queue)
@@ -338,12 +344,12 @@ class Producer:
         batch.settled.set_result(None)
 
     async def _retry_or_fail(self, failed: dict[Place, KafkaError]) -> None:
-        """The first batch of each of these places met an error."""
+        """Retry the first batch of each failed place after a pause, or give it up."""
         stale = set()
         for place, error in failed.items():
             queue = self._queues[place]
             if error.code in LOST_COUNT:
-                self._identity = None  # the leader has forgotten us: batches not sent yet go under a new name
+                self._identity = None  # the leader has forgotten us: unsent batches get a new producer id
             queue.pauses = queue.pauses or Pauses(self.cluster.random)
             queue.not_before = self._loop.time() + queue.pauses.next_s()
             if not error.code.retriable or queue.not_before > queue.batches[0].expires:
@@ -351,15 +357,15 @@ class Producer:
             elif error.code.refreshes_metadata:
                 stale.add(place[0])
         if stale:
-            with suppress(KafkaError):  # nobody answers: after the pause we shall see
+            with suppress(KafkaError):  # if no broker answers, we try again after the pause
                 await self.cluster.refresh(sorted(stale))
         if failed:
-            self._wake.set()  # to look when the pauses end
+            self._wake.set()  # the sender must learn when the pauses end
 
     def _give_up(self, queue: Queue, error: KafkaError) -> None:
         batch = queue.batches[0]
         if batch.sequence >= 0:
-            self._identity = None  # what follows would leave a hole in the sequence
+            self._identity = None  # later batches could leave a gap in the sequence
         self._leave_queue(queue)
         self._fail(batch, error)
 
@@ -372,11 +378,11 @@ class Producer:
         for promise in batch.promises:
             if not promise.done():
                 promise.set_exception(KafkaError(error.code, str(error)))
-                promise.exception()  # seen: a promise that nobody awaits may break in silence
+                promise.exception()  # marks it as retrieved, so asyncio does not warn if nobody awaits the promise
         batch.settled.set_result(None)
 
     async def _identify(self, due: Iterable[Place]) -> bool:
-        """Get a producer id.  Without one nothing leaves."""
+        """Get a producer id, and return whether that worked.  No batch is sent without one."""
         try:
             answer: InitProducerIdResponse = await self.cluster.ask_any(
                 InitProducerIdRequest(transactional_id=None, transaction_timeout_ms=-1)
