@@ -6,8 +6,7 @@ A client talks to brokers older and newer than itself.  For each API it uses the
 Encoding leaves out the fields that a version lacks; see wire/types.py.  Requests may be pipelined, and the broker
 answers in order.
 
-Source: KIP-35, KIP-511.  This builds on peer_link.py, which our nodes use among themselves without agreeing on
-versions.
+Source: KIP-35, KIP-511.  This builds on peer_link.py, which our nodes use among themselves with fixed versions.
 """
 
 from __future__ import annotations

@@ -9,12 +9,12 @@
      ...  | base timestamp | max timestamp | producer id |producer epoch| base sequence | record count| records
         --+----------------+---------------+-------------+--------------+---------------+------------+---------
 
-    length      bytes behind this field: the batch takes 12 more
+    length      bytes after this field: the batch takes 12 more
     crc         CRC-32C of everything from the attributes to the end
     attributes  0-2 codec, 3 log append time, 4 transactional, 5 control, 6 delete horizon in base timestamp
 
-The leader's own fields, base offset and leader epoch, stand before the checksum: it stamps them into the bytes that came
-and stores them, without a look at the records and without a new checksum.
+The leader's own fields, base offset and leader epoch, come before the checksum.  So the leader writes them into the
+received bytes and stores the batch, without reading the records or computing a new checksum.
 
 Source: KIP-98; Kafka's protocol guide, "Record Batch".  Next: log/segment.py, a file of these back to back.
 """
@@ -53,14 +53,14 @@ DELETE_HORIZON = 0x40
 
 
 class BadBatch(ValueError):
-    """Bytes that are no batch, or whose checksum is wrong."""
+    """The bytes are not a batch, or their checksum is wrong."""
 
 
 class Batch(NamedTuple):
     """The header of a batch, read without a look at its records."""
 
     base_offset: int
-    length: int  # bytes behind the length field
+    length: int  # bytes after the length field
     leader_epoch: int
     magic: int
     crc: int
@@ -75,7 +75,7 @@ class Batch(NamedTuple):
 
     @property
     def size(self) -> int:
-        """Bytes, all told."""
+        """The size of the whole batch in bytes."""
         return self.length + PREFIX_SIZE
 
     @property
@@ -84,7 +84,7 @@ class Batch(NamedTuple):
 
     @property
     def last_sequence(self) -> int:
-        """Of the last record: sequences go on at 0 after 2^31-1.  -1 without a producer."""
+        """The sequence number of the last record, or -1 without a producer.  Sequences wrap to 0 after 2^31-1."""
         return -1 if self.base_sequence < 0 else (self.base_sequence + self.last_offset_delta) & 0x7FFFFFFF
 
     @property
@@ -105,24 +105,24 @@ class Batch(NamedTuple):
 
 
 def read_header(data: Buffer, position: int = 0) -> Batch:
-    """The header at `position`.  Raises BadBatch when it is cut off, or cannot be one of format 2."""
+    """Return the header at `position`.  Raises BadBatch if it is cut off or is not a header of format 2."""
     if len(data) - position < HEADER_SIZE:
-        raise BadBatch(f"{len(data) - position} bytes are no batch header")
+        raise BadBatch(f"{len(data) - position} bytes are too few for a batch header")
     batch = Batch._make(HEADER.unpack_from(data, position))
     if batch.length < LENGTH_MIN:
-        raise BadBatch(f"a batch length of {batch.length} at {position}, below the least, {LENGTH_MIN}")
+        raise BadBatch(f"a batch length of {batch.length} at {position}, below the minimum of {LENGTH_MIN}")
     if batch.magic != MAGIC:
         raise BadBatch(f"magic {batch.magic} at {position}, expected {MAGIC}")
     return batch
 
 
 def is_transactional(records: Buffer) -> bool:
-    """Whether the batch that `records` begin with says that it belongs to a transaction."""
+    """Return whether the first batch in `records` is marked as transactional."""
     return len(records) > LOW_ATTRIBUTES_AT and bool(records[LOW_ATTRIBUTES_AT] & TRANSACTIONAL)
 
 
 def walk(data: Buffer, position: int = 0) -> Iterator[tuple[int, Batch]]:
-    """(position, header) of each whole batch; ends at a batch that is cut off.  Raises BadBatch."""
+    """Yield (position, header) of each complete batch, and stop at one that is cut off.  Raises BadBatch."""
     end = len(data)
     while end - position >= HEADER_SIZE:
         batch = read_header(data, position)
@@ -134,12 +134,12 @@ def walk(data: Buffer, position: int = 0) -> Iterator[tuple[int, Batch]]:
 
 
 def checksum_holds(data: Buffer, position: int, batch: Batch) -> bool:
-    """Whether the CRC over the batch at `position`, which is whole, is what its header says."""
+    """Return whether the complete batch at `position` matches the CRC in its header."""
     return crc32c(memoryview(data)[position + CRC_START : position + batch.size]) == batch.crc
 
 
 def read_records(data: Buffer, position: int = 0) -> Iterator[Record]:
-    """The records of the batch at `position`, unpacked.  Raises BadBatch.  The checksum is not looked at."""
+    """Yield the unpacked records of the batch at `position`, without checking the checksum.  Raises BadBatch."""
     batch = read_header(data, position)
     payload = memoryview(data)[position + HEADER_SIZE : position + batch.size]
     try:
@@ -164,10 +164,11 @@ def build_batch(
     control: bool = False,
     transactional: bool = False,
 ) -> bytearray:
-    """A batch of `records`, whole and with its checksum.
+    """Return a complete batch of `records`, with its checksum.
 
-    timestamp_ms  of records that bring none
+    timestamp_ms  the timestamp for records that have none
     """
+    # Encode the records, with offsets and timestamps relative to the first one.
     payload = bytearray()
     count, base_timestamp, max_timestamp = 0, timestamp_ms, -1
     for count, record in enumerate(records, 1):
@@ -177,6 +178,7 @@ def build_batch(
         if stamp > max_timestamp:
             max_timestamp = stamp
         append_record(payload, record, count - 1, stamp - base_timestamp)
+    # Compress them, put the header in front, and compute the checksum last.
     packed = payload if codec == 0 else pack(codec, payload)
     attributes = codec | (TRANSACTIONAL if transactional else 0) | (CONTROL if control else 0)
     batch = bytearray(HEADER_SIZE)
@@ -191,12 +193,12 @@ def build_batch(
 
 
 def seal(batch: bytearray | memoryview) -> None:
-    """Write the checksum of what stands in `batch`, one whole batch."""
+    """Write the checksum into `batch`, which must be exactly one complete batch."""
     CRC_FIELD.pack_into(batch, CRC_START - CRC_FIELD.size, crc32c(memoryview(batch)[CRC_START:]))
 
 
 def recompress(data: Buffer, batch: Batch, codec: int) -> bytearray:
-    """The batch in `data` with its records packed by another codec.  Raises BadBatch."""
+    """Return the batch in `data` with its records packed by another codec.  Raises BadBatch."""
     try:
         packed = pack(codec, unpack(batch.codec, memoryview(data)[HEADER_SIZE : batch.size]))
     except CompressionError as error:
@@ -209,8 +211,10 @@ def recompress(data: Buffer, batch: Batch, codec: int) -> bytearray:
 
 
 def stamp_time(data: bytearray | memoryview, batch: Batch, append_time_ms: int | None) -> Batch:
-    """Write into the batch in `data` that it was appended at this time, and all its records with it; None: that it has
-    the times its producer gave.  The checksum is made right again."""
+    """Set the log append time of the batch in `data`, update its checksum, and return the new header.
+
+    The time applies to all records.  None marks the batch as using its producer's timestamps instead.
+    """
     if append_time_ms is None:
         batch = batch._replace(attributes=batch.attributes & ~LOG_APPEND_TIME)
     else:
@@ -222,7 +226,7 @@ def stamp_time(data: bytearray | memoryview, batch: Batch, append_time_ms: int |
 
 
 def stamp_newest(data: bytearray | memoryview, batch: Batch, max_timestamp: int) -> Batch:
-    """Write the largest timestamp of the records in `data`, where its producer gave another, and a new checksum."""
+    """Correct the max timestamp of the batch in `data`, update its checksum, and return the new header."""
     batch = batch._replace(max_timestamp=max_timestamp)
     MAX_TIMESTAMP.pack_into(data, MAX_TIMESTAMP_AT, max_timestamp)
     seal(data)

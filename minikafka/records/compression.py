@@ -7,9 +7,9 @@
     3 lz4       the frame format; blocks independent of each other, which Kafka's own reader insists on
     4 zstd      RFC 8878; since Produce 7 and Fetch 10
 
-A broker hardly ever gets here: batches stay packed from the producer to the consumer, and this is why Kafka is fast.
-Where a rule must see keys or timestamps (compacted topics), the batch is unpacked in memory, and a kilobyte may claim to
-be a gigabyte: output goes into a buffer that grows up to a limit, and no further.
+A broker rarely needs this module: batches stay packed from the producer to the consumer, which makes Kafka fast.  A
+batch is unpacked in memory only if a rule must see its keys or timestamps (compacted topics).  A kilobyte may unpack to
+a gigabyte, so the output buffer grows only up to a limit.
 
 Source: Kafka's protocol guide, "Compression"; snappy-java's SnappyOutputStream.  The codecs themselves are cramjam's.
 """
@@ -28,9 +28,9 @@ XERIAL_BLOCK = 32 * 1024  # bytes of plain data in each block, as snappy-java cu
 LENGTH = Struct(">i")
 GROWTH = 8
 FIRST_BYTES = {1: b"\x1f\x8b\x08", 3: b"\x04\x22\x4d\x18", 4: b"\x28\xb5\x2f\xfd"}
-"""Of the frames that name themselves."""
+"""The magic bytes with which the frames of gzip, lz4 and zstd begin."""
 TRIED_MAX = 256
-"""Bytes of a raw snappy block which is unpacked to see whether it is one: half a microsecond."""
+"""The size up to which a raw snappy block is checked by unpacking it.  That takes half a microsecond."""
 FULL = "failed to write whole buffer"  # what cramjam says when the output does not fit
 
 
@@ -49,7 +49,7 @@ class CompressionError(ValueError):
 
 
 def pack(codec: int, data: Buffer) -> bytes:
-    """`data` compressed, at the levels that Kafka's clients use by default."""
+    """Return `data` compressed, at the levels that Kafka's clients use by default."""
     if codec == Codec.GZIP:
         return bytes(cramjam.gzip.compress(data, level=6))
     if codec == Codec.SNAPPY:
@@ -66,9 +66,9 @@ def pack(codec: int, data: Buffer) -> bytes:
 
 
 def begins_as(codec: int, data: memoryview) -> bool:
-    """Whether `data`, packed by a codec that there is, begins like it: what can be told without unpacking.
+    """Return whether `data` begins like the output of `codec`, which must be one of the four codecs.
 
-    A raw snappy block has no mark of its own; a small one is tried.
+    A raw snappy block has no magic bytes, so a small one is unpacked as a test.
     """
     mark = FIRST_BYTES.get(codec)
     if mark is not None:
@@ -83,7 +83,7 @@ def begins_as(codec: int, data: memoryview) -> bool:
 
 
 def unpack(codec: int, data: Buffer, unpacked_max: int = UNPACKED_MAX) -> Buffer:
-    """`data` decompressed.  Raises CompressionError; no more than about `unpacked_max` bytes are held meanwhile."""
+    """Return `data` decompressed, using about `unpacked_max` bytes at most.  Raises CompressionError."""
     if codec == Codec.NONE:
         return data
     try:
@@ -92,6 +92,7 @@ def unpack(codec: int, data: Buffer, unpacked_max: int = UNPACKED_MAX) -> Buffer
         if codec not in Codec._value2member_map_:
             raise CompressionError(f"Unknown compression type id: {codec}")
         codec_module = {Codec.GZIP: cramjam.gzip, Codec.LZ4: cramjam.lz4, Codec.ZSTD: cramjam.zstd}[Codec(codec)]
+        # The unpacked size is unknown.  Guess it, and try again with a larger buffer if the output does not fit.
         room = min(max(64 * 1024, GROWTH * len(data)), unpacked_max)
         while True:
             output = bytearray(room)
@@ -118,7 +119,7 @@ def _pack_xerial(data: Buffer) -> bytes:
 
 
 def _pack_zstd(data: Buffer) -> bytes:
-    """As a stream that is flushed before it ends, which is how Java's clients and brokers write it: the same bytes."""
+    """Compress as a stream that is flushed before it ends.  This gives the same bytes as Java's clients and brokers."""
     packer = cramjam.zstd.Compressor(level=3)
     packer.compress(bytes(data))
     return bytes(packer.flush()) + bytes(packer.finish())
@@ -146,7 +147,7 @@ def _unpack_snappy(data: Buffer, unpacked_max: int) -> bytearray:
 
 
 def _unpack_block(out: bytearray, block: memoryview, unpacked_max: int) -> None:
-    """One raw snappy block: it begins with its unpacked length, so a liar is known before a byte is made."""
+    """Unpack one raw snappy block into `out`.  It begins with its unpacked length, so the limit is checked first."""
     size = cramjam.snappy.decompress_raw_len(block)
     if len(out) + size > unpacked_max:
         raise CompressionError(f"snappy: unpacks to more than {unpacked_max} bytes")

@@ -1,7 +1,9 @@
-"""Groups of the newer protocol (KIP-848) as records of __consumer_offsets: what tools meet in Kafka's logs.
+"""The records that groups of the newer protocol (KIP-848) have in __consumer_offsets.
 
-The server does the sharing there, so it writes down each step: who is a member, which share each shall have (the target),
-and which it has by now.
+minikafka does not write them.  `mini kafka dump-log --offsets-decoder` uses them to read the logs of a real Kafka.
+
+In that protocol the server assigns the partitions, so it records each step: the members, the target assignment of each,
+and the assignment that each has now.
 
 Source: KIP-848, and the definitions in Apache Kafka 4.1.1.  coordinator.py holds the codec and the older protocol.
 """
@@ -25,7 +27,7 @@ class ConsumerGroupMetadataValue(Struct):
 
 @key(type=5)
 class ConsumerGroupMemberMetadataKey(Struct):
-    """A member of such a group."""
+    """A member of a group of the newer protocol."""
 
     group_id: String
     member_id: String
@@ -54,7 +56,7 @@ class ConsumerGroupMemberMetadataValue(Struct):
 
 @key(type=6)
 class ConsumerGroupTargetAssignmentMetadataKey(Struct):
-    """For which epoch the shares were worked out."""
+    """The epoch for which the target assignments were computed."""
 
     group_id: String
 
@@ -66,7 +68,7 @@ class ConsumerGroupTargetAssignmentMetadataValue(Struct):
 
 @key(type=7)
 class ConsumerGroupTargetAssignmentMemberKey(Struct):
-    """The share that a member shall have."""
+    """The assignment that a member should reach."""
 
     group_id: String
     member_id: String
@@ -83,7 +85,7 @@ class ConsumerGroupTargetAssignmentMemberValue(Struct):
 
 @key(type=8)
 class ConsumerGroupCurrentMemberAssignmentKey(Struct):
-    """The share that a member has."""
+    """The assignment that a member has now."""
 
     group_id: String
     member_id: String

@@ -1,12 +1,13 @@
-"""The records in which coordinators remember: offsets, groups and transactions, as keys and values of compacted topics.
+"""The records in which coordinators store offsets, groups and transactions, as keys and values of compacted topics.
 
     __consumer_offsets    key    int16 type, body            the type says what kind of thing the key names,
                           value  int16 version, body         the version how the value is laid out; no value: it is gone
     __transaction_state   the same, with one type
 
-A group's coordinator is the leader of a partition of __consumer_offsets: what it answered for is in that log, and whoever
-leads it next reads it all and goes on.  Beside them what consumers send each other through the coordinator, which it
-passes on unread: int16 version, body.
+A group's coordinator is the leader of a partition of __consumer_offsets.  All that it has acknowledged is in that log,
+so the next leader reads the log and continues.
+
+This module also declares what consumers send each other through the coordinator: an int16 version, then the body.
 
 Source: KIP-32 and KIP-211 (offsets), KIP-345 and KIP-848 (groups), KIP-890 (transactions), KIP-429 and KIP-792
 (subscriptions), and the definitions in Apache Kafka 4.1.1.
@@ -37,11 +38,11 @@ KEYS: dict[int, type[Struct]] = {}
 """Kinds of keys in __consumer_offsets, by type."""
 
 VALUES: dict[int, type[Struct]] = {}
-"""What stands under them."""
+"""The class of the value for each type of key."""
 
 
 def key(*, type: int) -> Callable[[builtins.type[StructType]], builtins.type[StructType]]:
-    """Declares a key of __consumer_offsets."""
+    """Declare a key of __consumer_offsets."""
 
     def declare(cls: builtins.type[StructType]) -> builtins.type[StructType]:
         KEYS[type] = cls
@@ -53,7 +54,7 @@ def key(*, type: int) -> Callable[[builtins.type[StructType]], builtins.type[Str
 def value(
     *, type: int, versions: str, flexible: str = "none"
 ) -> Callable[[builtins.type[StructType]], builtins.type[StructType]]:
-    """Declares what stands under the key of the same type."""
+    """Declare the value for the key of the same type."""
 
     def declare(cls: builtins.type[StructType]) -> builtins.type[StructType]:
         VALUES[type] = cls
@@ -63,12 +64,15 @@ def value(
 
 
 def encode_key(key: Struct) -> bytes:
-    """The bytes of a record's key."""
+    """Return the bytes of a record's key."""
     return key.__api_key__.to_bytes(2, "big") + encode(key, 0)
 
 
 def decode_key(data: bytes | bytearray) -> Struct:
-    """The key in a record of __consumer_offsets.  Raises WireError, also for a type we do not know."""
+    """Decode the key of a record in __consumer_offsets.  Raises WireError, also for an unknown type."""
+    # The import adds the keys of KIP-848 to KEYS.  It cannot be at the top, because that module imports this one.
+    import minikafka.records.consumer_groups  # noqa: F401
+
     cls = KEYS.get(_int16(data))
     if cls is None:
         raise WireError(f"a group record of the unknown type {_int16(data)}")
@@ -76,38 +80,38 @@ def decode_key(data: bytes | bytearray) -> Struct:
 
 
 def decode_value(key: Struct, data: bytes | bytearray) -> Struct:
-    """The value that stands under `key`.  Raises WireError."""
+    """Decode the value that belongs to `key`.  Raises WireError."""
     return decode_versioned(VALUES[key.__api_key__], data)
 
 
 def encode_versioned(value: Struct, version: int | None = None) -> bytes:
-    """A value, or a payload of consumers, behind its version; by default the newest."""
+    """Encode a value, or a payload of consumers, with its version in front.  The default is the newest version."""
     if version is None:
         version = value.__versions__.last or 0
     return version.to_bytes(2, "big") + encode(value, version)
 
 
 def decode_versioned(cls: type[StructType], data: bytes | bytearray) -> StructType:
-    """What `encode_versioned` wrote.  Raises WireError, also for a version we do not know."""
+    """Decode the output of `encode_versioned`.  Raises WireError, also for an unknown version."""
     return decode(cls, _int16(data), data, 2)[0]
 
 
 def decode_of_consumer(cls: type[StructType], data: bytes | bytearray) -> StructType:
-    """A ConsumerProtocolSubscription or -Assignment.  A version newer than ours is read as ours: later ones only append.
+    """Decode a ConsumerProtocolSubscription or ConsumerProtocolAssignment.  Raises WireError.
 
-    Raises WireError.
+    A version newer than ours is read as ours, because new versions only append fields.
     """
     version, newest = _int16(data), cls.__versions__.last or 0
     return decode(cls, min(version, newest), data, 2)[0]
 
 
 def encode_transaction_key(key: "TransactionLogKey") -> bytes:
-    """The key of a record in __transaction_state."""
+    """Encode the key of a record in __transaction_state."""
     return bytes(2) + encode(key, 0)
 
 
 def decode_transaction_key(data: bytes | bytearray) -> "TransactionLogKey":
-    """The key of a record in __transaction_state; its value is read by `decode_versioned`.  Raises WireError."""
+    """Decode the key of a record in __transaction_state.  `decode_versioned` reads its value.  Raises WireError."""
     if _int16(data) != 0:
         raise WireError(f"a transaction record of the unknown type {_int16(data)}")
     return decode(TransactionLogKey, 0, data, 2)[0]
@@ -117,7 +121,7 @@ def _int16(data: bytes | bytearray) -> int:
     try:
         (number,) = struct.unpack_from(">h", data)
     except struct.error as error:
-        raise WireError("no version in front") from error
+        raise WireError("the data is too short for its version number") from error
     assert isinstance(number, int)
     return number
 
@@ -152,7 +156,7 @@ class GroupMetadataKey(Struct):
 
 @value(type=2, versions="0-4", flexible="4+")
 class GroupMetadataValue(Struct):
-    """A generation: written when its leader has shared the work, so that another coordinator can go on."""
+    """A generation.  It is written once the leader has assigned the work, so that another coordinator can continue."""
 
     protocol_type: String
     generation: Int32
@@ -168,13 +172,13 @@ class GroupMetadataValue(Struct):
         client_host: String
         rebalance_timeout: Int32 = since(1, default=-1)
         session_timeout: Int32
-        subscription: Bytes  # what the member sent of the chosen protocol when joining
+        subscription: Bytes  # the member's JoinGroup metadata for the chosen protocol
         assignment: Bytes
 
 
 @key(type=0)
 class LegacyOffsetCommitKey(Struct):
-    """The same as OffsetCommitKey, as the first brokers wrote it."""
+    """An OffsetCommitKey as early versions of Kafka wrote it.  `mini kafka dump-log` can read it."""
 
     group: String
     topic: String
@@ -191,7 +195,7 @@ class ConsumerProtocolSubscription(Struct):
     topics: list[String]
     user_data: Bytes | None
     owned_partitions: list["Topic"] = since(1)  # so that a cooperative assignor lets it keep them
-    generation_id: Int32 = since(2, default=-1)  # in which it got them
+    generation_id: Int32 = since(2, default=-1)  # the generation in which it got them
     rack_id: String | None = since(3)
 
     class Topic(Struct):
@@ -220,7 +224,7 @@ class TransactionLogKey(Struct):
 
 @message(versions="0-1", flexible="1+")
 class TransactionLogValue(Struct):
-    """The state of its transaction."""
+    """The state of a transactional id's latest transaction."""
 
     producer_id: Int64
     previous_producer_id: Int64 = tagged(0, since=1, default=-1)
@@ -242,6 +246,6 @@ class TransactionLogValue(Struct):
 
 @message(versions="0")
 class EndTxnMarker(Struct):
-    """The value of a control record that ends a transaction."""
+    """The value of a control record that ends a transaction.  Only the tests use it; marker.py packs the same bytes."""
 
     coordinator_epoch: Int32

@@ -29,7 +29,7 @@ def marker_record(marker: Marker) -> Record:
 
 
 def build_marker(marker: Marker, *, producer_id: int, producer_epoch: int, timestamp_ms: int) -> bytearray:
-    """The control batch that says so."""
+    """Return the control batch for `marker`."""
     return build_batch(
         [marker_record(marker)],
         producer_id=producer_id,
@@ -41,7 +41,7 @@ def build_marker(marker: Marker, *, producer_id: int, producer_epoch: int, times
 
 
 def read_marker(data: Buffer, position: int = 0) -> Marker | None:
-    """What the control batch at `position` says; None when it is another kind of control record, or damaged."""
+    """Return the marker in the control batch at `position`, or None if its record is of another kind or too short."""
     for record in read_records(data, position):
         try:
             _, kind = KEY.unpack_from(record.key or b"")

@@ -1,7 +1,7 @@
 """The records of the metadata log: what the controller decided, one fact after the other.
 
-A cluster's state is the sum of these.  Whoever applies them in order, from a snapshot or from the beginning, arrives at the
-same image; a decision is a list of them that counts as a whole.
+Every node that applies these records in order, from a snapshot or from the beginning, arrives at the same image.  A
+decision is a list of records that takes effect as a whole.
 
     frame    +-------------------+-----------+--------------+------------------------------+
              | frame version 1   | type      | version      | body, in the compact layout  |
@@ -10,6 +10,9 @@ same image; a decision is a list of them that counts as a whole.
 
 Kafka wraps each in a record of a batch in __cluster_metadata; ours travel as entries of our own Raft, with the same
 frames inside.  Delegation tokens, which Kafka has records for, do not exist here.
+
+Our controller never writes the records from RegisterControllerRecord to ZkMigrationStateRecord below.  They let
+`decode_record` read the records of a real Kafka, and the tests compare them with Kafka's definitions.
 
 Source: KIP-631 (the quorum's controller), KIP-746 (versions), KIP-858 (directories), KIP-966 (eligible leader replicas),
 and the records' definitions in Apache Kafka 4.1.1.
@@ -42,11 +45,11 @@ from minikafka.wire.varint import read_unsigned_varint, unsigned_varint
 FRAME_VERSION = 1
 
 METADATA_RECORDS: dict[int, type[Struct]] = {}
-"""By type."""
+"""The record classes by type."""
 
 
 def record(*, type: int, versions: str) -> Callable[[builtins.type[StructType]], builtins.type[StructType]]:
-    """Declares a metadata record: all versions of all of them are in the compact layout."""
+    """Declare a metadata record.  All its versions use the compact layout."""
 
     def declare(cls: builtins.type[StructType]) -> builtins.type[StructType]:
         METADATA_RECORDS[type] = cls
@@ -56,7 +59,7 @@ def record(*, type: int, versions: str) -> Callable[[builtins.type[StructType]],
 
 
 def encode_record(value: Struct, version: int | None = None) -> bytes:
-    """A record in its frame, by default in its newest version."""
+    """Return a record in its frame, by default in its newest version."""
     cls = value.__class__
     if version is None:
         version = cls.__versions__.last or 0
@@ -65,7 +68,7 @@ def encode_record(value: Struct, version: int | None = None) -> bytes:
 
 
 def decode_record(data: bytes | bytearray) -> Struct:
-    """The record of a frame.  Raises WireError for bytes that are none, or for one of a type we do not know."""
+    """Return the record in a frame.  Raises WireError for malformed bytes or an unknown type."""
     try:
         frame_version, position = read_unsigned_varint(data, 0)
         record_type, position = read_unsigned_varint(data, position)
@@ -111,7 +114,7 @@ class RegisterBrokerRecord(Struct):
 
 @record(type=1, versions="0")
 class UnregisterBrokerRecord(Struct):
-    """A broker is gone for good."""
+    """A broker is removed permanently."""
 
     broker_id: Int32
     broker_epoch: Int64
@@ -119,12 +122,12 @@ class UnregisterBrokerRecord(Struct):
 
 @record(type=17, versions="0-2")
 class BrokerRegistrationChangeRecord(Struct):
-    """What changed of a registration."""
+    """A change to a broker's registration."""
 
     broker_id: Int32
     broker_epoch: Int64
     fenced: Int8 = tagged(0)  # -1: alive now, 1: fenced now, 0: as before
-    in_controlled_shutdown: Int8 = tagged(1, since=1)  # 1: it is about to go
+    in_controlled_shutdown: Int8 = tagged(1, since=1)  # 1: it is shutting down
     log_dirs: list[Uuid] = tagged(2, since=2)
 
 
@@ -174,7 +177,7 @@ class PartitionRecord(Struct):
 
 @record(type=5, versions="0-2")
 class PartitionChangeRecord(Struct):
-    """What changed of a partition; None, -2 and -1 say "as before".  Its partition epoch rises by one."""
+    """A change to a partition, which raises its partition epoch by one.  A field with its default value is unchanged."""
 
     partition_id: Int32 = -1
     topic_id: Uuid
@@ -198,14 +201,14 @@ class RemoveTopicRecord(Struct):
 
 @record(type=28, versions="0")
 class ClearElrRecord(Struct):
-    """Forget who else may lead; of all topics if the name is empty."""
+    """Clear the eligible leader replicas of a topic, or of all topics if the name is empty."""
 
     topic_name: String
 
 
 @record(type=4, versions="0")
 class ConfigRecord(Struct):
-    """A setting has this value now; None: it is gone."""
+    """A setting has a new value.  None deletes the setting."""
 
     resource_type: Int8
     resource_name: String
@@ -215,7 +218,7 @@ class ConfigRecord(Struct):
 
 @record(type=15, versions="0")
 class ProducerIdsRecord(Struct):
-    """All producer ids below this one are given away."""
+    """All producer ids below `next_producer_id` are allocated."""
 
     broker_id: Int32
     broker_epoch: Int64 = -1
@@ -254,7 +257,7 @@ class RegisterControllerRecord(Struct):
 
 @record(type=14, versions="0")
 class ClientQuotaRecord(Struct):
-    """What clients may use; of a user, a client id, or both."""
+    """A quota for a user, a client id, or both."""
 
     entity: list["Entity"]
     key: String
@@ -309,41 +312,41 @@ class RemoveAccessControlEntryRecord(Struct):
 
 @record(type=23, versions="0")
 class BeginTransactionRecord(Struct):
-    """What follows counts only once the transaction ends: a decision larger than a batch."""
+    """Begins a decision that is larger than a batch.  The following records take effect only when it ends."""
 
     name: String | None = tagged(0)
 
 
 @record(type=24, versions="0")
 class EndTransactionRecord(Struct):
-    """The transaction counts."""
+    """The records since BeginTransactionRecord take effect."""
 
 
 @record(type=25, versions="0")
 class AbortTransactionRecord(Struct):
-    """The transaction never was."""
+    """The records since BeginTransactionRecord are discarded."""
 
     reason: String | None = tagged(0)
 
 
 @record(type=20, versions="0")
 class NoOpRecord(Struct):
-    """Nothing; it shows that the log moves on."""
+    """A record without effect, which shows that the log still advances."""
 
 
 @record(type=21, versions="0")
 class ZkMigrationStateRecord(Struct):
-    """How far the move away from ZooKeeper is; of older clusters."""
+    """The state of an older cluster's migration away from ZooKeeper."""
 
     zk_migration_state: Int8
 
 
 @record(type=200, versions="0")
 class ClusterIdRecord(Struct):
-    """The cluster's id, the first record of all.  Ours alone: Kafka's stands in meta.properties from the formatting on."""
+    """The cluster's id, the first record of the log.  Kafka has no such record: it formats meta.properties with the id."""
 
     cluster_id: String
 
 
 MetadataRecord = Struct
-"""What is declared above."""
+"""Any of the records declared above."""

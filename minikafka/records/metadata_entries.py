@@ -14,23 +14,23 @@ from minikafka.wire.varint import read_unsigned_varint, unsigned_varint
 
 
 def encode_records(records: Iterable[MetadataRecord]) -> bytes:
-    """Records back to back, each after its length."""
+    """Encode records back to back, each after its length."""
     return b"".join(map(encode_entry, records))
 
 
 def encode_entry(record: MetadataRecord) -> bytes:
-    """One record, after its length."""
+    """Encode one record, after its length."""
     data = encode_record(record)
     return unsigned_varint(len(data)) + data
 
 
 def decode_records(data: bytes) -> list[MetadataRecord]:
-    """The records of `encode_records`.  Raises WireError."""
+    """Decode the output of `encode_records`.  Raises WireError."""
     return list(each_record(data))
 
 
 def each_record(data: bytes) -> Iterator[MetadataRecord]:
-    """The same, one after the other: those of a snapshot are many."""
+    """Yield the records in `data` one by one, because a snapshot has many."""
     position = 0
     while position < len(data):
         length, position = read_unsigned_varint(data, position)

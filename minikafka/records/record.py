@@ -1,4 +1,4 @@
-"""One record inside a batch: a key, a value, headers, and how far it lies from the batch's first.
+"""One record inside a batch: a key, a value, headers, and its offset and timestamp relative to the batch.
 
     varint length | int8 attributes (0) | varlong timestamp delta | varint offset delta
     varint key length (-1 null) | key | varint value length (-1 null: a tombstone) | value
@@ -20,17 +20,17 @@ Header = tuple[str, bytes | None]
 
 
 class Record(NamedTuple):
-    """A record as producers make them and consumers see them."""
+    """A record as producers create it and consumers see it."""
 
     key: bytes | None
     value: bytes | None
     headers: Sequence[Header] = ()
-    timestamp_ms: int = -1  # -1 when written: as the batch says
+    timestamp_ms: int = -1  # -1: use the timestamp given to `build_batch`
     offset: int = -1  # known once it is read back
 
 
 class BadRecord(ValueError):
-    """Bytes that are no record."""
+    """The bytes are not a valid record."""
 
 
 def append_record(out: bytearray, record: Record, offset_delta: int, timestamp_delta: int) -> None:
@@ -57,9 +57,9 @@ def _append_bytes(out: bytearray, part: bytes | None) -> None:
 
 
 def decode_records(data: Buffer, count: int, base_offset: int, base_timestamp: int) -> Iterator[Record]:
-    """The `count` records which stand in `data`, the unpacked payload of a batch.  Raises BadRecord.
+    """Yield the `count` records in `data`, the unpacked payload of a batch.  Raises BadRecord.
 
-    base_offset, base_timestamp  of the batch: what the deltas are added to
+    base_offset, base_timestamp  from the batch's header; the records' deltas are added to them
     """
     position = 0
     for _ in range(count):
@@ -68,6 +68,7 @@ def decode_records(data: Buffer, count: int, base_offset: int, base_timestamp: i
             end = position + length
             if length < 0 or end > len(data):
                 raise BadRecord(f"a record of {length} bytes where {len(data) - position} are left")
+            # Skip the attributes byte.  The timestamp is a varlong of up to 10 bytes.
             timestamp, position = read_varint(data, position + 1, 10)
             offset, position = read_varint(data, position)
             key, position = _read_bytes(data, position, end)
@@ -89,7 +90,7 @@ def decode_records(data: Buffer, count: int, base_offset: int, base_timestamp: i
         except ValueError as error:
             raise BadRecord(str(error)) from None
         if position != end:
-            raise BadRecord(f"a record said to end at {end} ends at {position}")
+            raise BadRecord(f"a record should end at {end} but ends at {position}")
         yield Record(key, value, tuple(headers), base_timestamp + timestamp, base_offset + offset)
 
 

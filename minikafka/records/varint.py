@@ -3,8 +3,8 @@
     zigzag     0 -1 1 -2 2 ...  becomes  0 1 2 3 4 ...       so that -1 (null) takes one byte, not ten
     varint     seven bits a byte, the lowest first; the top bit says that more follow
 
-Unlike the unsigned varints of the flexible wire messages, these are signed; both stand in one format of Kafka's, and
-mixing them up shifts every length by a factor of two.
+These varints are signed, unlike those of the flexible wire messages.  Kafka uses both kinds, and mixing them up makes
+every length wrong by a factor of two.
 
 Source: KIP-98, "Message Format"; Protocol Buffers, "Base 128 Varints".  Next: record.py.
 """
@@ -26,7 +26,7 @@ def append_varint(out: bytearray, value: int) -> None:
 
 
 def read_varint(data: bytes | bytearray | memoryview, position: int, bytes_max: int = 5) -> tuple[int, int]:
-    """(value, position behind it).  Raises IndexError where `data` ends first, ValueError when it is too long.
+    """Return the value and the position after it.  Raises IndexError if it is cut short, ValueError if it is too long.
 
     bytes_max  5 for a varint of 32 bits, 10 for a varlong
     """

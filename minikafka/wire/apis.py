@@ -1,15 +1,17 @@
-"""Every API we know: its number, its messages, who is offered which versions, and what right it takes.
+"""The table of APIs: the key, messages, versions, listeners and permission of each.
 
     key   name          offered   served   listener
     0     Produce       0-13      3-13     broker         "offered" is what ApiVersions lists
 
-Offered and served differ on purpose.  Kafka 4 lists Produce 0-2 and refuses them, since librdkafka before 2.11.1 takes
-a missing Produce 0 for a broker that cannot compress (KAFKA-18659); we do the same.  Fetch 17 is our own
-followers'.  An API without "offered" is spoken between our own nodes alone, or its handler is yet to come.
+Offered and served differ on purpose.  Like Kafka 4, we list Produce 0-2 but refuse them, because librdkafka before
+2.11.1 assumes that a broker without Produce 0 cannot compress (KAFKA-18659).  Fetch 17 is for our own followers.
 
-`forwarded`: a broker passes the request on to the active controller and its answer back.  `operation` and `resource`
-say what a principal must be allowed to do; None where the handler decides by what the request asks (one request
-may name many topics, each checked by itself).
+An API that is served but not offered is used only between our own nodes.  An API that is neither has no handler.  `mini
+kafka show` still prints its codec, and the tests compare its declaration with Kafka's.
+
+`forwarded` means that a broker passes the request to the active controller, and the answer back.  `operation` and
+`resource` name the permission that Kafka requires.  They are None if it needs none, or if it depends on the request.
+minikafka has no authorizer and does not check them.
 
 Source: Kafka's message definitions ("listeners"), ApiKeys (forwardable), "Authorization and ACLs" in Kafka's manual.
 """
@@ -37,22 +39,22 @@ from minikafka.wire.types import NEVER, Struct, Versions
 
 @dataclass(frozen=True, slots=True)
 class Api:
-    """One row."""
+    """One API: a row of the table."""
 
     key: int
     name: str
     request: type[Struct]
     response: type[Struct]
     offered: Versions
-    """What ApiVersions lists to clients; NEVER for our nodes' own business."""
+    """The versions that ApiVersions lists to clients; NEVER if the API is not for clients."""
     served: Versions
-    """What is decoded and answered; another version closes the connection."""
+    """The versions that are decoded and answered.  Any other version closes the connection."""
     listeners: frozenset[str]
     forwarded: bool
     operation: str | None
     resource: str | None
     first_flexible: int
-    """From this version on, headers and body are in the compact layout.  Beyond every version: none is."""
+    """The first version whose headers and body use the compact layout, or NO_FLEXIBLE if none does."""
 
     @property
     def newest(self) -> int:
@@ -61,11 +63,14 @@ class Api:
         return self.served.last
 
     def header_version(self, version: int) -> int:
-        """Of the request: 2 ends in tagged fields, 1 does not."""
+        """Return the version of the request header: 2 ends in tagged fields, 1 does not."""
         return 2 if version >= self.first_flexible else 1
 
     def response_header_version(self, version: int) -> int:
-        """1 ends in tagged fields, 0 does not.  ApiVersions stays at 0: who asks cannot know yet what we speak."""
+        """Return the version of the response header: 1 ends in tagged fields, 0 does not.
+
+        ApiVersions always uses 0, because the client does not know our versions yet.
+        """
         return 1 if version >= self.first_flexible and self.key != API_VERSIONS else 0
 
 
@@ -108,7 +113,7 @@ def _api(
 
 # fmt: off
 _ROWS = (
-    #    family, name                                 offered  listener, right
+    #    family, name                                 offered  listener, permission
     _api(produce, "Produce",                          "0-13",  BROKER, "WRITE", "TOPIC", served="3-13"),
     _api(fetch, "Fetch",                              "4-16",  BOTH, "READ", "TOPIC", served="4-17"),
     _api(fetch, "ListOffsets",                        "1-10",  BROKER, "DESCRIBE", "TOPIC"),
@@ -174,6 +179,6 @@ _ROWS = (
 # fmt: on
 
 APIS: dict[int, Api] = {row.key: row for row in _ROWS}
-"""By key, in the order of the keys."""
+"""The APIs by key, in the order of the table."""
 
 BY_NAME: dict[str, Api] = {row.name: row for row in _ROWS}

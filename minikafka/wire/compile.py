@@ -1,19 +1,20 @@
-"""From declarations to functions: one straight line of code per message, version and direction.
+"""Compiles declarations into functions: one for each message, version and direction.
 
     encode(ProduceResponse(...), 9) -> bytes          decode(ProduceRequest, 9, frame, position) -> (request, end)
 
 Walking the declaration for each message would ask the same questions again and again: is the field there in this
-version, compact, nullable?  Here they are asked once.  The first use of a version writes the Python function that a
-patient person would write by hand and compiles it (about a millisecond); `show.py` prints it.
+version, compact, nullable?  Here they are asked once.  The first use of a version generates the Python function that
+one
+would write by hand, and compiles it (about a millisecond).  `show.py` prints it.
 
 What makes the functions fast:
-- neighbours of fixed size share one `struct` call, and the length of what follows belongs to them: a compact length
-  is below 127 nearly always and then a single byte, for the others there is a branch;
-- no bounds check per string.  A position never moves back and a slice never exceeds the data, so a length that is
-  too large leads the next read, or the one check at the end, beyond it.  A count of items is doubted only when it is
-  large: each item takes a byte at least, so for small ones the data end soon enough;
-- an object is made without its constructor, each field assigned once;
-- record batches are neither copied nor looked at: a view when decoding, a part of its own with `encode_parts`.
+- Neighbouring fields of fixed size share one `struct` call, which includes the length of the next field.  A compact
+  length is nearly always below 127 and takes one byte.  A branch handles longer ones.
+- Strings have no bounds check.  The position never moves back, and a slice never exceeds the data.  So a length that
+  is too large makes the next read fail, or the one check at the end.
+- A count of items is checked only if it is large.  Each item takes at least a byte, so a small wrong count fails soon.
+- An object is created without its constructor, and each field is assigned once.
+- Record batches are neither copied nor parsed.  They are decoded as a view, and `encode_parts` keeps them separate.
 
 Layouts (KIP-482 brought the second; all integers big-endian):
 
@@ -41,38 +42,38 @@ Part = Buffer
 
 
 def encode(value: Struct, version: int) -> bytes:
-    """The body of a message, without header.  Raises WireError for a version that its class does not have."""
+    """Return the body of a message, without header.  Raises WireError for a version that its class does not have."""
     result: bytes = _encoders[type(value), version](value)
     return result
 
 
 def encode_parts(value: Struct, version: int) -> list[Part]:
-    """As `encode`, in parts to be written one after the other: the large Records stay the buffers they are."""
+    """Return the body like `encode`, but as a list of parts, so that large Records are not copied."""
     result: list[Part] = _part_encoders[type(value), version](value)
     return result
 
 
 def decode(cls: type[StructType], version: int, data: bytes | bytearray, position: int = 0) -> tuple[StructType, int]:
-    """The message that begins at `position`, and where it ends.  Raises WireError when the bytes are none."""
+    """Return the message that begins at `position`, and where it ends.  Raises WireError for malformed bytes."""
     value: StructType
     value, end = _decoders[cls, version](data, position)
     return value, end
 
 
 def encoder(cls: type[StructType], version: int) -> Callable[[StructType], bytes]:
-    """The function behind `encode`, for those who would look it up often."""
+    """Return the function behind `encode`, for callers that use it often."""
     function: Callable[[StructType], bytes] = _encoders[cls, version]
     return function
 
 
 def decoder(cls: type[StructType], version: int) -> Decoder[StructType]:
-    """The function behind `decode`: (data, position) -> (value, end)."""
+    """Return the function behind `decode`: (data, position) -> (value, end)."""
     function: Decoder[StructType] = _decoders[cls, version]
     return function
 
 
 def part_encoder(cls: type[StructType], version: int) -> Callable[[StructType], list[Part]]:
-    """The function behind `encode_parts`."""
+    """Return the function behind `encode_parts`."""
     function: Callable[[StructType], list[Part]] = _part_encoders[cls, version]
     return function
 

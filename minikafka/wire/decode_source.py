@@ -1,4 +1,4 @@
-"""Writes the functions that read a message.
+"""Generates the functions that decode a message.
 
     show("Heartbeat", 0)  begins:      def decode(data, position):
                                            try:
@@ -7,8 +7,9 @@
                                                n, = unpack_h(data, position)
                                                ...
 
-`_run` holds neighbours of fixed size that were not read yet; whatever needs them, or needs `position`, flushes it.
-Running out of data shows as struct.error or IndexError, once for the whole function.
+`_run` holds neighbouring fields of fixed size whose read is not generated yet.  Code that needs them, or `position`,
+calls `_flush` first.  Running out of data raises struct.error or IndexError, which one `try` catches for the whole
+function.
 
 Next: encode_source.py.
 """
@@ -21,7 +22,7 @@ from minikafka.wire.varint import read_unsigned_varint
 
 
 class DecodeSource(Source):
-    """Writes `decode(data, position) -> (value, end)`."""
+    """The source of `decode(data, position) -> (value, end)`."""
 
     function_name = "decode"
 
@@ -70,12 +71,12 @@ class DecodeSource(Source):
         self.line(f"position += {struct.calcsize('>' + layout)}")
 
     def _length(self, of: str, target: str, may_be_null: bool, name: str) -> str:
-        """Read a length or count into `n` and begin the block for what is not null; the length as an expression."""
+        """Emit the read of a length or count into `n`, and open the not-null branch.  Return the length's expression."""
         self._read("n", "B" if self.flexible else "h" if of == "string" else "i")
         self._flush()
         if self.flexible:
             self.line("if n > 127:")
-            if of == "records":  # a small batch: without the call, a twentieth of a whole Produce
+            if of == "records":  # inline the two-byte length of a small batch: this saves a twentieth of a Produce
                 self.line("    if data[position] < 128:")
                 self.line("        n += data[position] - 1 << 7")
                 self.line("        position += 1")
@@ -94,7 +95,7 @@ class DecodeSource(Source):
         return "n - 1" if self.flexible else "n"
 
     def _doubt_a_count(self, name: str) -> None:
-        """Refuse a large count of which the data cannot hold a byte for each item; small ones run out by themselves."""
+        """Emit a check that the data has a byte for each item of a large count.  A small wrong count soon fails anyway."""
         if self.flexible:  # inside the branch for a length of several bytes
             self.line("    if n - 1 > len(data) - position:")
         else:
@@ -170,6 +171,7 @@ class DecodeSource(Source):
         self.depth += 1
         item = field.item
         if isinstance(item, Wire) and item.code:
+            # Items of fixed size are read in one call.  Other items need a loop.
             self.line(f"n = {count}")
             self.line(f"end = position + n * {item.size}")
             self.line("if end > len(data):")
@@ -202,6 +204,7 @@ class DecodeSource(Source):
 
     def _tags(self, cls: type[Struct], name: str) -> None:
         fields = self.tagged_fields(cls)
+        # Read the number of tags, with the fields before it if there are any.  It is usually 0.
         alone = not self._run
         if alone:
             self.line("if data[position] == 0:")
@@ -215,6 +218,7 @@ class DecodeSource(Source):
         if not fields:
             self.line(f"    position = skip_tags(data, {begin})")
             return
+        # Decode the known tags, and skip the others by their size.
         self.depth += 1
         count, after = self.variable("tag_count"), self.variable("after_tag")
         self.line(f"{count}, position = read_varint(data, {begin})")
@@ -232,12 +236,12 @@ class DecodeSource(Source):
         self.line("else:")
         self.line(f"    position = {after}")
         self.line(f"if position != {after}:")
-        self.line(f'    raise WireError("{self.cls.__name__} v{self.version}: a tag is not of its size")')
+        self.line(f'    raise WireError("{self.cls.__name__} v{self.version}: a tag has the wrong size")')
         self.depth -= 2
 
 
 def skip_tags(data: bytes | bytearray, position: int) -> int:
-    """Where the tagged fields end whose count stands at `position`: none of them is known here."""
+    """Skip the tagged fields whose count is at `position`, and return where they end."""
     count, position = read_unsigned_varint(data, position)
     for _ in range(count):
         _, position = read_unsigned_varint(data, position)

@@ -1,7 +1,7 @@
-"""Writes the functions that write a message.
+"""Generates the functions that encode a message.
 
-A function collects pieces in `out` and joins them at the end; `_run` holds neighbours of fixed size that no piece was made
-of yet.  A compact length joins the run while it fits a byte, which is why such places have two branches.
+A function collects pieces in `out` and joins them at the end.  `_run` holds neighbouring fields of fixed size that are
+not in a piece yet.  A compact length joins the run if it fits in one byte, which is why such places have two branches.
 
 Next: frame.py puts a header before the body.
 """
@@ -17,7 +17,7 @@ JOIN_BELOW = 2048
 
 
 class EncodeSource(Source):
-    """Writes `encode(value) -> bytes`."""
+    """The source of `encode(value) -> bytes`."""
 
     function_name = "encode"
 
@@ -54,7 +54,7 @@ class EncodeSource(Source):
         self._run.append((expression, code))
 
     def _packed(self, *more: tuple[str, str]) -> str:
-        """The bytes of the run, as an expression."""
+        """Return an expression for the bytes of the run."""
         run = [*self._run, *more]
         codes = "".join(code for _, code in run)
         values = [expression for expression, code in run if code != "x"]
@@ -194,9 +194,10 @@ class EncodeSource(Source):
         return f"{source} != {field.default!r}"
 
     def _tag_function(self, cls: type[Struct], fields: list[Field]) -> str:
-        """Tagged fields are rare: they get a function of their own, beside the straight line."""
+        """Generate a separate function for the tagged fields, which are rare, and return its name."""
         function = self.variable(f"encode_tags_of_{snake(cls.__name__)}")
         value = snake(cls.__name__)
+        # Put the main function's lines aside until this one is complete.
         here, self.lines, depth, self.depth = self.lines, [], self.depth, 0
         run, self._run = self._run, []
         self.line(f"def {function}({value}, push_outside):")
@@ -222,6 +223,6 @@ class EncodeSource(Source):
 
 
 class EncodePartsSource(EncodeSource):
-    """Writes `encode(value) -> parts`: as `encode`, but Records stand beside the rest instead of being copied."""
+    """The source of `encode(value) -> parts`.  Large Records become parts of their own instead of being copied."""
 
     in_parts = True

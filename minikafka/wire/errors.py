@@ -1,8 +1,8 @@
 """Every error a Kafka broker can answer with: its number, its name, whether to try again, and what it says.
 
-A table, as in the protocol guide.  RETRY: the client may repeat the request as it is.  REFRESH: it should ask for fresh
-metadata first, since the error most likely tells that it talks to the wrong broker.  The numbers and names are Kafka's,
-the sentences ours.
+The table follows the protocol guide.  RETRY means that the client may repeat the request as it is.  REFRESH means that
+it should fetch metadata first, because it is probably talking to the wrong broker.  The numbers and names are Kafka's,
+and the sentences are ours.
 
 Source: "Kafka protocol guide", Error Codes; the flags as of Apache Kafka 4.1.1.
 """
@@ -10,11 +10,11 @@ Source: "Kafka protocol guide", Error Codes; the flags as of Apache Kafka 4.1.1.
 from enum import IntEnum
 
 RETRY = 1
-REFRESH = 3  # which means to retry, too
+REFRESH = 3  # includes RETRY
 
 
 class ErrorCode(IntEnum):
-    """An error code of the protocol: an int that knows what it means."""
+    """An error code of the protocol: an int with a message and retry flags."""
 
     message: str
     retriable: bool
@@ -29,7 +29,7 @@ class ErrorCode(IntEnum):
         return member
 
     def __init__(self, code: int, message: str, flags: int = 0) -> None:
-        """What a type checker should know of the rows below."""
+        """Do nothing.  The signature shows a type checker the shape of the rows below."""
 
     UNKNOWN_SERVER_ERROR = -1, "The server met a condition it did not expect."
     NONE = 0, ""
@@ -40,10 +40,10 @@ class ErrorCode(IntEnum):
     LEADER_NOT_AVAILABLE = 5, "The partition has no leader for now: an election is under way.", REFRESH
     NOT_LEADER_OR_FOLLOWER = (
         6,
-        "This broker is neither leader nor, where one would do, a follower of the partition.",
+        "This broker is not the partition's leader, nor a follower that may answer this request.",
         REFRESH,
     )
-    REQUEST_TIMED_OUT = 7, "The request was not done in the time it gave.", RETRY
+    REQUEST_TIMED_OUT = 7, "The request did not finish within its timeout.", RETRY
     BROKER_NOT_AVAILABLE = 8, "The broker is not available."
     REPLICA_NOT_AVAILABLE = 9, "The replica is not available.", REFRESH
     MESSAGE_TOO_LARGE = 10, "The batch is larger than the topic accepts."
@@ -54,7 +54,7 @@ class ErrorCode(IntEnum):
     COORDINATOR_NOT_AVAILABLE = 15, "The coordinator is not available.", RETRY
     NOT_COORDINATOR = 16, "This broker is not the coordinator.", RETRY
     INVALID_TOPIC_EXCEPTION = 17, "No operation may be done on a topic of this name."
-    RECORD_LIST_TOO_LARGE = 18, "The request holds more than a segment may."
+    RECORD_LIST_TOO_LARGE = 18, "The request holds more records than fit in a segment."
     NOT_ENOUGH_REPLICAS = 19, "Fewer replicas are in sync than min.insync.replicas asks; nothing was written.", RETRY
     NOT_ENOUGH_REPLICAS_AFTER_APPEND = (
         20,
@@ -62,7 +62,7 @@ class ErrorCode(IntEnum):
         RETRY,
     )
     INVALID_REQUIRED_ACKS = 21, "acks must be -1, 0 or 1."
-    ILLEGAL_GENERATION = 22, "The generation of the group is another."
+    ILLEGAL_GENERATION = 22, "The generation is not the current one of the group."
     INCONSISTENT_GROUP_PROTOCOL = 23, "The member shares no protocol with its group, or is of another protocol type."
     INVALID_GROUP_ID = 24, "The group id is not valid."
     UNKNOWN_MEMBER_ID = 25, "The coordinator knows no such member."
@@ -98,9 +98,9 @@ class ErrorCode(IntEnum):
     CONCURRENT_TRANSACTIONS = 51, "Another operation on this transaction is under way.", RETRY
     TRANSACTION_COORDINATOR_FENCED = 52, "A newer coordinator writes the markers of this transaction."
     TRANSACTIONAL_ID_AUTHORIZATION_FAILED = 53, "Not authorized to use the transactional id."
-    SECURITY_DISABLED = 54, "There is no security to change here."
+    SECURITY_DISABLED = 54, "Security features are off."
     OPERATION_NOT_ATTEMPTED = 55, "The operation was not tried: it came after one that failed."
-    KAFKA_STORAGE_ERROR = 56, "The disk failed that holds the log.", REFRESH
+    KAFKA_STORAGE_ERROR = 56, "The disk that holds the log has failed.", REFRESH
     LOG_DIR_NOT_FOUND = 57, "The broker has no such log folder."
     SASL_AUTHENTICATION_FAILED = 58, "SASL authentication failed."
     UNKNOWN_PRODUCER_ID = 59, "The broker remembers nothing of this producer id."
@@ -115,8 +115,8 @@ class ErrorCode(IntEnum):
     NON_EMPTY_GROUP = 68, "The group has members."
     GROUP_ID_NOT_FOUND = 69, "There is no such group."
     FETCH_SESSION_ID_NOT_FOUND = 70, "There is no such fetch session.", RETRY
-    INVALID_FETCH_SESSION_EPOCH = 71, "The epoch of the fetch session is another.", RETRY
-    LISTENER_NOT_FOUND = 72, "The leader has no listener of the name that the request came in by.", REFRESH
+    INVALID_FETCH_SESSION_EPOCH = 71, "The epoch of the fetch session is not the expected one.", RETRY
+    LISTENER_NOT_FOUND = 72, "The leader has no listener named like the one that received the request.", REFRESH
     TOPIC_DELETION_DISABLED = 73, "Deleting topics is off."
     FENCED_LEADER_EPOCH = 74, "The leader epoch is older than the broker's.", REFRESH
     UNKNOWN_LEADER_EPOCH = 75, "The leader epoch is newer than the broker's.", RETRY
@@ -125,20 +125,20 @@ class ErrorCode(IntEnum):
     OFFSET_NOT_AVAILABLE = 78, "The leader does not yet know its high watermark.", RETRY
     MEMBER_ID_REQUIRED = 79, "Join again, with the member id given here."
     PREFERRED_LEADER_NOT_AVAILABLE = 80, "The preferred leader is not available.", REFRESH
-    GROUP_MAX_SIZE_REACHED = 81, "The group has as many members as it may."
+    GROUP_MAX_SIZE_REACHED = 81, "The group has reached its maximum size."
     FENCED_INSTANCE_ID = 82, "Another consumer has taken over this group instance id."
     ELIGIBLE_LEADERS_NOT_AVAILABLE = 83, "No replica that may lead is available.", REFRESH
     ELECTION_NOT_NEEDED = 84, "The partition has the leader it should have.", REFRESH
     NO_REASSIGNMENT_IN_PROGRESS = 85, "The partition is not being moved."
     GROUP_SUBSCRIBED_TO_TOPIC = 86, "The group reads the topic: its offsets there cannot be deleted."
     INVALID_RECORD = 87, "A record breaks a rule of the topic."
-    UNSTABLE_OFFSET_COMMIT = 88, "Offsets of a transaction still open would be read.", RETRY
+    UNSTABLE_OFFSET_COMMIT = 88, "An open transaction may still change these offsets.", RETRY
     THROTTLING_QUOTA_EXCEEDED = 89, "A quota is used up.", RETRY
     PRODUCER_FENCED = 90, "A newer producer uses the same transactional id."
     RESOURCE_NOT_FOUND = 91, "The request names something that does not exist."
     DUPLICATE_RESOURCE = 92, "The request names something twice."
     UNACCEPTABLE_CREDENTIAL = 93, "The credential does not meet the requirements."
-    INCONSISTENT_VOTER_SET = 94, "The voters of the quorum are others than those of the request."
+    INCONSISTENT_VOTER_SET = 94, "The voters of the quorum differ from those in the request."
     INVALID_UPDATE_VERSION = 95, "The version is not the one that the update was based on."
     FEATURE_UPDATE_FAILED = 96, "The feature could not be changed."
     PRINCIPAL_DESERIALIZATION_FAILURE = 97, "The principal of a forwarded request cannot be read."
@@ -152,7 +152,7 @@ class ErrorCode(IntEnum):
     TRANSACTIONAL_ID_NOT_FOUND = 105, "There is no such transactional id."
     FETCH_SESSION_TOPIC_ID_ERROR = 106, "The fetch session mixes requests with and without topic ids.", RETRY
     INELIGIBLE_REPLICA = 107, "A replica that is fenced or shutting down cannot be in sync."
-    NEW_LEADER_ELECTED = 108, "The change was made, and with it a new leader."
+    NEW_LEADER_ELECTED = 108, "The change was made, and a new leader was elected."
     OFFSET_MOVED_TO_TIERED_STORAGE = 109, "The offset has moved to tiered storage."
     FENCED_MEMBER_EPOCH = 110, "The coordinator has fenced the epoch of the member: abandon everything and join again."
     UNRELEASED_INSTANCE_ID = 111, "Another member still holds this instance id."
@@ -163,11 +163,11 @@ class ErrorCode(IntEnum):
     UNKNOWN_CONTROLLER_ID = 116, "There is no controller of this id."
     UNKNOWN_SUBSCRIPTION_ID = 117, "The telemetry subscription of the client is out of date."
     TELEMETRY_TOO_LARGE = 118, "The telemetry sent is larger than accepted."
-    INVALID_REGISTRATION = 119, "The controller thinks the registration of the broker not valid."
+    INVALID_REGISTRATION = 119, "The controller considers the registration of the broker invalid."
     TRANSACTION_ABORTABLE = 120, "The transaction must be aborted; the producer may go on after that."
     INVALID_RECORD_STATE = 121, "The state of the record does not allow this acknowledgement."
     SHARE_SESSION_NOT_FOUND = 122, "There is no such share session.", RETRY
-    INVALID_SHARE_SESSION_EPOCH = 123, "The epoch of the share session is another.", RETRY
+    INVALID_SHARE_SESSION_EPOCH = 123, "The epoch of the share session is not the expected one.", RETRY
     FENCED_STATE_EPOCH = 124, "The share coordinator knows a newer state epoch."
     INVALID_VOTER_KEY = 125, "The key of the voter is not the receiver's."
     DUPLICATE_VOTER = 126, "The voter is in the set already."
@@ -180,11 +180,11 @@ class ErrorCode(IntEnum):
     STREAMS_INVALID_TOPOLOGY = 130, "The topology is not valid."
     STREAMS_INVALID_TOPOLOGY_EPOCH = 131, "The topology epoch is not valid."
     STREAMS_TOPOLOGY_FENCED = 132, "The topology epoch is out of date."
-    SHARE_SESSION_LIMIT_REACHED = 133, "There are as many share sessions as there may be.", RETRY
+    SHARE_SESSION_LIMIT_REACHED = 133, "The limit of share sessions is reached.", RETRY
 
 
 class KafkaError(Exception):
-    """A request, or the part of it that is looked at, ends here: the client reads the code and perhaps the text."""
+    """The failure of a request, or of one part of it.  The client gets the code, and in some APIs the text."""
 
     def __init__(self, code: ErrorCode, message: str | None = None) -> None:
         super().__init__(code.message if message is None else message)
@@ -192,7 +192,7 @@ class KafkaError(Exception):
 
 
 def error_named(code: int) -> ErrorCode:
-    """The error of a number that came over the wire; UNKNOWN_SERVER_ERROR for one that we do not know."""
+    """Return the error for a number from the wire, or UNKNOWN_SERVER_ERROR if the number is unknown."""
     return _BY_CODE.get(code, ErrorCode.UNKNOWN_SERVER_ERROR)
 
 

@@ -1,4 +1,4 @@
-"""Frames: what stands before the body of a request and of a response.
+"""Frames: the size and the header that come before the body of a request or response.
 
     request    +--------+-----------+---------------+------------------+---------------------+----------+------
                | size   | api key   | api version   | correlation id   | client id           | tags     | body
@@ -9,9 +9,9 @@
                | int32  | int32            |          |
                +--------+------------------+----------+------
 
-`size` counts what follows it.  The tags are there when the body is in the compact layout (`Api.first_flexible`); the
-client id keeps its old form even then, and the answer to ApiVersions never has tags.  The correlation id is the
-client's: the answer brings it back.
+`size` counts the bytes after it.  The tags are present if the body is in the compact layout (`Api.first_flexible`).
+The client id keeps its old form even then, and the answer to ApiVersions never has tags.  The client chooses the
+correlation id, and the answer repeats it.
 
 Source: "Kafka protocol guide", Protocol Primitives; KIP-482; KIP-511 for ApiVersions.  Next: apis.py.
 """
@@ -33,7 +33,7 @@ _FIRST_FLEXIBLE = {key: api.first_flexible for key, api in APIS.items()}
 
 
 class RequestHeader(NamedTuple):
-    """Who asks what, and where the body begins."""
+    """The header of a request, and the position where the body begins."""
 
     api_key: int
     api_version: int
@@ -43,10 +43,10 @@ class RequestHeader(NamedTuple):
 
 
 def request_header(frame: bytes | bytearray, position: int = 4) -> RequestHeader:
-    """The header that begins at `position`, by default after the size.
+    """Return the header that begins at `position`, by default after the size.
 
-    Raises WireError for a header cut short, or of an API we have no declaration for: then nobody can say how long its
-    header is, and Kafka closes the connection.
+    Raises WireError if the header is cut short or its API is unknown.  The length of an unknown API's header cannot be
+    known, so Kafka closes the connection.
     """
     try:
         api_key, api_version, correlation_id, length = _REQUEST.unpack_from(frame, position)
@@ -72,7 +72,7 @@ def request_header(frame: bytes | bytearray, position: int = 4) -> RequestHeader
 
 
 def response_frame(value: Struct, version: int, correlation_id: int, tagged: bool) -> bytes:
-    """A whole response, its size first.  `tagged`: `Api.response_header_version(version)`."""
+    """Return a whole response, with its size first.  `tagged` is `Api.response_header_version(version)`."""
     body = encoder(type(value), version)(value)
     if tagged:
         return _RESPONSE_TAGGED.pack(len(body) + 5, correlation_id) + body
@@ -80,7 +80,7 @@ def response_frame(value: Struct, version: int, correlation_id: int, tagged: boo
 
 
 def response_parts(value: Struct, version: int, correlation_id: int, tagged: bool) -> list[Part]:
-    """As `response_frame`, in parts for `writelines`: large Records stay the buffers they are."""
+    """Return a whole response in parts for `writelines`, so that large Records are not copied."""
     parts = part_encoder(type(value), version)(value)
     size = sum(map(len, parts))
     if tagged:
@@ -91,7 +91,7 @@ def response_parts(value: Struct, version: int, correlation_id: int, tagged: boo
 
 
 def request_frame(value: Struct, version: int, correlation_id: int, client_id: str | None = None) -> bytes:
-    """A whole request, as a client sends it: the size, the header, the body."""
+    """Return a whole request, as a client sends it: the size, the header, the body."""
     body = encoder(type(value), version)(value)
     name = b"" if client_id is None else client_id.encode()
     length = -1 if client_id is None else len(name)
@@ -101,7 +101,7 @@ def request_frame(value: Struct, version: int, correlation_id: int, client_id: s
 
 
 def response_header(frame: bytes | bytearray, api: Api, version: int, position: int = 4) -> tuple[int, int]:
-    """The correlation id of a response, and where its body begins.  Raises WireError when it is cut short."""
+    """Return the correlation id of a response, and where its body begins.  Raises WireError if it is cut short."""
     try:
         (correlation_id,) = struct.unpack_from(">i", frame, position)
         position += 4
@@ -113,7 +113,7 @@ def response_header(frame: bytes | bytearray, api: Api, version: int, position: 
 
 
 def read_response(frame: bytes | bytearray, cls: type[StructType], version: int) -> tuple[int, StructType]:
-    """The correlation id and the body of a whole response, as a client reads it.  Raises WireError."""
+    """Return the correlation id and the decoded body of a whole response.  Raises WireError."""
     api = BY_NAME[cls.__name__.removesuffix("Response")]
     correlation_id, position = response_header(frame, api, version)
     value, _ = decoder(cls, version)(frame, position)

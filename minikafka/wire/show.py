@@ -1,4 +1,4 @@
-"""Nothing hidden: the functions that `compile.py` writes for a message, as text.
+"""The functions that `compile.py` generates for a message, as text: `mini kafka show`.
 
 >>> print(show("Heartbeat", 4))
 """
@@ -11,7 +11,7 @@ from minikafka.wire.types import Struct, WireError
 
 
 def show(name_or_key: str | int, version: int) -> str:
-    """The code that reads and writes an API's messages: request first, then response.
+    """Return the code that reads and writes an API's messages: request first, then response.
 
     `name_or_key` is "Produce" or 0 (or "0"); "ProduceRequest" or "ProduceResponse" show the one message alone.
     Raises WireError for what is not declared.

@@ -1,7 +1,8 @@
-"""What the writers of functions share: lines with their indentation, and names for what the lines mention.
+"""What the two code generators share: indented lines, and names for the objects that the lines use.
 
-A `Source` is the text of one function.  Its local variables are named after the structs they hold; the classes, `struct`
-functions and helpers that the text mentions stand in `names`, which become the globals of the compiled function.
+A `Source` is the text of one function.  Its local variables are named after the structs they hold.  The classes,
+`struct`
+functions and helpers that the text uses are in `names`, which become the globals of the compiled function.
 
 Next: decode_source.py.
 """
@@ -31,7 +32,7 @@ class Source:
         self.lines.append("    " * self.depth + text)
 
     def variable(self, wanted: str) -> str:
-        """A name that no other struct of this function has."""
+        """Return a variable name that this function does not use yet."""
         name, number = wanted, 1
         while name in self._variables or name in RESERVED:
             number += 1
@@ -40,14 +41,14 @@ class Source:
         return name
 
     def layout(self, codes: str, direction: str) -> str:
-        """The name of a `struct` function, such as pack_hiB for two integers and a length byte (pack_o: a boolean)."""
+        """Return the name of a `struct` function, such as pack_hiB for two integers and a byte ("o" is a boolean)."""
         name = f"{direction}_{codes.replace('?', 'o')}"
         packing = struct.Struct(">" + codes)
         self.names[name] = packing.pack if direction == "pack" else packing.unpack_from
         return name
 
     def constant(self, wanted: str, value: Any) -> str:
-        """A name for an object; another if the name stands for something else already."""
+        """Return a global name for `value`: `wanted`, with a number added if that name is taken."""
         name, number = wanted, 1
         while name in self.names and self.names[name] is not value:
             number += 1
@@ -56,7 +57,7 @@ class Source:
         return name
 
     def fields(self, cls: type[Struct]) -> list[Field]:
-        """The untagged fields that this version has, in order."""
+        """Return the untagged fields that this version has, in order."""
         return [field for field in cls.__fields__ if self.version in field.versions and field.tag is None]
 
     def tagged_fields(self, cls: type[Struct]) -> list[Field]:
@@ -77,9 +78,9 @@ RESERVED = set(keyword.kwlist) | {
     *("out", "push", "parts", "raw", "section", "count", "join", "pack", "varint", "new"),
     *("bytes", "len", "list", "memoryview", "range"),
 }
-"""Names that the written functions use for themselves."""
+"""Names that the generated functions use for themselves."""
 
 
 def snake(name: str) -> str:
-    """SnakeCase as snake_case."""
+    """Convert CamelCase to snake_case."""
     return "".join("_" + letter.lower() if letter.isupper() else letter for letter in name).lstrip("_")

@@ -11,7 +11,7 @@ is special about a field:
 
         class Topic(Struct):
             name: String = until(12)                       versions 3 to 12 carry it,
-            topic_id: Uuid = since(13)                     later ones this in its place
+            topic_id: Uuid = since(13)                     and later ones carry this instead
 
 Kafka keeps one such page per message as JSON and generates Java classes from it.  Here the page is Python, so an
 editor knows that `acks` is an int, and `compile.py` turns it into functions when a version is first used.
@@ -33,17 +33,17 @@ from typing import Annotated, Any, ClassVar, Final, TypeVar, Union, get_args, ge
 
 
 class WireError(Exception):
-    """Bytes that are no message of the declared kind: cut short, lengths beyond the end, null where none may be."""
+    """The bytes are not a valid message: they are cut short, a length is too large, or a null is not allowed."""
 
 
 @dataclass(frozen=True, slots=True)
 class Wire:
-    """How a value travels.  `code` is its letter in the `struct` module, "" for what begins with a length."""
+    """A primitive wire type.  `code` is its letter in the `struct` module, or "" if the value begins with a length."""
 
     name: str
     code: str
     size: int
-    """Bytes it takes at least, in the older layout; a length counts, what follows it does not."""
+    """The minimum size in bytes, in the older layout.  For strings and bytes, this is the size of the length."""
     zero: Any
 
 
@@ -61,7 +61,7 @@ Uuid = Annotated[bytes, Wire("uuid", "16s", 16, ZERO_UUID)]
 """Sixteen raw bytes; `uuid_text` gives the form that people and files use."""
 
 String = Annotated[str, Wire("string", "", 2, "")]
-"""UTF-8.  As in Kafka, bytes which are none decode to U+FFFD instead of failing."""
+"""UTF-8.  As in Kafka, invalid bytes decode to U+FFFD instead of failing."""
 Bytes = Annotated[bytes, Wire("bytes", "", 4, b"")]
 Buffer = bytes | bytearray | memoryview
 Records = Annotated[Buffer, Wire("records", "", 4, b"")]
@@ -69,18 +69,18 @@ Records = Annotated[Buffer, Wire("records", "", 4, b"")]
 
 
 def uuid_text(uuid: bytes) -> str:
-    """The 22 characters Kafka prints: base64 with "-" and "_", without padding."""
+    """Return the 22 characters that Kafka prints: base64 with "-" and "_", without padding."""
     return base64.urlsafe_b64encode(uuid)[:22].decode()
 
 
 def uuid_bytes(text: str) -> bytes:
-    """The sixteen bytes behind `uuid_text`.  Raises ValueError for any other text."""
+    """Return the sixteen bytes of a text from `uuid_text`.  Raises ValueError for any other text."""
     try:
         uuid = base64.b64decode(text + "==", altchars=b"-_", validate=True)
     except (binascii.Error, ValueError):
         uuid = b""
     if len(uuid) != 16 or "+" in text or "/" in text:
-        raise ValueError(f"{text!r} is no uuid")
+        raise ValueError(f"{text!r} is not a uuid")
     return uuid
 
 
@@ -89,14 +89,14 @@ def uuid_bytes(text: str) -> bytes:
 
 @dataclass(frozen=True, slots=True)
 class Versions:
-    """From `first` to `last`, both included.  `last` None: no end.  `first` beyond `last`: none."""
+    """The versions from `first` to `last`, inclusive.  A `last` of None has no end; one below `first` means none."""
 
     first: int
     last: int | None
 
     @classmethod
     def parse(cls, text: str) -> "Versions":
-        """From "3", "3-13", "9+" or "none", the notation of the protocol guide."""
+        """Parse "3", "3-13", "9+" or "none", the notation of the protocol guide."""
         if text == "none":
             return NEVER
         first, dash, last = text.rstrip("+").partition("-")
@@ -123,12 +123,12 @@ ALWAYS: Final = Versions(0, None)
 NEVER: Final = Versions(0, -1)
 
 MISSING: Final[Any] = object()
-"""Said of a default that follows from the type."""
+"""The marker for a default that is not given, and so follows from the type."""
 
 
 @dataclass(frozen=True, slots=True)
 class Special:
-    """What stands on the right of a field that is not plain: see `since`, `until`, `nullable` and `tagged`."""
+    """The right side of a field's declaration, as returned by `since`, `until`, `nullable` and `tagged`."""
 
     versions: Versions = ALWAYS
     default: Any = MISSING
@@ -137,29 +137,28 @@ class Special:
 
 
 def since(first: int, last: int | None = None, *, default: Any = MISSING, nullable: int | None = None) -> Any:
-    """A field of the versions from `first` on, or from `first` to `last`.  `nullable`: since when it may be null."""
+    """Declare a field of the versions from `first` on, up to `last` if given.  It may be null from version `nullable`."""
     return Special(Versions(first, last), default, None if nullable is None else Versions(nullable, None))
 
 
 def until(last: int, *, default: Any = MISSING) -> Any:
-    """A field that goes with version `last`."""
+    """Declare a field of the versions up to and including `last`."""
     return Special(Versions(0, last), default)
 
 
 def nullable(first: int, last: int | None = None, *, default: Any = MISSING) -> Any:
-    """A field of every version that may be null only from version `first` on (or from `first` to `last`).
+    """Declare a field of every version that may be null only from version `first` on, up to `last` if given.
 
-    None is written as "" or [] in the others, which is what Kafka answers there.
+    In other versions None is encoded as "" or [], as Kafka does.
     """
     return Special(default=default, nullable=Versions(first, last))
 
 
 def tagged(tag: int, *, since: int = 0, default: Any = MISSING, nullable: bool = False) -> Any:
-    """A field that travels, numbered, in the section at the end of its struct, and only if it differs from its default.
+    """Declare a tagged field.  It is sent with its number at the end of its struct, unless it has its default value.
 
-    Older readers skip the numbers they do not know: so fields are added without a new version.  A struct that is
-    tagged is None by default, which means absent.  `nullable`: such a struct has in addition, when it is there, the
-    byte by which untagged structs tell null.
+    Older readers skip unknown numbers, so fields can be added without a new version.  A tagged struct is None by
+    default, which means absent.  With `nullable`, it also begins with the null marker byte that untagged structs use.
     """
     return Special(Versions(since, None), default, ALWAYS if nullable else None, tag)
 
@@ -169,17 +168,17 @@ def tagged(tag: int, *, since: int = 0, default: Any = MISSING, nullable: bool =
 
 @dataclass(frozen=True, slots=True)
 class Field:
-    """One field of a struct, all its versions."""
+    """One field of a struct, in all its versions."""
 
     name: str
     item: "Wire | type[Struct]"
-    """What it is, or for an array what its items are."""
+    """The type of the field, or of its items if it is an array."""
     is_array: bool
     versions: Versions
     nullable: Versions
     tag: int | None
     default: Any
-    """MISSING for a struct that must be there: a fresh one each time."""
+    """The default value.  MISSING means a required struct, which is created for each instance."""
 
     @property
     def struct(self) -> "type[Struct]":
@@ -188,7 +187,7 @@ class Field:
 
 
 class _StructMeta(type):
-    """Turns annotated fields into slots, and keeps what stood on their right."""
+    """A metaclass that turns annotated fields into slots, and keeps their right sides in `__declared__`."""
 
     def __new__(mcs, name: str, bases: tuple[type, ...], names: dict[str, Any]) -> "_StructMeta":
         annotations = {
@@ -212,7 +211,7 @@ class Struct(metaclass=_StructMeta):
     __hash__ = None  # type: ignore[assignment]  # its fields change
 
     def __init__(self, **fields: Any) -> None:
-        """Takes any of its fields by name.  Raises TypeError for another."""
+        """Take any of the fields by name.  Raises TypeError for other names."""
         type(self).__init__ = _constructor(type(self))  # type: ignore[method-assign]
         self.__init__(**fields)  # type: ignore[misc]
 
@@ -227,7 +226,7 @@ class Struct(metaclass=_StructMeta):
 
 
 def _constructor(cls: type[Struct]) -> Callable[..., None]:
-    """`__init__` as one would write it by hand: a keyword per field, a fresh list for each that is left out."""
+    """Generate `__init__`, with a keyword for each field.  An omitted list or required struct gets a fresh one."""
     names: dict[str, Any] = {"MISSING": MISSING}
     keywords, lines = [], []
     for field in cls.__fields__:
@@ -253,9 +252,9 @@ StructType = TypeVar("StructType", bound=Struct)
 def message(
     *, versions: str, flexible: str = "none", api_key: int = -1
 ) -> Callable[[type[StructType]], type[StructType]]:
-    """Declares a request or a response: its API, the versions there are, and those in the compact layout.
+    """Declare a request or a response: its API, its versions, and the versions in the compact layout.
 
-    Also for what travels inside others without being a message, such as a consumer's subscription: then no `api_key`.
+    Without `api_key`, this declares a struct that is encoded inside other messages, such as a consumer's subscription.
     """
 
     def declare(cls: type[StructType]) -> type[StructType]:
@@ -281,6 +280,7 @@ def _resolve(cls: type[Struct], around: list[type[Struct]]) -> None:
 
 def _field(name: str, annotation: Any, right: Any, scopes: list[type[Struct]]) -> Field:
     special = right if isinstance(right, Special) else Special(default=right)
+    # Take the annotation apart: first `| None`, then `list[...]`, then the item.
     may_be_null = False
     if isinstance(annotation, str) and annotation.endswith(" | None"):
         annotation, may_be_null = annotation.removesuffix(" | None"), True
@@ -292,6 +292,7 @@ def _field(name: str, annotation: Any, right: Any, scopes: list[type[Struct]]) -
     if is_array:
         (annotation,) = get_args(annotation)
     item = _item(annotation, scopes)
+    # Decide in which versions the field may be null, and what its default is.
     nulls = special.nullable or (ALWAYS if may_be_null else NEVER)
     if special.tag is not None and not special.nullable and not isinstance(item, Wire) and not is_array:
         nulls = NEVER  # None says that the tag is absent

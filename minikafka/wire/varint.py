@@ -11,11 +11,11 @@ Source: KIP-482; Protocol Buffers, "Encoding".
 from minikafka.wire.types import WireError
 
 SMALL = tuple(bytes([n]) for n in range(128)) + tuple(bytes([n & 127 | 128, n >> 7]) for n in range(128, 2048))
-"""The numbers that nearly all are, made once."""
+"""The encodings of 0 to 2047, which cover nearly all uses."""
 
 
 def unsigned_varint(number: int) -> bytes:
-    """`number`, at least 0, in as few bytes as it takes."""
+    """Encode `number`, which must not be negative, in as few bytes as possible."""
     if number < 2048:
         return SMALL[number]
     encoded = bytearray()
@@ -27,12 +27,12 @@ def unsigned_varint(number: int) -> bytes:
 
 
 def read_unsigned_varint(data: bytes | bytearray | memoryview, position: int) -> tuple[int, int]:
-    """The number at `position`, below 2**32, and where it ends.  Raises WireError past five bytes, IndexError at the end."""
+    """Return the number at `position`, and where it ends.  Raises WireError past five bytes, IndexError if cut short."""
     number = data[position]
     if number < 128:
         return number, position + 1
     byte = data[position + 1]
-    if byte < 128:  # the common case of a long one, without the loop
+    if byte < 128:  # two bytes are common, so they avoid the loop
         return byte << 7 | number & 127, position + 2
     number = (byte & 127) << 7 | number & 127
     position += 1

@@ -22,7 +22,7 @@ from minikafka.wire.types import (
 
 @message(api_key=18, versions="0-4", flexible="3+")
 class ApiVersionsRequest(Struct):
-    """The first question on a connection: what do you speak?  From version 3 it says who asks."""
+    """The first request on a connection: which versions does the broker support?  From version 3 it names the client."""
 
     client_software_name: String = since(3)
     client_software_version: String = since(3)
@@ -41,7 +41,7 @@ class ApiVersionsResponse(Struct):
     supported_features: list["SupportedFeature"] = tagged(0, since=3)
     finalized_features_epoch: Int64 = tagged(1, since=3, default=-1)  # -1: unknown
     finalized_features: list["FinalizedFeature"] = tagged(2, since=3)
-    zk_migration_ready: Boolean = tagged(3, since=3)  # of the time when ZooKeeper was left behind
+    zk_migration_ready: Boolean = tagged(3, since=3)  # for the migration away from ZooKeeper
 
     class Api(Struct):
         api_key: Int16
@@ -61,7 +61,7 @@ class ApiVersionsResponse(Struct):
 
 @message(api_key=35, versions="1-4", flexible="2+")
 class DescribeLogDirsRequest(Struct):
-    """What lies in the log folders of the broker?  `topics` None: everything."""
+    """What is in the log folders of the broker?  If `topics` is None, describe all topics."""
 
     topics: list["Topic"] | None
 
@@ -98,7 +98,7 @@ class DescribeLogDirsResponse(Struct):
 
 @message(api_key=55, versions="0-2", flexible="0+")
 class DescribeQuorumRequest(Struct):
-    """How does the metadata log stand?"""
+    """What is the state of the metadata log and its replicas?"""
 
     topics: list["Topic"]
 
@@ -189,7 +189,7 @@ class UnregisterBrokerRequest(Struct):
 
 @message(api_key=64, versions="0", flexible="0+")
 class UnregisterBrokerResponse(Struct):
-    """Whether it was forgotten."""
+    """Whether the broker was unregistered."""
 
     throttle_time_ms: Int32
     error_code: Int16

@@ -22,7 +22,7 @@ class DescribeConfigsRequest(Struct):
 
 @message(api_key=32, versions="1-4", flexible="4+")
 class DescribeConfigsResponse(Struct):
-    """Per resource its settings."""
+    """The settings of each resource."""
 
     throttle_time_ms: Int32
     results: list["Resource"]
@@ -39,8 +39,8 @@ class DescribeConfigsResponse(Struct):
             value: String | None
             read_only: Boolean
             config_source: Int8 = -1  # 1 topic, 2 broker, 3 all brokers, 4 file, 5 default, 6 logger, 8 group
-            is_sensitive: Boolean  # a password: its value is not told
-            synonyms: list["Synonym"]  # where else it is set, the one that counts first
+            is_sensitive: Boolean  # a password: its value is hidden
+            synonyms: list["Synonym"]  # the places where it is set, in order of precedence
             # 1 boolean, 2 string, 3 int, 4 short, 5 long, 6 double, 7 list, 8 class, 9 password
             config_type: Int8 = since(3)
             documentation: String | None = since(3)
@@ -116,14 +116,14 @@ class IncrementalAlterConfigsResponse(Struct):
 
 @message(api_key=74, versions="0-1", flexible="0+")
 class ListConfigResourcesRequest(Struct):
-    """Which resources have settings?  In version 0: client metrics alone."""
+    """Which resources have settings?  Version 0 lists only client metrics."""
 
     resource_types: list[Int8] = since(1)
 
 
 @message(api_key=74, versions="0-1", flexible="0+")
 class ListConfigResourcesResponse(Struct):
-    """Their names and types."""
+    """The names and types of the resources."""
 
     throttle_time_ms: Int32
     error_code: Int16

@@ -1,6 +1,7 @@
-"""Between the nodes of a cluster: brokers register with the controller, report, and ask it to change what all must know.
+"""Messages between nodes: brokers register with the controller, send heartbeats, and ask it to change the metadata.
 
-Clients never see these.
+Clients never see these.  ControllerRegistration has no handler; it serves `mini kafka show` and the tests (see
+apis.py).
 
 Source: KIP-497 (AlterPartition), KIP-590 (Envelope), KIP-631 (registration, heartbeats), KIP-730 (producer ids), KIP-858
 (log folders), KIP-903 (broker epochs of the in-sync set), KIP-919 (registration of controllers).
@@ -26,7 +27,7 @@ from minikafka.wire.types import (
 
 @message(api_key=62, versions="0-4", flexible="0+")
 class BrokerRegistrationRequest(Struct):
-    """A broker has started: this is who it is, where it listens, what it can.
+    """A broker has started, and reports its identity, its listeners and its features.
 
     It stays fenced (invisible to clients) until its heartbeats say that it has caught up.
     """
@@ -39,7 +40,7 @@ class BrokerRegistrationRequest(Struct):
     rack: String | None
     is_migrating_zk_broker: Boolean = since(1)
     log_dirs: list[Uuid] = since(2)  # the ids of its log folders
-    # after a clean shutdown, to show that nothing is lost; else -1
+    # its last epoch if it shut down cleanly, which shows that nothing is lost; otherwise -1
     previous_broker_epoch: Int64 = since(3, default=-1)
 
     class Listener(Struct):
@@ -65,13 +66,13 @@ class BrokerRegistrationResponse(Struct):
 
 @message(api_key=63, versions="0-1", flexible="0+")
 class BrokerHeartbeatRequest(Struct):
-    """A broker is alive, and this far in the metadata log."""
+    """A broker reports that it is alive, and how far it has read the metadata log."""
 
     broker_id: Int32
     broker_epoch: Int64 = -1
     current_metadata_offset: Int64
     want_fence: Boolean  # not ready yet, or no longer
-    want_shut_down: Boolean  # move its leaderships away, please
+    want_shut_down: Boolean  # asks the controller to move its leaderships away
     offline_log_dirs: list[Uuid] = tagged(0, since=1)  # folders whose disk failed
 
 
@@ -83,7 +84,7 @@ class BrokerHeartbeatResponse(Struct):
     error_code: Int16
     is_caught_up: Boolean
     is_fenced: Boolean = True
-    should_shut_down: Boolean  # nothing is led there any more: it may go
+    should_shut_down: Boolean  # the broker leads no partitions any more, so it may stop
 
 
 @message(api_key=56, versions="2-3", flexible="0+")
@@ -113,7 +114,7 @@ class AlterPartitionRequest(Struct):
 
 @message(api_key=56, versions="2-3", flexible="0+")
 class AlterPartitionResponse(Struct):
-    """The state of each partition after it."""
+    """The state of each partition after the change."""
 
     throttle_time_ms: Int32
     error_code: Int16
@@ -135,7 +136,7 @@ class AlterPartitionResponse(Struct):
 
 @message(api_key=67, versions="0", flexible="0+")
 class AllocateProducerIdsRequest(Struct):
-    """A block of producer ids, to hand out one by one."""
+    """Ask for a block of producer ids, which the broker hands out one by one."""
 
     broker_id: Int32
     broker_epoch: Int64 = -1
@@ -143,7 +144,7 @@ class AllocateProducerIdsRequest(Struct):
 
 @message(api_key=67, versions="0", flexible="0+")
 class AllocateProducerIdsResponse(Struct):
-    """The block: from `producer_id_start`, `producer_id_len` of them."""
+    """A block of `producer_id_len` ids that begins at `producer_id_start`."""
 
     throttle_time_ms: Int32
     error_code: Int16
@@ -153,7 +154,7 @@ class AllocateProducerIdsResponse(Struct):
 
 @message(api_key=58, versions="0", flexible="0+")
 class EnvelopeRequest(Struct):
-    """A request of a client, passed on to the controller as it came, with who sent it."""
+    """A client's request, forwarded unchanged to the controller, with the client's identity."""
 
     request_data: Bytes  # the frame, header included, without its size
     request_principal: Bytes | None  # None: sent on behalf of the broker itself
@@ -162,7 +163,7 @@ class EnvelopeRequest(Struct):
 
 @message(api_key=58, versions="0", flexible="0+")
 class EnvelopeResponse(Struct):
-    """The answer to pass back, header included; an error is of the envelope alone."""
+    """The answer to pass back, header included.  `error_code` is about the envelope only."""
 
     response_data: Bytes | None
     error_code: Int16
@@ -170,7 +171,7 @@ class EnvelopeResponse(Struct):
 
 @message(api_key=70, versions="0", flexible="0+")
 class ControllerRegistrationRequest(Struct):
-    """A controller tells the active one where it listens and what it can."""
+    """A controller reports its listeners and features to the active controller."""
 
     controller_id: Int32
     incarnation_id: Uuid
@@ -192,7 +193,7 @@ class ControllerRegistrationRequest(Struct):
 
 @message(api_key=70, versions="0", flexible="0+")
 class ControllerRegistrationResponse(Struct):
-    """Whether that is known now."""
+    """Whether the controller was registered."""
 
     throttle_time_ms: Int32
     error_code: Int16
@@ -201,7 +202,7 @@ class ControllerRegistrationResponse(Struct):
 
 @message(api_key=73, versions="0", flexible="0+")
 class AssignReplicasToDirsRequest(Struct):
-    """A broker tells in which of its log folders partitions lie."""
+    """A broker reports which of its log folders holds each partition."""
 
     broker_id: Int32
     broker_epoch: Int64 = -1

@@ -1,7 +1,7 @@
 """Fetch, and what else is asked of a log: consumers and followers read batches, look for offsets, compare epochs.
 
-A follower is a consumer with a replica id: the offset it fetches from tells the leader what it has, which is all that
-replication acknowledges.
+A follower is a consumer with a replica id.  The offset that it fetches from shows the leader what it has, and
+replication needs no other acknowledgement.
 
 Source: KIP-74 (size limits), KIP-101 and KIP-279 (leader epochs), KIP-227 (sessions), KIP-392 (nearest replica), KIP-516
 (topic ids), KIP-595 (diverging epochs), KIP-903 (broker epochs of followers), KIP-951 (new leader in the answer).
@@ -17,18 +17,18 @@ class FetchRequest(Struct):
     A session (KIP-227) remembers the partitions, so that a request names only what changed.
     """
 
-    cluster_id: String | None = tagged(0, since=12)  # of the metadata log alone
+    cluster_id: String | None = tagged(0, since=12)  # only for the metadata log
     replica_id: Int32 = until(14, default=-1)  # -1: a consumer
     replica_state: "ReplicaState | None" = tagged(1, since=15)  # None: a consumer
     max_wait_ms: Int32
     min_bytes: Int32
     max_bytes: Int32 = 2**31 - 1
-    isolation_level: Int8  # 1: only what is committed
+    isolation_level: Int8  # 1: read_committed
     session_id: Int32 = since(7)  # 0: none yet
     session_epoch: Int32 = since(7, default=-1)  # 0: begin a session, -1: without one, else counts requests
     topics: list["Topic"]
     forgotten_topics_data: list["ForgottenTopic"] = since(7)  # what the session should drop
-    rack_id: String = since(11)  # of the consumer, for a replica near by
+    rack_id: String = since(11)  # the consumer's rack, to choose a nearby replica
 
     class ReplicaState(Struct):
         """The follower that asks."""
@@ -45,12 +45,12 @@ class FetchRequest(Struct):
             partition: Int32
             current_leader_epoch: Int32 = since(9, default=-1)  # -1: unknown; else it must be the leader's
             fetch_offset: Int64
-            # of the record before fetch_offset, to find where logs part
+            # the leader epoch of the record before fetch_offset, to find a divergence
             last_fetched_epoch: Int32 = since(12, default=-1)
             log_start_offset: Int64 = since(5, default=-1)  # of the follower
             partition_max_bytes: Int32
             replica_directory_id: Uuid = tagged(0, since=17)
-            high_watermark: Int64 = tagged(1, since=18, default=2**63 - 1)  # that the follower knows
+            high_watermark: Int64 = tagged(1, since=18, default=2**63 - 1)  # as the follower knows it
 
     class ForgottenTopic(Struct):
         topic: String = until(12)
@@ -60,7 +60,7 @@ class FetchRequest(Struct):
 
 @message(api_key=1, versions="4-18", flexible="12+")
 class FetchResponse(Struct):
-    """Batches as they lie in the log, the last one perhaps cut off."""
+    """Batches as they are in the log.  The last one may be cut off."""
 
     throttle_time_ms: Int32
     error_code: Int16 = since(7)  # of the session
@@ -84,7 +84,7 @@ class FetchResponse(Struct):
             current_leader: "CurrentLeader | None" = tagged(1, since=12)
             # the follower must load a snapshot first (metadata log)
             snapshot_id: "SnapshotId | None" = tagged(2, since=12)
-            aborted_transactions: list["AbortedTransaction"] | None  # None: whoever asked reads uncommitted
+            aborted_transactions: list["AbortedTransaction"] | None  # None for read_uncommitted
             preferred_read_replica: Int32 = since(11, default=-1)  # -1: this one
             records: Records | None
 
@@ -113,7 +113,7 @@ class FetchResponse(Struct):
 
 @message(api_key=2, versions="1-10", flexible="6+")
 class ListOffsetsRequest(Struct):
-    """Offsets by time: the first record at or after `timestamp`, or one of the special places."""
+    """Find the first record at or after `timestamp`, or a special offset such as the start or the end of the log."""
 
     replica_id: Int32  # -1: a consumer
     isolation_level: Int8 = since(2)
@@ -132,7 +132,7 @@ class ListOffsetsRequest(Struct):
 
 @message(api_key=2, versions="1-10", flexible="6+")
 class ListOffsetsResponse(Struct):
-    """Per partition the offset and the timestamp of the record found, -1 and -1 for none."""
+    """The offset and timestamp of the record found in each partition.  Both are -1 if there is none."""
 
     throttle_time_ms: Int32 = since(2)
     topics: list["Topic"]
@@ -153,7 +153,7 @@ class ListOffsetsResponse(Struct):
 class OffsetForLeaderEpochRequest(Struct):
     """Where did this epoch end in your log?  Asked to find the point from which two logs differ."""
 
-    replica_id: Int32 = since(3, default=-2)  # -2: a consumer with no id to tell
+    replica_id: Int32 = since(3, default=-2)  # -2: a consumer that sends no id
     topics: list["Topic"]
 
     class Topic(Struct):

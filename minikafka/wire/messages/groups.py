@@ -1,7 +1,8 @@
-"""Groups: members find their coordinator, join, get their share, stay alive, leave; tools look at it.
+"""Groups: members find their coordinator, join, get their assignment, send heartbeats and leave.  Tools inspect groups.
 
-The older protocol (JoinGroup, SyncGroup, Heartbeat, LeaveGroup) leaves the sharing to one of the clients: the coordinator
-passes bytes between members.  The newer one (ConsumerGroupHeartbeat) shares on the server.
+In the older protocol (JoinGroup, SyncGroup, Heartbeat, LeaveGroup) one client assigns the partitions, and the
+coordinator only passes bytes between members.  In the newer one (ConsumerGroupHeartbeat, ConsumerGroupDescribe) the
+server assigns them.  The newer one has no handlers; its messages serve `mini kafka show` and the tests (see apis.py).
 
 Source: KIP-62 (rebalance timeout), KIP-345 (static members), KIP-394 (member ids first), KIP-429 (cooperative),
 KIP-848 (the newer protocol).
@@ -34,7 +35,7 @@ class FindCoordinatorRequest(Struct):
 
 @message(api_key=10, versions="0-6", flexible="3+")
 class FindCoordinatorResponse(Struct):
-    """The broker, once for the single key of old versions, or a list."""
+    """The coordinator's address.  From version 4 there is a list, with one entry for each key."""
 
     throttle_time_ms: Int32 = since(1)
     error_code: Int16 = until(3)
@@ -61,13 +62,13 @@ class JoinGroupRequest(Struct):
     """
 
     group_id: String
-    session_timeout_ms: Int32  # silence after which the member is out
-    # what a member may take to join again; before version 1 the session timeout
+    session_timeout_ms: Int32  # a member that is silent for this long is removed
+    # how long a member may take to join again; before version 1 the session timeout is used
     rebalance_timeout_ms: Int32 = since(1, default=-1)
     member_id: String  # "" at first: the coordinator gives one
     group_instance_id: String | None = since(5)  # a static member: known by this name across restarts
     protocol_type: String  # "consumer" for consumers, "connect" for Connect
-    protocols: list["Protocol"]  # ways to share that this member knows, the best first
+    protocols: list["Protocol"]  # the assignors that this member knows, the preferred one first
     reason: String | None = since(8)
 
     class Protocol(Struct):
@@ -77,7 +78,7 @@ class JoinGroupRequest(Struct):
 
 @message(api_key=11, versions="0-9", flexible="6+")
 class JoinGroupResponse(Struct):
-    """The new generation.  The leader alone gets the members, and shares the work among them."""
+    """The new generation.  Only the leader gets the list of members, and it computes their assignments."""
 
     throttle_time_ms: Int32 = since(2)
     error_code: Int16
@@ -85,7 +86,7 @@ class JoinGroupResponse(Struct):
     protocol_type: String | None = since(7)
     protocol_name: String | None = nullable(7)
     leader: String
-    skip_assignment: Boolean = since(9)  # the leader need not share again: nothing changed
+    skip_assignment: Boolean = since(9)  # the leader need not assign again: nothing changed
     member_id: String
     members: list["Member"]
 
@@ -97,7 +98,7 @@ class JoinGroupResponse(Struct):
 
 @message(api_key=14, versions="0-5", flexible="4+")
 class SyncGroupRequest(Struct):
-    """The leader brings everyone's share; the others come for theirs."""
+    """The leader sends the assignments of all members.  The other members ask for theirs."""
 
     group_id: String
     generation_id: Int32
@@ -114,7 +115,7 @@ class SyncGroupRequest(Struct):
 
 @message(api_key=14, versions="0-5", flexible="4+")
 class SyncGroupResponse(Struct):
-    """The member's own share."""
+    """The member's own assignment."""
 
     throttle_time_ms: Int32 = since(1)
     error_code: Int16
@@ -125,7 +126,7 @@ class SyncGroupResponse(Struct):
 
 @message(api_key=12, versions="0-4", flexible="4+")
 class HeartbeatRequest(Struct):
-    """Still here."""
+    """A member reports that it is alive."""
 
     group_id: String
     generation_id: Int32
@@ -143,7 +144,7 @@ class HeartbeatResponse(Struct):
 
 @message(api_key=13, versions="0-5", flexible="4+")
 class LeaveGroupRequest(Struct):
-    """Gone; from version 3 several at once, which is how tools remove static members."""
+    """A member leaves.  From version 3 several can leave at once, which is how tools remove static members."""
 
     group_id: String
     member_id: String = until(2)
@@ -157,7 +158,7 @@ class LeaveGroupRequest(Struct):
 
 @message(api_key=13, versions="0-5", flexible="4+")
 class LeaveGroupResponse(Struct):
-    """An error for all, and since version 3 one for each."""
+    """An error for the request, and since version 3 one for each member."""
 
     throttle_time_ms: Int32 = since(1)
     error_code: Int16
@@ -213,7 +214,7 @@ class ListGroupsRequest(Struct):
 
 @message(api_key=16, versions="0-5", flexible="3+")
 class ListGroupsResponse(Struct):
-    """Their names and kinds."""
+    """The names and kinds of the groups."""
 
     throttle_time_ms: Int32 = since(1)
     error_code: Int16
@@ -270,13 +271,13 @@ class ConsumerGroupHeartbeatRequest(Struct):
 
 @message(api_key=68, versions="0-1", flexible="0+")
 class ConsumerGroupHeartbeatResponse(Struct):
-    """What the member should own now; `assignment` None: as before."""
+    """The partitions that the member should own now.  `assignment` is None if they have not changed."""
 
     throttle_time_ms: Int32
     error_code: Int16
     error_message: String | None
     member_id: String | None
-    member_epoch: Int32  # to be sent with the next one
+    member_epoch: Int32  # to be sent with the next heartbeat
     heartbeat_interval_ms: Int32
     assignment: "Assignment | None"
 
@@ -298,7 +299,7 @@ class ConsumerGroupDescribeRequest(Struct):
 
 @message(api_key=69, versions="0-1", flexible="0+")
 class ConsumerGroupDescribeResponse(Struct):
-    """Each member with what it owns and what it shall own."""
+    """Each member with its current assignment and its target assignment."""
 
     throttle_time_ms: Int32
     groups: list["Group"]

@@ -1,6 +1,6 @@
 """Metadata: which brokers there are, which partitions, who leads them.
 
-What a client asks first, and again whenever an answer says that the leader is another.
+A client asks for this first, and again whenever an answer says that the leader has changed.
 
 Source: KIP-4 (creating while asking), KIP-430 (authorized operations), KIP-516 (topic ids), KIP-700 (DescribeCluster),
 KIP-966 (DescribeTopicPartitions).
@@ -11,7 +11,7 @@ from minikafka.wire.types import Boolean, Int8, Int16, Int32, String, Struct, Uu
 
 @message(api_key=3, versions="0-13", flexible="9+")
 class MetadataRequest(Struct):
-    """Tell me of these topics (None: all; in version 0 an empty list does), and of all brokers."""
+    """Describe all brokers and these topics.  None means all topics, and so does an empty list in version 0."""
 
     topics: list["Topic"] | None = nullable(1)
     allow_auto_topic_creation: Boolean = since(4, default=True)
@@ -30,7 +30,7 @@ class MetadataResponse(Struct):
     throttle_time_ms: Int32 = since(3)
     brokers: list["Broker"]
     cluster_id: String | None = since(2)
-    # a broker that takes what the controller decides, and forwards it
+    # a broker that forwards requests to the controller
     controller_id: Int32 = since(1, default=-1)
     topics: list["Topic"]  # each with an error of its own
     # a bit per operation; the smallest int: not asked for
@@ -47,7 +47,7 @@ class MetadataResponse(Struct):
         error_code: Int16
         name: String | None = nullable(12)
         topic_id: Uuid = since(10)
-        is_internal: Boolean = since(1)  # made by Kafka for itself, such as __consumer_offsets
+        is_internal: Boolean = since(1)  # created by Kafka for itself, such as __consumer_offsets
         partitions: list["Partition"]
         topic_authorized_operations: Int32 = since(8, default=-(2**31))
 
@@ -63,7 +63,7 @@ class MetadataResponse(Struct):
 
 @message(api_key=75, versions="0", flexible="0+")
 class DescribeTopicPartitionsRequest(Struct):
-    """Topics in pages, for clusters whose metadata do not fit one answer; Java's admin client asks so."""
+    """Describe topics in pages, for metadata that does not fit in one answer.  Java's admin client uses this."""
 
     topics: list["Topic"]
     response_partition_limit: Int32 = 2000
@@ -111,7 +111,7 @@ class DescribeTopicPartitionsResponse(Struct):
 
 @message(api_key=60, versions="0-2", flexible="0+")
 class DescribeClusterRequest(Struct):
-    """The nodes alone, without a topic."""
+    """Describe only the nodes, without topics."""
 
     include_cluster_authorized_operations: Boolean
     endpoint_type: Int8 = since(1, default=1)  # 1: brokers, 2: controllers
@@ -120,7 +120,7 @@ class DescribeClusterRequest(Struct):
 
 @message(api_key=60, versions="0-2", flexible="0+")
 class DescribeClusterResponse(Struct):
-    """The cluster's id, its nodes, and who takes controller requests."""
+    """The cluster's id, its nodes, and the node that takes controller requests."""
 
     throttle_time_ms: Int32
     error_code: Int16

@@ -1,7 +1,8 @@
-"""How a broker reads the metadata log of the active controller.  Ours alone: Kafka's brokers use Fetch and FetchSnapshot.
+"""How a broker reads the metadata log of the active controller.  This API exists only in minikafka.
 
-They can, since Kafka's quorum replicates by Fetch as well.  Ours replicates by Raft's own messages, and gives brokers
-nothing that is not committed, so they need one question: what comes after the offset that I have applied?
+Kafka's brokers use Fetch and FetchSnapshot, because Kafka's quorum also replicates by Fetch.  Ours replicates by Raft's
+own messages, and gives brokers only committed entries.  So a broker needs only one request: for the entries after the
+offset that it has applied.
 """
 
 from minikafka.wire.types import Bytes, Int16, Int32, Int64, String, Struct, message
@@ -9,7 +10,7 @@ from minikafka.wire.types import Bytes, Int16, Int32, Int64, String, Struct, mes
 
 @message(api_key=30000, versions="0", flexible="0+")
 class MetadataFetchRequest(Struct):
-    """`offset`: the last one applied, -1 for none; `broker_epoch`: -1 before the registration."""
+    """Ask for the entries after `offset`, the last one applied (-1 for none).  `broker_epoch` is -1 until registered."""
 
     broker_id: Int32
     broker_epoch: Int64 = -1

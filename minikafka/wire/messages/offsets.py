@@ -11,14 +11,14 @@ from minikafka.wire.types import Boolean, Int16, Int32, Int64, String, Struct, U
 class OffsetCommitRequest(Struct):
     """Keep these offsets for the group.
 
-    Alone (generation -1, no member) or as a member, which must be of the current generation.
+    The sender is a member of the current generation, or no member at all (generation -1).
     """
 
     group_id: String
     generation_id_or_member_epoch: Int32 = -1  # -1: not a member
     member_id: String
     group_instance_id: String | None = since(7)
-    retention_time_ms: Int64 = until(4, default=-1)  # -1: as the broker is set
+    retention_time_ms: Int64 = until(4, default=-1)  # -1: the broker's setting
     topics: list["Topic"]
 
     class Topic(Struct):
@@ -52,12 +52,12 @@ class OffsetCommitResponse(Struct):
 
 @message(api_key=9, versions="1-10", flexible="6+")
 class OffsetFetchRequest(Struct):
-    """What offsets are kept?  `topics` None: all of the group's."""
+    """Which offsets has the group committed?  If `topics` is None, return all of them."""
 
     group_id: String = until(7)
     topics: list["Topic"] | None = since(1, 7, nullable=2)
     groups: list["Group"] = since(8)  # several groups at once
-    require_stable: Boolean = since(7)  # wait, by UNSTABLE_OFFSET_COMMIT, for transactions that may change them
+    require_stable: Boolean = since(7)  # answer UNSTABLE_OFFSET_COMMIT while a transaction may change them
 
     class Topic(Struct):
         name: String = until(7)
@@ -77,7 +77,7 @@ class OffsetFetchRequest(Struct):
 
 @message(api_key=9, versions="1-10", flexible="6+")
 class OffsetFetchResponse(Struct):
-    """An offset of -1 where none is kept."""
+    """The committed offsets, with -1 for a partition that has none."""
 
     throttle_time_ms: Int32 = since(3)
     topics: list["Topic"] = until(7)

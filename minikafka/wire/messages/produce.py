@@ -30,7 +30,7 @@ class ProduceRequest(Struct):
 
 @message(api_key=0, versions="3-13", flexible="9+")
 class ProduceResponse(Struct):
-    """Where the batches of each partition went, or why not."""
+    """The offset at which each partition's batches were appended, or an error."""
 
     responses: list["Topic"]
     throttle_time_ms: Int32
@@ -49,7 +49,7 @@ class ProduceResponse(Struct):
             log_start_offset: Int64 = since(5, default=-1)
             record_errors: list["RecordError"] = since(8)
             error_message: String | None = since(8)
-            # with NOT_LEADER_OR_FOLLOWER: who it is now
+            # with NOT_LEADER_OR_FOLLOWER: the current leader
             current_leader: "CurrentLeader | None" = tagged(0, since=10)
 
             class RecordError(Struct):

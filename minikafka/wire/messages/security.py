@@ -1,4 +1,8 @@
-"""Who is there, and what may they do: SASL, access control lists, SCRAM credentials.
+"""Authentication and authorization: SASL, access control lists (ACLs), SCRAM credentials.
+
+minikafka has none of these, but tools ask about them.  handlers/nothing_there.py answers the ACL requests and
+DescribeUserScramCredentials as a Kafka without security does.  SaslHandshake, SaslAuthenticate and
+AlterUserScramCredentials have no handlers; they serve `mini kafka show` and the tests (see apis.py).
 
 Source: KIP-43 and KIP-152 (SASL), KIP-368 (sessions that end), KIP-140 and KIP-290 (ACLs, prefixes), KIP-554 (SCRAM).
 """
@@ -8,14 +12,14 @@ from minikafka.wire.types import Bytes, Int8, Int16, Int32, Int64, String, Struc
 
 @message(api_key=17, versions="0-1")
 class SaslHandshakeRequest(Struct):
-    """Which mechanism shall it be?"""
+    """Choose a SASL mechanism."""
 
     mechanism: String
 
 
 @message(api_key=17, versions="0-1")
 class SaslHandshakeResponse(Struct):
-    """Go on, or the mechanisms there are."""
+    """Whether the mechanism is accepted, and the mechanisms that the broker offers."""
 
     error_code: Int16
     mechanisms: list[String]
@@ -23,14 +27,14 @@ class SaslHandshakeResponse(Struct):
 
 @message(api_key=36, versions="0-2", flexible="2+")
 class SaslAuthenticateRequest(Struct):
-    """A step of the mechanism; its bytes are the mechanism's own."""
+    """The client's step in the SASL exchange.  The mechanism defines the bytes."""
 
     auth_bytes: Bytes
 
 
 @message(api_key=36, versions="0-2", flexible="2+")
 class SaslAuthenticateResponse(Struct):
-    """The other side's step."""
+    """The broker's step in the SASL exchange."""
 
     error_code: Int16
     error_message: String | None
@@ -119,7 +123,7 @@ class DeleteAclsRequest(Struct):
 
 @message(api_key=31, versions="1-3", flexible="2+")
 class DeleteAclsResponse(Struct):
-    """Per filter what was deleted."""
+    """The rules that each filter deleted."""
 
     throttle_time_ms: Int32
     filter_results: list["FilterResult"]

@@ -1,4 +1,7 @@
-"""Topics: made, deleted, widened, cut, and led by someone else; all but DeleteRecords decided by the controller.
+"""Requests that create and delete topics, add and move partitions, delete records, and elect leaders.
+
+The controller decides all of them except DeleteRecords.  AlterPartitionReassignments has no handler; it serves `mini
+kafka show` and the tests (see apis.py).
 
 Source: KIP-4, KIP-107 (DeleteRecords), KIP-195 (CreatePartitions), KIP-455 (reassignment), KIP-460 (ElectLeaders).
 """
@@ -22,7 +25,7 @@ from minikafka.wire.types import (
 
 @message(api_key=19, versions="2-7", flexible="5+")
 class CreateTopicsRequest(Struct):
-    """Make topics, with a number of partitions or with every replica placed by hand."""
+    """Create topics, with a number of partitions or with every replica placed by hand."""
 
     topics: list["Topic"]
     timeout_ms: Int32 = 60000
@@ -48,7 +51,7 @@ class CreateTopicsRequest(Struct):
 
 @message(api_key=19, versions="2-7", flexible="5+")
 class CreateTopicsResponse(Struct):
-    """An error or what came of it, per topic."""
+    """For each topic, an error or a description of what was created."""
 
     throttle_time_ms: Int32
     topics: list["Topic"]
@@ -100,7 +103,7 @@ class DeleteTopicsResponse(Struct):
 
 @message(api_key=37, versions="0-3", flexible="2+")
 class CreatePartitionsRequest(Struct):
-    """Widen topics; keys move to other partitions from then on."""
+    """Add partitions to topics.  Keys move to other partitions from then on."""
 
     topics: list["Topic"]
     timeout_ms: Int32
@@ -108,7 +111,7 @@ class CreatePartitionsRequest(Struct):
 
     class Topic(Struct):
         name: String
-        count: Int32  # how many there shall be in all
+        count: Int32  # the new total
         assignments: list["Assignment"] | None  # one per added partition, None: the controller places them
 
         class Assignment(Struct):
@@ -146,7 +149,7 @@ class DeleteRecordsRequest(Struct):
 
 @message(api_key=21, versions="0-2", flexible="2+")
 class DeleteRecordsResponse(Struct):
-    """The start of each log after that."""
+    """The start offset of each log after the deletion."""
 
     throttle_time_ms: Int32
     topics: list["Topic"]
@@ -163,9 +166,9 @@ class DeleteRecordsResponse(Struct):
 
 @message(api_key=43, versions="0-2", flexible="2+")
 class ElectLeadersRequest(Struct):
-    """Elect leaders again; `topic_partitions` None: wherever it is due."""
+    """Elect leaders again.  If `topic_partitions` is None, do so in all partitions that need it."""
 
-    election_type: Int8 = since(1)  # 0: the preferred replica, 1: any that is alive, at the price of records
+    election_type: Int8 = since(1)  # 0: the preferred replica, 1: any live replica, which may lose records
     topic_partitions: list["Topic"] | None
     timeout_ms: Int32 = 60000
 
@@ -176,7 +179,7 @@ class ElectLeadersRequest(Struct):
 
 @message(api_key=43, versions="0-2", flexible="2+")
 class ElectLeadersResponse(Struct):
-    """An error per partition, ELECTION_NOT_NEEDED where all is well."""
+    """An error per partition.  ELECTION_NOT_NEEDED means that it already has the right leader."""
 
     throttle_time_ms: Int32
     error_code: Int16 = since(1)
@@ -231,7 +234,7 @@ class AlterPartitionReassignmentsResponse(Struct):
 
 @message(api_key=46, versions="0", flexible="0+")
 class ListPartitionReassignmentsRequest(Struct):
-    """What is being moved?  `topics` None: anything."""
+    """Which partitions are being moved?  If `topics` is None, list all of them."""
 
     timeout_ms: Int32 = 60000
     topics: list["Topic"] | None
@@ -243,7 +246,7 @@ class ListPartitionReassignmentsRequest(Struct):
 
 @message(api_key=46, versions="0", flexible="0+")
 class ListPartitionReassignmentsResponse(Struct):
-    """The replicas of each moving partition: all, those to come, those to go."""
+    """The replicas of each moving partition: all, those being added, and those being removed."""
 
     throttle_time_ms: Int32
     error_code: Int16

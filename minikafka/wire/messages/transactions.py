@@ -1,4 +1,4 @@
-"""Producer ids, which make writing idempotent, and the transactions that stand on them.
+"""Producer ids, which make writing idempotent, and the transactions that build on them.
 
 A transaction is a producer id with an epoch, the partitions it wrote to, and markers in their logs when it ends.
 
@@ -11,9 +11,10 @@ from minikafka.wire.types import Boolean, Int16, Int32, Int64, String, Struct, m
 
 @message(api_key=22, versions="0-6", flexible="2+")
 class InitProducerIdRequest(Struct):
-    """A producer id to be idempotent with.
+    """Ask for a producer id, which idempotent writes need.
 
-    With a transactional id: the same id as last time, a higher epoch, and whatever was left open is ended.
+    A known transactional id gets the same producer id as last time, with a higher epoch.  Its open transaction is
+    ended.
     """
 
     transactional_id: String | None  # None: idempotent only
@@ -38,9 +39,10 @@ class InitProducerIdResponse(Struct):
 
 @message(api_key=24, versions="0-5", flexible="3+")
 class AddPartitionsToTxnRequest(Struct):
-    """This transaction is about to write here.
+    """Add partitions to a transaction before it writes to them.
 
-    Up to version 3 from a producer; later from a leader that checks, or does it, for several transactions at once.
+    Up to version 3 a producer sends this.  In later versions a partition's leader sends it, to verify or add the
+    partitions of several transactions at once.
     """
 
     transactions: list["Transaction"] = since(4)
@@ -53,7 +55,7 @@ class AddPartitionsToTxnRequest(Struct):
         transactional_id: String
         producer_id: Int64
         producer_epoch: Int16
-        verify_only: Boolean  # is it open and are the partitions in it?
+        verify_only: Boolean  # only check that the transaction is open and includes the partitions
         topics: list["AddPartitionsToTxnRequest.Topic"]
 
     class Topic(Struct):
@@ -95,7 +97,7 @@ class AddOffsetsToTxnRequest(Struct):
 
 @message(api_key=25, versions="0-4", flexible="3+")
 class AddOffsetsToTxnResponse(Struct):
-    """Whether it was added."""
+    """Whether the group's partition was added."""
 
     throttle_time_ms: Int32
     error_code: Int16
@@ -143,7 +145,7 @@ class TxnOffsetCommitResponse(Struct):
 
 @message(api_key=26, versions="0-5", flexible="3+")
 class EndTxnRequest(Struct):
-    """Commit, or abort."""
+    """Commit or abort a transaction."""
 
     transactional_id: String
     producer_id: Int64
@@ -153,7 +155,7 @@ class EndTxnRequest(Struct):
 
 @message(api_key=26, versions="0-5", flexible="3+")
 class EndTxnResponse(Struct):
-    """Decided; the markers follow.  Version 5 brings the epoch for the next transaction."""
+    """The outcome is decided, and the markers follow.  Version 5 brings the epoch for the next transaction."""
 
     throttle_time_ms: Int32
     error_code: Int16
@@ -276,7 +278,7 @@ class ListTransactionsRequest(Struct):
 
 @message(api_key=66, versions="0-2", flexible="0+")
 class ListTransactionsResponse(Struct):
-    """Their ids and states."""
+    """The ids and states of the transactions."""
 
     throttle_time_ms: Int32
     error_code: Int16

@@ -1,4 +1,4 @@
-"""How a group's leader shares: as the leaders of other clients would."""
+"""A group's leader assigns partitions as the leaders of other clients would."""
 
 from types import SimpleNamespace
 
@@ -40,7 +40,7 @@ def test_the_example_of_the_docstring():
     partitions=st.fixed_dictionaries({topic: st.integers(1, 7) for topic in TOPICS}),
 )
 def test_shares_are_those_of_kafka_python(ours, theirs, wanted, partitions):
-    alike = ours is share_by_turns  # in what differs kafka-python follows older rules there
+    alike = ours is share_by_turns  # for unequal subscriptions, kafka-python's round robin follows older rules
     wanted = {member: TOPICS if alike else wanted[member] for member in sorted(wanted)}
     members = [
         SimpleNamespace(member_id=member, group_instance_id=None, metadata=SimpleNamespace(topics=topics))

@@ -26,7 +26,7 @@ def own():
 
 @pytest.mark.parametrize("idempotent", [True, False])
 async def test_a_broker_killed_while_we_write_costs_neither_a_record_nor_the_order(own, idempotent):
-    """Records that nobody acknowledged are sent again; the idempotent ones lie there once."""
+    """Unacknowledged records are sent again.  With idempotence they are in the log only once."""
     settings = ProducerSettings(idempotent=idempotent, batch_bytes=1000, linger_ms=1)
     async with client(own) as cluster:
         await admin.create_topic(cluster, "kept", partitions=1)

@@ -1,6 +1,8 @@
 """What coordinators write, and what consumers send each other."""
 
 import struct
+import subprocess
+import sys
 
 import pytest
 from hypothesis import given, settings
@@ -8,6 +10,7 @@ from hypothesis import strategies as st
 from kafka.protocol.consumer.metadata import ConsumerProtocolAssignment as TheirAssignment
 from kafka.protocol.consumer.metadata import ConsumerProtocolSubscription as TheirSubscription
 
+from minikafka.records.batch import build_batch
 from minikafka.records.consumer_groups import ConsumerGroupMemberMetadataValue
 from minikafka.records.coordinator import (
     KEYS,
@@ -30,6 +33,7 @@ from minikafka.records.coordinator import (
     encode_transaction_key,
     encode_versioned,
 )
+from minikafka.records.record import Record
 from minikafka.wire.types import WireError
 from tests.minikafka.wire.made_up import full, structs
 
@@ -60,6 +64,15 @@ def test_every_key_and_value_comes_back(kind):
 
 def test_every_kind_of_key_has_values():
     assert sorted(KEYS) == sorted(VALUES) == [*range(9), 16]
+
+
+def test_dump_log_decodes_the_records_of_the_newer_group_protocol(tmp_path):
+    """The tool runs in its own process, because this file imports the declarations itself."""
+    path = tmp_path / "00000000000000000000.log"
+    path.write_bytes(build_batch([Record(b"\0\3\0\1g", b"\0\0\0\0\0\7\0")], timestamp_ms=1))
+    command = [sys.executable, "-m", "cli.main", "kafka", "dump-log", str(path), "--offsets-decoder"]
+    printed = subprocess.run(command, capture_output=True, text=True, check=True).stdout
+    assert 'key: {"type":"3","data":{"groupId":"g"}} payload: {"version":"0","data":{"epoch":7}}' in printed
 
 
 def test_a_transaction_comes_back():
@@ -94,7 +107,7 @@ def test_a_subscription_of_a_negative_version_is_refused():
 
 @pytest.mark.parametrize("classic", [False, True])
 def test_a_member_is_written_as_kafkas_own_classes_write_it(classic):
-    """A tagged struct that may be null has a byte before it even there.  Recorded from Apache Kafka 4.1.1."""
+    """A nullable struct begins with its null marker byte, even if it is tagged.  Recorded from Apache Kafka 4.1.1."""
     cls = ConsumerGroupMemberMetadataValue
     value = cls(
         instance_id="", rack_id="", client_id="c", client_host="h", subscribed_topic_regex="", server_assignor=""

@@ -1,4 +1,4 @@
-"""Messages of any declared kind, filled at random: only what their version carries, so that they survive the journey."""
+"""Random messages of any declared kind.  Only the fields of their version are filled, so they survive a round trip."""
 
 from typing import Any
 

@@ -15,7 +15,7 @@ KAFKAS_MESSAGES = [cls for api in KAFKAS_APIS.values() for cls in (api.request, 
 SCHEMAS = recorded(GOLDEN / "schemas.txt")
 RECORD_SCHEMAS = recorded(GOLDEN / "records.txt")
 KAFKAS_RECORDS = [cls for cls in RECORDS if cls.__name__ not in ("ClusterIdRecord", "ZkMigrationStateRecord")]
-"""The first is ours, the second of older Kafkas."""
+"""The records that Kafka has too.  ClusterIdRecord is ours, and ZkMigrationStateRecord is from older Kafkas."""
 
 
 @pytest.mark.parametrize("cls", KAFKAS_MESSAGES, ids=name_of)

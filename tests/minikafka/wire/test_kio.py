@@ -67,4 +67,4 @@ def test_kio_knows_every_kind_of_message_we_declare():
 
 
 MISSING = ["MetadataFetch"]
-"""Our own."""
+"""Our own APIs, which kio does not know."""

@@ -47,7 +47,7 @@ def test_a_uuid_has_the_text_that_kafka_prints():
 
 @pytest.mark.parametrize("text", ["", "AAAA", "A" * 23, "+" * 22, "ä" * 22, "A" * 44])
 def test_other_text_is_no_uuid(text):
-    with pytest.raises(ValueError, match="is no uuid"):
+    with pytest.raises(ValueError, match="is not a uuid"):
         uuid_bytes(text)
 
 
