@@ -51,11 +51,13 @@ class Group:
         self.generation = 1
 
     def request(self) -> Asked:
+        # Draw the values that the requests share.  Some are wrong on purpose.
         one_of, between = self.random.choice, self.random.randint
         group, topic, partition = self.name, self.topic, between(0, 2)
         member = one_of(self.members)
         generation = one_of([self.generation] * 3 + [self.generation + 1, 0, -1])
         epoch, isolation = one_of([-1, -1, 0, 1]), between(0, 1)
+        # Each kind has a weight, and a function that returns the request and its version.
         kinds: list[tuple[int, Callable[[], Asked]]] = [
             (3, lambda: (join(group, member, *one_of([(), (RANGE,), (ROBIN, RANGE)])), one_of([4, 5, 7, 9]))),
             (3, lambda: (sync(group, generation, member, {self.members[0]: b"share"}), one_of([3, 4, 5]))),
@@ -172,7 +174,7 @@ def main() -> None:
     differing = 0
     for theirs, ours in zip(*scenes, strict=True):
         if theirs.broken and len(theirs.steps) == len(ours.steps):
-            continue  # members that wait for each other, for longer than a story has patience
+            continue  # members waited for each other until the story timed out
         for step, (path, recorded, here) in compared(theirs, ours):
             differing += 1
             print(f"{ours.name}, {step}: {path} is {here!r} here, {recorded!r} in Apache Kafka")

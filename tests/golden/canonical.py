@@ -7,7 +7,7 @@ or the time of day, are `<any>`.
 
     message --plain--> dicts and lists, records opened, lists in an order of our own --named--> the same, with names
 
-Of a text for people only its presence counts: the wording is each server's own.
+For a human-readable text only its presence is compared, because each server has its own wording.
 """
 
 import re
@@ -41,12 +41,12 @@ IDENTITY = (
     "index", "partition_index", "partition", "partition_id", "group_instance_id", "member_id", "client_id", "metadata",
     "transactional_id",
 )  # fmt: skip
-"""What tells the items of a list apart: servers list them as their hash tables will."""
+"""The fields by which the items of a list are sorted, because servers list them in any order."""
 SETS = {"isr_nodes", "offline_replicas", "eligible_leader_replicas"}
 
 
 class HandedOut(str):
-    """A value to be replaced by a name; what it is called stands in front: `uuid`, `producer`, `session`."""
+    """A value to be replaced by a name.  It begins with its kind: `uuid`, `producer`, `session`."""
 
     __slots__ = ("kind",)
     kind: str
@@ -71,7 +71,7 @@ class Names:
         return self._names[kind, value]
 
     def canonical(self, message: Struct, version: int) -> dict[str, Any]:
-        """`message` as two runs agree on it."""
+        """Return `message` in a form that is equal in two runs."""
         value = self._named(plain(message, version))
         assert isinstance(value, dict)
         return value
@@ -89,7 +89,7 @@ class Names:
 
 
 def plain(message: Struct, version: int) -> dict[str, Any]:
-    """The fields of this version by name; what was not said of a tagged field is left out."""
+    """Return the fields of this version by name.  Absent tagged fields are left out."""
     result = {}
     for field in message.__fields__:
         value = getattr(message, field.name)
@@ -184,7 +184,7 @@ def _records(data: bytes, position: int) -> Any:
 
 
 class Difference(NamedTuple):
-    """Where two canonical values part."""
+    """A place where two canonical values differ."""
 
     path: str
     """From the message to the field, "topics[0].error_code"."""
@@ -196,7 +196,7 @@ ABSENT = "<absent>"
 
 
 def differences(recorded: Any, played: Any, path: str = "") -> Iterator[Difference]:
-    """Every place where two canonical values part, as deep as can be."""
+    """Yield every place where two canonical values differ, at the deepest level."""
     if isinstance(recorded, dict) and isinstance(played, dict):
         for key in [*recorded, *(key for key in played if key not in recorded)]:
             yield from differences(recorded.get(key, ABSENT), played.get(key, ABSENT), f"{path}.{key}".strip("."))
@@ -208,7 +208,7 @@ def differences(recorded: Any, played: Any, path: str = "") -> Iterator[Differen
 
 
 def render(value: dict[str, Any], width: int = 110) -> list[str]:
-    """Canonical values for the eye: scalars side by side, what is nested indented below."""
+    """Return canonical values as readable lines: scalars side by side, nested values indented below."""
     lines: list[str] = []
     row = ""
     for key, item in value.items():

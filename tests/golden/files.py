@@ -50,7 +50,7 @@ def reply(step: Step) -> tuple[Struct, int] | None:
 
 
 def exchange(step: Step, canonical: Canonical) -> tuple[dict[str, object] | None, dict[str, object] | str]:
-    """A step as two runs agree on it: the request, and the answer or why there is none."""
+    """Return a step in canonical form: the request, and the answer or why there is none."""
     asked, answered = question(step), reply(step)
     left = canonical(*asked) if asked else None
     return left, canonical(*answered) if answered else step.outcome
@@ -86,7 +86,7 @@ def _step_lines(step: Step, names: Names) -> Iterator[str]:
 
 
 def _hex(data: bytes) -> list[str]:
-    """Lines of hex; a long run of zeros is told by its length."""
+    """Return lines of hex.  A long run of zeros is written as its length."""
     pieces = []
     for run in re.split(rb"(\0{500,})", data):
         if len(run) >= 500 and not any(run):

@@ -8,11 +8,11 @@
         a.ask(SyncGroupRequest(group_id="alone", member_id=answer.member_id, ...), 2)
 
 A story is a plain function that talks; what a server hands out is a variable in it.  The stage writes every exchange
-down as a `Step`.  Played before Apache Kafka the steps go to a golden file, played before ours they are compared with
-it.  What prepares a story and is not its subject is said `backstage`, and not written down.
+down as a `Step`.  Apache Kafka's steps go to a golden file, and our broker's steps are compared with that file.
+Requests that only prepare a story are sent `backstage`, and are not recorded.
 
-Blocking sockets do: a story is a sequence, and where two members must wait for each other one sends, the other asks,
-and the first answer is read afterwards.
+Blocking sockets are enough, because a story is a sequence.  If two members must wait for each other, one sends, the
+other asks, and the first answer is read afterwards.
 """
 
 import socket
@@ -49,7 +49,7 @@ class Step:
 
     who: str
     what: str
-    """The API's name and version, "JoinGroup 9"; before it in brackets what a frame is that was made by hand."""
+    """The API's name and version, "JoinGroup 9".  A hand-built frame has a description in brackets before them."""
     request: bytes
     answer: bytes | None = None
     outcome: str = ""
@@ -85,7 +85,7 @@ class Theme:
     def story_by_version(
         self, name: str, versions: Sequence[int] = ()
     ) -> Callable[[Callable[["Stage", int], None]], Callable[["Stage", int], None]]:
-        """The same story once for each version of an API that we serve, or for those given."""
+        """Declare a story that is played once for each served version of an API, or for each of `versions`."""
 
         def declare(function: Callable[["Stage", int], None]) -> Callable[["Stage", int], None]:
             for version in versions or BY_NAME[name].served:
@@ -124,7 +124,7 @@ class Stage:
     def __init__(self, addresses: dict[int, tuple[str, int]], scene: Scene, name: str) -> None:
         self.addresses, self.scene = addresses, scene
         self.name = name.replace("_", "-")
-        """Free for topics and groups: no other story uses it."""
+        """A name for topics and groups that no other story uses."""
         self._connections: list[Connection] = []
         self._backstage: dict[int, Connection] = {}
 
@@ -141,7 +141,7 @@ class Stage:
         return self._backstage[node]
 
     def topic(self, suffix: str = "", partitions: int = 1, copies: int = 1, **configs: str) -> str:
-        """A fresh topic, called like the story, with a leader for each partition; its name."""
+        """Create a topic named like the story, wait for its leaders, and return its name."""
         return self.topic_named(f"{self.name}{suffix}", partitions, copies, **configs)
 
     def topic_named(self, name: str, partitions: int = 1, copies: int = 1, **configs: str) -> str:
@@ -172,7 +172,7 @@ class Stage:
         return known
 
     def _led(self, topic: str, known: Answer) -> None:
-        """Until each leader knows that it is one: a broker may say so to others before it acts on it itself."""
+        """Wait until each leader acts as one.  A broker may announce its leadership before it takes it up."""
         Topic = ListOffsetsRequest.Topic
         for part in known.topics[0].partitions:
             asked = [Topic.Partition(partition_index=part.partition_index, timestamp=-1)]
@@ -234,7 +234,7 @@ class Connection:
         return self._sent(step, BY_NAME[name], version)
 
     def until(self, content: Callable[[Answer], bool], request: Struct, version: int) -> Answer:
-        """Ask again and again until the answer is to one's content; only the last exchange is written down."""
+        """Repeat the request until `content` accepts the answer.  Only the last exchange is recorded."""
         deadline = time.monotonic() + PATIENCE_S
         while True:
             held = self.send(request, version)
@@ -253,13 +253,13 @@ class Connection:
         self.probe()
 
     def probe(self) -> None:
-        """The connection lives and nothing unread is on it."""
+        """Check that the connection is open and has no unread answer."""
         who, self.who = self.who, ""
         self.ask(ApiVersionsRequest(), 0)
         self.who = who
 
     def raw(self, what: str, frame: bytes, name: str = "ApiVersions", version: int = 0) -> "Held":
-        """Bytes as they are; should there be an answer, it is read as one of API `name`."""
+        """Send raw bytes.  An answer is decoded as a response of API `name`."""
         return self._sent(Step(self.who, f"({what}) {name} {version}", frame), BY_NAME[name], version)
 
     def _sent(self, step: Step, api: Api, version: int) -> "Held":
@@ -306,7 +306,7 @@ class Held:
         return message
 
     def closed(self) -> None:
-        """No answer, but the end of the connection."""
+        """Expect the connection to close without an answer."""
         try:
             frame = self.connection.read()
         except ConnectionError:
@@ -323,6 +323,6 @@ class Held:
 
 
 def answer_version(api: Api, version: int, frame: bytes) -> int:
-    """The version a response is laid out in: that of its question, but for a refusal to tell versions (KIP-511)."""
+    """Return the version of a response: that of its request, or 0 for a refused ApiVersions (KIP-511)."""
     refused = api.name == "ApiVersions" and frame[8:10] == struct.pack(">h", ErrorCode.UNSUPPORTED_VERSION)
     return 0 if refused else version

@@ -1,4 +1,4 @@
-"""`make record-kafka`: play every story before Apache Kafka and keep what it answers in tests/golden/kafka.
+"""`make record-kafka`: play every story against Apache Kafka and keep what it answers in tests/golden/kafka.
 
     python -m tests.golden.record                    all themes
     python -m tests.golden.record groups produce     some

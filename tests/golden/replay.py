@@ -1,9 +1,9 @@
 """The same stories told to another server, and where its answers differ.
 
-python -m tests.golden.replay --apache [theme[.story] ...]    before Apache Kafka: it must agree with its record
-python -m tests.golden.replay [theme[.story] ...]             before ours: it must differ as differences.tsv says
+python -m tests.golden.replay --apache [theme[.story] ...]    against Apache Kafka: it must agree with its record
+python -m tests.golden.replay [theme[.story] ...]             against ours: it must differ as differences.tsv says
 
-Each difference is a line as it would stand in differences.tsv, where those are listed that we decided to have:
+Each difference is printed as a line of differences.tsv, which lists the intended ones:
 
     story    step           path         here    Apache Kafka's
     -----    -----------    ---------    ----    --------------
@@ -41,7 +41,7 @@ class Row(NamedTuple):
 
 
 def listed(theme: str, only: str = "") -> set[Row]:
-    """The differences that a theme's stories are to have, of those whose name contains `only`."""
+    """Return the listed differences of a theme's stories whose name contains `only`."""
     rows = [Row(*line.split("\t")) for line in LISTED.read_text().split("\n") if line]
     return {row for row in rows if row.story.startswith(f"{theme}.") and only in row.story.partition(".")[2]}
 
@@ -82,7 +82,7 @@ def compared(recorded: Scene, played: Scene) -> Iterator[tuple[str, Difference]]
 
 
 def answers(step: Step, recorded: Any, played: Any) -> Iterator[Difference]:
-    """Where two answers part."""
+    """Yield the differences between two answers."""
     if isinstance(recorded, dict) and isinstance(played, dict) and step.what.split()[-2] == "ApiVersions":
         recorded, played = offers(recorded), offers(played)
     return differences(recorded, played)

@@ -3,7 +3,7 @@ import java.io.InputStreamReader;
 import java.nio.charset.StandardCharsets;
 import java.util.Properties;
 
-/** Reads properties, a file a line with unit separators between them, and prints for each whether Apache Kafka takes it. */
+/** Prints whether Apache Kafka accepts each line.  A line holds a file's properties, joined by unit separators. */
 public class Settings {
     public static void main(String[] arguments) throws Exception {
         var input = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));

@@ -1,7 +1,7 @@
 """Kafka's own programs against our brokers: fixtures of `make test-java`.
 
 Each test is about one program of Apache Kafka's jars, run as its shell script would run it, and reads what a person would
-read.  In doubt, `--against apache` asks the judge instead of us:
+read.  To compare, `--against apache` runs the tests against Apache Kafka instead:
 
     .venv/bin/pytest -m java tests/java --against apache
 
@@ -28,7 +28,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 @pytest.fixture(scope="session")
 def start(request: pytest.FixtureRequest) -> Start:
-    """Starts a cluster of whoever is tested: `start(size, *settings)`."""
+    """Return `start(size, *settings)`, which starts a cluster of the Kafka under test."""
     return kafka_cluster if request.config.getoption("--against", "mini") == "apache" else mini_kafka_cluster
 
 

@@ -98,7 +98,7 @@ def dump_log(*arguments: str) -> list[str]:
 
 
 def java_source(path: str, *arguments: str) -> list[str]:
-    """A single source file of ours, compiled as it is started."""
+    """Compile and run one of our Java source files, and return the lines that it printed."""
     return _run(path, *arguments)
 
 

@@ -1,6 +1,6 @@
 """kafka-dump-log.sh over our folders: Kafka reads every record, index and snapshot of ours and finds no fault.
 
-Of a running Apache Kafka it can read the segments alone: the index of the one being written is a file of zeros.
+For a running Apache Kafka the tool can read only the segments, because the active segment's index is a file of zeros.
 """
 
 import re
@@ -22,7 +22,7 @@ FAULTS = re.compile(
 
 
 def dumped(folder: Path, *options: str) -> list[str]:
-    """All that is said of a partition's segments, indexes and snapshots."""
+    """Return what the tool prints for a partition's segments, indexes and snapshots."""
     suffixes = (".log", ".index", ".timeindex", ".snapshot", ".txnindex")
     files = sorted(str(path) for path in folder.iterdir() if path.suffix in suffixes)
     return programs.dump_log(*options, "--files", ",".join(files))

@@ -1,4 +1,4 @@
-"""The settings that Apache Kafka takes and refuses, asked of its own KafkaConfig: what our tables say of it is true."""
+"""Our tables of the settings that Apache Kafka accepts and refuses, checked against its own KafkaConfig."""
 
 from pathlib import Path
 

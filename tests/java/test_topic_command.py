@@ -12,16 +12,13 @@ pytestmark = pytest.mark.java
 
 
 def described(kafka: Kafka, topic: str) -> list[str]:
-    """What --describe prints, without the id that chance gave, the settings (below) and the eligible leaders.
-
-    Those come by DescribeTopicPartitions, which we do not offer: there the tool falls back to Metadata and prints N/A.
-    """
+    """Return what --describe prints, without the random topic id, the settings (below) and the eligible leaders."""
     lines = programs.topics(kafka, "--describe", "--topic", topic)
     return [re.sub(r"TopicId: \S{22}\t|\tConfigs: .*|\tElr: .*", "", line.strip()) for line in lines]
 
 
 def settings(kafka: Kafka, topic: str) -> set[str]:
-    """What --describe prints of them: a topic's own, and the broker's that are not Kafka's."""
+    """Return the settings that --describe prints: the topic's own, and the broker's that are not Kafka's defaults."""
     head = programs.topics(kafka, "--describe", "--topic", topic)[0]
     return set(head.partition("Configs: ")[2].split(","))
 

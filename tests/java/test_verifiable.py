@@ -1,4 +1,4 @@
-"""kafka-verifiable-producer.sh and kafka-verifiable-consumer.sh: every acknowledged record is told and read, in order."""
+"""kafka-verifiable-producer.sh and kafka-verifiable-consumer.sh: every acknowledged record is printed and read, in order."""
 
 import json
 from typing import Any

@@ -1,4 +1,4 @@
-"""A single server on a test bench: made with the log it should have, fed by hand, its outputs read."""
+"""A single server on a test bench.  A test gives it a log, passes it messages, and reads its outputs."""
 
 from random import Random
 from typing import TypeVar
@@ -27,7 +27,7 @@ def server(*terms: int, term: int | None = None, voters=(1, 2, 3), vote=None, co
 
 
 def sent(node: Node) -> list[Message]:
-    """Do all that is ready, at once; what was sent."""
+    """Advance every Ready at once, and return the messages that were sent."""
     messages: list[Message] = []
     while node.has_ready():
         ready = node.ready()
@@ -55,7 +55,7 @@ def wait(node: Node, ticks: int) -> list[Message]:
 
 
 def candidate(*terms: int, voters=(1, 2, 3), settings=SETTINGS) -> Node:
-    """A server that has passed the pre-vote and stands in the term after its log's."""
+    """Return a server that has passed the pre-vote and is a candidate in the term after its log's."""
     node = server(*terms, voters=voters, settings=settings)
     node.campaign()
     sent(node)

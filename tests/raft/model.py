@@ -24,7 +24,7 @@ SETTINGS = Settings(
     election_ticks=5, append_bytes_max=60, appends_in_flight_max=3, uncommitted_bytes_max=400, snapshot_chunk_bytes=30,
     kept_entries=3,
 )  # fmt: skip
-"""Small, so that every limit is met."""
+"""The limits are small, so that every one is reached."""
 
 
 @dataclass
@@ -53,7 +53,7 @@ class ModelDisk:
         self.saved = replace(self.saved, snapshot=snapshot, entries=kept)
 
     def lose_power(self, random: Random) -> None:
-        """Some of the pending writes are whole, the next is torn, the rest never was."""
+        """Keep some of the pending writes, tear the next one, and lose the rest."""
         for _ in range(random.randint(0, len(self.pending))):
             self.finish(self.pending.popleft())
         if self.pending:
@@ -83,7 +83,7 @@ class Cluster:
         self.disorder = self.random.choice((0.0, 0.3, 0.6))
         self.loss = self.random.choice((0.0, 0.03, 0.1))
         self.haste = self.random.choice((0.72, 0.86, 0.92))
-        """How much of what happens is not a mishap."""
+        """The share of events that are not faults."""
         self.weights = [weight * self.random.choice((0, 1, 1, 3)) for weight in WEIGHTS]
         for id in self.disks:
             self.start(id)
@@ -95,7 +95,7 @@ class Cluster:
         self.states[id] = saved.snapshot.data.split()
         node = self.nodes[id] = self.node_type(id, saved, SETTINGS, Random(self.random.getrandbits(32)))
         self.invariants.started(node, saved)
-        # What is on the disk after a start is all that is on the disk: a log that the snapshot has overtaken is not used.
+        # The node starts from its disk alone, and ignores a log that is older than its snapshot.
         self.pump(id)
 
     def crash(self, id: int) -> None:
@@ -113,7 +113,7 @@ class Cluster:
             disk.pending.append(ready)
 
     def sync(self, id: int) -> None:
-        """The oldest write of a server is durable: its promises may leave, its entries be applied."""
+        """Make a server's oldest write durable, then send the messages and apply the entries that waited for it."""
         node, disk = self.nodes[id], self.disks[id]
         ready = disk.pending.popleft()
         disk.finish(ready)
@@ -313,7 +313,7 @@ class Cluster:
         self.prove_alive()
 
     def mend(self) -> None:
-        """All servers up, all links whole, nothing lost from here on."""
+        """Restart all servers and repair all links.  No message is lost from here on."""
         self.cut.clear()
         for id in sorted(self.disks.keys() - self.nodes.keys()):
             self.start(id)

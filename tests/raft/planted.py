@@ -1,7 +1,7 @@
 """Mistakes that people make in Raft, each small, each planted into the real code for the length of a test.
 
-The list is that of those who have written Raft: a check that looks redundant left out, a number taken from the wrong place,
-a message sent a moment early.  Each must be noticed by the explorer, or the explorer is not worth its time.
+Authors of Raft libraries have made these mistakes: they left out a check that looks redundant, took a number from the
+wrong place, or sent a message too early.  The explorer must notice each of them.
 
     python -m tests.raft.planted            finds, for each mistake, the first seeds that give it away
 """
@@ -98,7 +98,7 @@ def the_vote_is_not_saved(patch: Patch) -> None:
 
 @mistake
 def all_draw_the_same_timeout(patch: Patch) -> None:
-    """[R] §5.2: split votes for ever."""
+    """[R] §5.2: every election ends in a split vote."""
 
     def reset(node: Node) -> None:
         node.election_elapsed, node.election_timeout = 0, node.settings.election_ticks
@@ -111,7 +111,7 @@ def all_draw_the_same_timeout(patch: Patch) -> None:
 
 @mistake
 def a_shorter_message_cuts_the_log(patch: Patch) -> None:
-    """[R] Figure 2, AppendEntries, step 3: only a conflict does."""
+    """[R] Figure 2, AppendEntries, step 3: only a conflict may cut the log."""
 
     def merge(log: Log, entries: Any) -> None:
         if entries and entries[0].index > log.committed and entries[0].index <= log.last_index:
@@ -252,7 +252,7 @@ def a_leader_reads_before_it_has_committed_in_its_term(patch: Patch) -> None:
 
 @mistake
 def an_old_snapshot_is_installed(patch: Patch) -> None:
-    """[R] Figure 13, and raft's own log: not behind the commit index."""
+    """[R] Figure 13: a snapshot that is older than the commit index must not be installed."""
 
     def receive(node: Node, message: InstallSnapshot) -> None:
         committed, node.log.committed = node.log.committed, 0

@@ -20,7 +20,7 @@ the reader.
     > crash 1, > restart 1          from what it has saved, which is everything
     > logs?                         the terms in each log, the committed ones before the bar
 
-    python -m tests.raft.stories    writes the transcripts anew, to be read before they are committed
+    python -m tests.raft.stories    writes the transcripts again, to be read before they are committed
 """
 
 from collections.abc import Callable

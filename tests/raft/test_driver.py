@@ -1,4 +1,4 @@
-"""Nodes with disks, clocks and connections: what whoever proposes and reads is told, and when."""
+"""Nodes with disks, clocks and connections: how and when proposals and reads are answered."""
 
 import asyncio
 
@@ -37,7 +37,7 @@ class Table(ReplicatedTable):
 
 
 class LateTable(Table):
-    """Takes its time to write a snapshot down; much is applied, and saved, until then."""
+    """A table whose snapshots are slow, so that many entries are applied and saved before one is ready."""
 
     def snapshot(self):
         return self.given(super().snapshot())
@@ -48,7 +48,7 @@ class LateTable(Table):
 
 
 class BrokenTable(Table):
-    """Cannot write one down at all."""
+    """A table whose snapshots fail."""
 
     async def snapshot(self):
         raise ValueError("no snapshot")
@@ -85,7 +85,7 @@ class Cluster:
         return self.hosts[node].drivers[group]
 
     async def leader(self, group=0, among=None):
-        """Its number, once there is one that has applied its own first entry."""
+        """Return the leader's id, once it has applied its own first entry."""
         async with asyncio.timeout(10):
             while True:
                 for node in among or self.hosts:
@@ -281,7 +281,7 @@ def test_a_node_far_behind_gets_a_snapshot_and_keeps_it(table):
 
 
 def test_a_snapshot_that_comes_late_is_of_where_it_was_asked_for():
-    """What was applied while it was written down is in the log behind it, once."""
+    """Entries that are applied while the snapshot is taken are not in it, but in the log after it."""
 
     async def scenario(world):
         cluster = Cluster(world, founders=1, table=LateTable, snapshot_entries=10)

@@ -47,7 +47,7 @@ def test_what_comes_late_is_refused():
 
 
 def test_the_most_silent_session_is_forgotten_and_its_commands_are_refused():
-    """By the order of entries, so that every node forgets the same."""
+    """The order of entries decides, so that every node forgets the same session."""
     table = Table(sessions_max=2)
     answers = applied(table, (OPEN,), (OPEN,), (1, 1, PUT, "k", 1), (OPEN,), (2, 1, PUT, "k", 2), (1, 2, GET, "k"))
     assert refusals(answers) == [1, 2, None, 4, EXPIRED, 1]

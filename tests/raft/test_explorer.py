@@ -43,13 +43,13 @@ GIVEN_AWAY_BY = {
     "a_change_begins_before_the_last_is_committed": 111,
     "lost_messages_are_not_sent_again": 1,
 }
-"""The seed that finds it soonest.  When the explorer changes these do too: the search then goes on from seed 0."""
+"""The first seed that finds each mistake.  If a change of the explorer spoils one, the test searches from seed 0."""
 
 GIVEN_AWAY_IN = {
     "reads_are_answered_by_an_answer_to_an_earlier_round": "stale_read",
     "a_change_begins_before_the_leader_has_committed_in_its_term": "two_changes",
 }
-"""Two take too many coincidences for chance to find them soon: a story in tests/traces/raft leads there."""
+"""Mistakes that need too many coincidences for random worlds.  A story in tests/traces/raft finds each."""
 
 
 @pytest.mark.parametrize("first", range(0, SEEDS, IN_EACH))
@@ -88,7 +88,7 @@ def gives_away(seed: int) -> bool:
 def test_a_planted_mistake_is_noticed(name):
     with planted(name):
         assert gives_away(GIVEN_AWAY_BY[name]) or any(gives_away(seed) for seed in range(300)), MISTAKES[name].__doc__
-    explore(GIVEN_AWAY_BY[name])  # and it was the mistake
+    explore(GIVEN_AWAY_BY[name])  # without the mistake, the same seed passes
 
 
 @pytest.mark.parametrize("name", GIVEN_AWAY_IN)

@@ -1,4 +1,4 @@
-"""Messages as bytes, and bytes that are none."""
+"""Messages as bytes, and malformed bytes."""
 
 import pytest
 

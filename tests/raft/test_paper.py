@@ -106,7 +106,7 @@ def test_a_majority_of_votes_makes_a_leader(size, votes, role):
     sent(node)
     for voter in range(2, 2 + votes):
         node.step(VoteReply(voter, 1, 1, True))
-        node.step(VoteReply(voter, 1, 1, True))  # twice is once
+        node.step(VoteReply(voter, 1, 1, True))  # a repeated vote counts once
     sent(node)
     assert node.role is role
 
@@ -197,7 +197,7 @@ def test_a_majority_commits():
     sent(node)
     answer(node, AppendReply(2, 1, 1, True, 2))
     assert node.commit_index == 0
-    answer(node, AppendReply(2, 1, 1, True, 2))  # the same again is no second voice
+    answer(node, AppendReply(2, 1, 1, True, 2))  # a repeated reply counts once
     assert node.commit_index == 0
     answer(node, AppendReply(3, 1, 1, True, 2))
     assert node.commit_index == 2
@@ -642,7 +642,7 @@ def test_several_changes_at_once_go_through_the_joint_configuration():
     sent(node)
     for follower in (4, 5):
         answer(node, AppendReply(follower, 1, 1, True, 2))
-    assert node.commit_index == 1  # of the old voters only itself
+    assert node.commit_index == 1  # the leader is the only old voter that has the entry
     answer(node, AppendReply(2, 1, 1, True, 2))
     assert (node.commit_index, node.membership) == (2, Membership.of(1, 4, 5))
     answer(node, AppendReply(4, 1, 1, True, 3))
@@ -664,13 +664,13 @@ def test_a_leader_that_removes_itself_leads_until_that_is_committed_without_coun
 
 
 def test_a_server_whose_removal_is_not_committed_may_still_be_needed():
-    """[T] §4.2.2: so it stands for election, without a voice of its own."""
+    """[T] §4.2.2: such a server runs for election, without counting its own vote."""
     node = server(1, term=1)
     answer(node, AppendEntries(2, 1, 1, 1, 1, (Entry(2, 1, EntryKind.MEMBERSHIP, Membership.of(2, 3).encode()),), 0))
     node.campaign()
     assert [message.to for message in only(RequestPreVote, sent(node))] == [2, 3]
     answer(node, PreVoteReply(2, 1, 2, True))
-    assert node.role is Role.PRE_CANDIDATE  # its own voice does not count
+    assert node.role is Role.PRE_CANDIDATE  # its own vote does not count
     answer(node, PreVoteReply(3, 1, 2, True))
     assert node.role is Role.CANDIDATE
 

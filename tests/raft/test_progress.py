@@ -59,7 +59,7 @@ def test_a_lost_message_is_noticed_at_the_next_one_and_sent_again():
 
 
 def test_the_last_message_lost_is_noticed_at_a_heartbeat():
-    """Nothing follows it that could be refused: so the leader asks, with empty hands."""
+    """No later message could be refused, so the leader sends an AppendEntries without entries."""
     node = in_step()
     proposed(node)
     assert only(Heartbeat, wait(node, 2)) == [Heartbeat(1, 2, 1, 1, 1)]

@@ -175,7 +175,7 @@ def test_an_older_snapshot_is_not_taken():
 
 
 def test_a_server_that_does_not_know_its_cluster_makes_no_snapshot():
-    """Its entries begin before the one that made it a member: a snapshot there would tell nobody who the voters are."""
+    """The server has not applied the entry that made it a member, so its snapshot would not name the voters."""
     node = server(voters=Membership())
     answer(node, AppendEntries(2, 1, 1, 0, 0, entries(1, 1), 2))
     assert node.applied_index == 2

@@ -1,4 +1,4 @@
-"""What a node finds again, through every kind of death."""
+"""What a node finds on its disk after every kind of crash."""
 
 import asyncio
 from random import Random
@@ -32,7 +32,7 @@ def found(disk, group=0, **options):
 
 
 def on_disk(scenario, seed=1):
-    """Run it on a simulated host, where fsyncs can be awaited; returns its disk, after a power failure."""
+    """Run `scenario` on a simulated host, where fsyncs can be awaited.  Return its disk after a power failure."""
 
     async def software(host):
         await scenario(host.disk)
@@ -122,7 +122,7 @@ def test_what_follows_a_snapshot_is_kept(disk):
 
 
 def test_a_snapshot_of_another_history_takes_the_place_of_the_whole_log():
-    """Step 7; and what is appended after it continues the snapshot, not the log that stood before."""
+    """[R] figure 13, step 7.  Later entries continue the snapshot, not the old log."""
 
     async def scenario(disk):
         store = Store(disk, "raft")
@@ -151,7 +151,7 @@ def test_a_crash_between_the_file_and_its_record_is_fine(own_term, kept):
 
 
 def test_a_snapshot_far_ahead_whose_record_was_lost_is_continued_all_the_same():
-    """Found by seed 10626: the file was durable, its record was not; entry 11 then followed entry 3 in the journal."""
+    """The file is durable but its record is lost.  Without a new record, entry 11 would follow entry 3 in the journal."""
 
     async def scenario(disk):
         store = Store(disk, "raft")
@@ -171,7 +171,7 @@ def test_whatever_the_power_takes_a_prefix_of_what_was_saved_is_found(seed):
     """Entries, overwritten tails, snapshots of both kinds, in segments so small that they are dropped all the time."""
     random = Random(seed)
     histories = []  # what would be found after each save
-    durable = 0  # how many of them are sure
+    durable = 0  # how many of them are certainly durable
 
     async def scenario(disk):
         nonlocal durable
@@ -180,6 +180,7 @@ def test_whatever_the_power_takes_a_prefix_of_what_was_saved_is_found(seed):
         other.save(HardState(9, 1, 0), ())
         term, start, terms = 1, (0, 0), []
         state = HardState()
+        # Append, overwrite a tail, compact, install a snapshot or sync, and note the state after each step.
         for _ in range(40):
             choice = random.random()
             if choice < 0.5:
@@ -210,6 +211,7 @@ def test_whatever_the_power_takes_a_prefix_of_what_was_saved_is_found(seed):
             here = Snapshot() if start == (0, 0) else snapshot(*start)
             histories.append(SavedState(state, here, log(*terms, first=start[0] + 1)))
 
+    # After the power failure, the disk must hold the last durable state or a later one.
     disk = on_disk(scenario, seed)
     saved = found(disk)
     candidates = [SavedState(), *histories][durable:]

@@ -82,7 +82,7 @@ def test_nothing_is_kept_for_a_peer_that_is_away_and_it_is_dialled_again():
 
 
 def test_a_peer_without_power_is_noticed_and_dialled_again_when_it_is_back():
-    """Its kernel answers nothing: without the empty frames the connection would look healthy for minutes."""
+    """The peer's kernel answers nothing.  Without the empty frames the connection would look healthy for minutes."""
 
     async def scenario(world):
         heard = []

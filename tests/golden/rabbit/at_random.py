@@ -1,4 +1,4 @@
-"""Random operations before the real broker and before ours at once; the first difference is shown with what led to it.
+"""Random operations against the real broker and ours at once; the first difference is shown with what led to it.
 
     python -m tests.golden.rabbit.at_random --seeds 20 [--at PORT,MANAGEMENT_PORT]
 
@@ -64,7 +64,7 @@ DELIVERED = re.compile(r"(\w+) basic\.(?:deliver|get_ok)\(.*?delivery_tag=(\d+)"
 
 
 class Operations:
-    """Lines of a story by a seed.  What was delivered is heard, since an ack of nothing only closes its channel."""
+    """Random story lines from a seed.  Deliveries are tracked, because an ack of an unknown tag only closes its channel."""
 
     def __init__(self, seed: int, count: int) -> None:
         self.random, self.count = Random(seed), count
@@ -105,7 +105,8 @@ class Operations:
                 self.delivered = {channel: [] for channel in CHANNELS}
 
     def operation(self, number: int) -> str:
-        """One line: the weights favour what moves messages."""
+        """Return one random line.  The weights favour operations that move messages."""
+        # Draw the names, and build the ordinary operations with their weights.
         random, pick = self.random, self.random.choice
         queue, exchange, channel, tag = pick(QUEUES), pick(EXCHANGES), pick(CHANNELS), pick(TAGS)
         key, pattern, properties = pick(KEYS), pick(PATTERNS), pick(PROPERTIES)
@@ -136,6 +137,7 @@ class Operations:
             f"{channel} channel.close(reply_code=200)": 1,
             f"{channel[0]} hang_up()": 1,
         }
+        # Sometimes send a burst, settle a delivery or end a transaction instead.
         if random.random() < 0.1:
             return self.several(channel, queue, number)
         if (tags := self.delivered[channel]) and random.random() < 0.35:
@@ -151,7 +153,7 @@ class Operations:
 
 
 CLOSED_S = 0.25
-"""Until a queue has noticed that a channel is gone, and has delivered again what that held."""
+"""The time that a queue needs to notice a closed channel and to redeliver its messages."""
 
 
 class QuickWorld(RealWorld):
@@ -228,7 +230,7 @@ class Teller:
         return [text for text in heard if text.split(" ")[1] not in ("confirmed", "refused")]
 
     def end(self) -> list[str]:
-        """All confirms, after those that are late had their time."""
+        """Wait for late confirms, and return all confirms."""
         self.world.wait(300)
         self._sift(listen(self.world, self.clients))
         for client in self.clients.values():
@@ -255,7 +257,7 @@ def in_any_order(answers: list[str]) -> list[str]:
 def first_difference(
     lines: Iterable[str], real: World, rows: list[Row], hear: Callable[[list[str]], None] = lambda _: None
 ) -> Difference | None:
-    """Tell both the same until they differ."""
+    """Send the same lines to both brokers until their answers differ."""
     count = 0
     theirs, ours = Teller(real), Teller(OurWorld())
     try:

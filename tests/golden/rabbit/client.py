@@ -36,7 +36,7 @@ class Link(Protocol):
     def send(self, data: bytes) -> None: ...
 
     def heard(self, patience_s: float = 0.0) -> bytes:
-        """What has come since; waits so long for the first octet."""
+        """Return the bytes received since the last call.  Wait up to `patience_s` for the first one."""
         ...
 
     def close(self) -> None: ...
@@ -130,7 +130,7 @@ class Client:
         self.link.send(data)
 
     def log_in(self, **login: Any) -> None:
-        """Connect anew, as this user and with these capabilities."""
+        """Connect again, as this user and with these capabilities."""
         self.hang_up()
         self.login = login
         self.open(0)
@@ -198,7 +198,7 @@ class Client:
     # -- hearing --------------------------------------------------------------------------------------------------------
 
     def listen(self) -> list[Heard]:
-        """All that has come since, except the answers to fences."""
+        """Return the methods received since the last call, except the answers to fences."""
         if self.link is None:
             return []
         self.data += self.link.heard()
@@ -286,7 +286,7 @@ class Client:
         return unsettled
 
     def _closed(self) -> set[int]:
-        """Channels that the broker has closed, as far as that was heard and not yet told."""
+        """Return the channels whose Close has arrived but was not yet returned by `listen`."""
         names = [(heard.name, heard.channel) for heard in self.early]
         if any(name == "connection.close" for name, _ in names):
             return set(self.channels)

@@ -78,7 +78,7 @@ class Story:
 
 
 def read_stories(path: Path) -> list[Story]:
-    """All stories of a file; what stands before the first title is a story without steps."""
+    """All stories of a file; the text before the first title is a story without steps."""
     stories = [Story("", [])]
     for text in path.read_text().split("\n")[:-1]:
         if text.startswith(LINE):

@@ -27,7 +27,7 @@ from tests.golden.rabbit.client import Client, Link
 SILENCE_S = 0.08
 PATIENCE_S = 20.0
 VHOST = "^`!$&%@~;=+,"[os.getpid() % 12]
-"""One octet, as `/` is, since long reply texts are cut; two runs at one broker mostly have two of them."""
+"""One octet like `/`, because long reply texts are cut.  Two runs on one broker usually get different names."""
 
 
 class SocketLink:

@@ -2,7 +2,7 @@
 
     python -m tests.golden.rabbit.record [theme ...] [--at PORT,MANAGEMENT_PORT] [--check]
 
-With --check nothing is written: the broker must say what stands there already.  Do this after a recording, to see that no
+With --check nothing is written: the broker must repeat the recorded answers.  Do this after a recording, to see that no
 answer was chance.
 """
 

@@ -3,7 +3,7 @@
     python -m tests.golden.rabbit.replay [theme ...] [--only WORDS]
 
 RabbitMQ 3.10.8 answered, and ours follows 3.13.  `differences.tsv` has a row for each known difference: a pattern of
-the answer, what stands there in ours, and why.  The rows change what was recorded, and then the answers must be equal.
+the answer, what ours answers instead, and why.  The rows change what was recorded, and then the answers must be equal.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ def known_differences() -> list[Row]:
 
 
 def expected(request: str, recorded: list[str], rows: list[Row]) -> list[str]:
-    """What our broker is to answer.  An answer that a row leaves empty is none."""
+    """Return the answers that our broker should give.  An answer that a row makes empty is dropped."""
     for row in rows:
         recorded = [row.apply(request, answer) for answer in recorded]
     return [answer for answer in recorded if answer]

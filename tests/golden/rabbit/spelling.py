@@ -2,7 +2,7 @@
 
     basic.publish(routing_key='jobs', delivery_mode=2, headers={'tries': int32(1)}, body='one')
 
-Arguments and properties stand side by side.  What is zero or empty is left out, except the counts and flags that an answer is
+Arguments and properties are side by side.  What is zero or empty is left out, except the counts and flags that an answer is
 about.  In a table an int is an int64, since RabbitMQ writes no other; the other types are spelled: int32(1), timestamp(0).
 """
 

@@ -22,7 +22,7 @@ theme = Theme(
 
 
 def on(stage: Stage, *replicas: list[int], suffix: str = "", **configs: str) -> str:
-    """A topic whose partitions lie where one says; the first of each is its leader."""
+    """Create a topic with the given replicas for each partition.  The first replica is the leader."""
     name = f"{stage.name}{suffix}"
     wanted = placed(name, *replicas)
     Config = CreateTopicsRequest.Topic.Config
@@ -53,7 +53,7 @@ def three_brokers(stage: Stage, version: int) -> None:
 
 @theme.story_by_version("Produce")
 def not_the_leader(stage: Stage, version: int) -> None:
-    """A follower takes nothing; from version 10 it tells who leads, and where that one is."""
+    """A follower refuses Produce.  From version 10 it names the leader and its address."""
     topic = on(stage, [1, 2])
     where = stage.topic_id(topic) if version >= 13 else topic
     follower, stranger = stage.connect("follower", 2), stage.connect("stranger", 3)
@@ -74,8 +74,9 @@ def told(answer: Answer) -> int:
 
 @theme.story_by_version("Fetch")
 def reading_elsewhere(stage: Stage, version: int) -> None:
-    """A follower may be read from version 11 on; one who holds no replica cannot be; from version 12 the answer tells who
-    leads, from 16 on where."""
+    """A follower can be read from version 11, a broker without a replica never.  From version 12 the answer names the
+    leader, and from 16 its address.
+    """
     topic = on(stage, [1, 2])
     stage.backstage(1).ask(produce(topic, batch("x", "y")), 9)
     stage.backstage(1).ask(produce(topic, batch("z")), 9)
@@ -91,7 +92,7 @@ def reading_elsewhere(stage: Stage, version: int) -> None:
 
 @theme.story_by_version("ListOffsets")
 def offsets_elsewhere(stage: Stage, version: int) -> None:
-    """Only the leader tells."""
+    """Only the leader answers ListOffsets."""
     topic = on(stage, [1, 2])
     for who, node in (("follower", 2), ("stranger", 3)):
         connection = stage.connect(who, node)
@@ -101,7 +102,7 @@ def offsets_elsewhere(stage: Stage, version: int) -> None:
 
 @theme.story_by_version("OffsetForLeaderEpoch")
 def epochs_elsewhere(stage: Stage, version: int) -> None:
-    """Only the leader tells."""
+    """Only the leader answers OffsetForLeaderEpoch."""
     topic = on(stage, [1, 2])
     for who, node in (("follower", 2), ("stranger", 3)):
         connection = stage.connect(who, node)
@@ -128,7 +129,7 @@ def more_in_sync_than_there_are(stage: Stage) -> None:
 
 @theme.story
 def elsewhere_coordinated(stage: Stage) -> None:
-    """Of a group only its coordinator knows; the others say NOT_COORDINATOR."""
+    """Only its coordinator knows a group.  Other brokers answer NOT_COORDINATOR."""
     group, topic = stage.name, stage.topic()
     node = stage.coordinator(group)
     other = node % 3 + 1

@@ -103,7 +103,7 @@ def seen(connection: Connection, topic: str, *want: tuple[str, str]) -> None:
 
 @theme.story_by_version("DescribeConfigs")
 def all_of_a_topic(stage: Stage, version: int) -> None:
-    """Every setting, its value, where that comes from; with version 1 what else it could have come from, with 3 types."""
+    """Every setting with its value and source.  Version 1 adds synonyms, and version 3 types."""
     a = stage.connect()
     topic = stage.topic(retention_ms="5000", cleanup_policy="compact")
     a.ask(described(TOPIC, topic, synonyms=True), version)
@@ -124,7 +124,7 @@ def chosen_settings(stage: Stage, version: int) -> None:
 
 @theme.story
 def nobody_and_nothing(stage: Stage) -> None:
-    """Topics that are not there, brokers that are others, kinds that are none."""
+    """Unknown topics, other brokers, and invalid resource types."""
     a = stage.connect()
     for kind, name in [(TOPIC, "nobody-made-it"), (TOPIC, ""), (TOPIC, "no/name"), (BROKER, "9"), (BROKER, "x")]:
         a.ask(described(kind, name, ["retention.ms"]), 4)
@@ -153,7 +153,7 @@ def of_groups(stage: Stage) -> None:
 
 @theme.story
 def groups_of_their_own(stage: Stage) -> None:
-    """What was set for a group stands alone; what was not is the brokers'."""
+    """A group uses its own settings, and the brokers' for those that it has not set."""
     a = stage.connect()
     session = "consumer.session.timeout.ms"
     asked = described(GROUP, stage.name, [session, "consumer.heartbeat.interval.ms"], synonyms=True)
@@ -173,19 +173,19 @@ def groups_of_their_own(stage: Stage) -> None:
 
 @theme.story
 def all_of_a_broker(stage: Stage) -> None:
-    """Their types, defaults, what else they could come from, and which may change while the broker runs."""
+    """A broker's settings: their types, defaults and synonyms, and which may change while it runs."""
     stage.connect().ask(described(BROKER, "1", OF_A_BROKER, synonyms=True), 4)
 
 
 @theme.story
 def one_broker_over_all(stage: Stage) -> None:
-    """The setting of a single broker goes before that of all, both before its file; topics follow."""
+    """One broker's setting overrides that of all brokers, and both override its file.  Topics inherit the result."""
     a = stage.connect()
     topic = stage.topic()
     name = "log.retention.ms"
 
     def holds(*values: str) -> Callable[[Answer], bool]:
-        def there(answer: Answer) -> bool:  # Apache Kafka tells whence a value is before the value is so
+        def there(answer: Answer) -> bool:  # Apache Kafka reports the new source before the new value
             config = answer.results[0].configs[0]
             return config.value == values[0] and [each.value for each in config.synonyms][: len(values)] == [*values]
 
@@ -205,7 +205,7 @@ def one_broker_over_all(stage: Stage) -> None:
 
 @theme.story
 def of_nobody_known(stage: Stage) -> None:
-    """A broker's setting that no broker has may be a plugin's: it is kept, and its value is not shown."""
+    """An unknown broker setting may belong to a plugin.  It is kept, and its value is not shown."""
     a = stage.connect()
     name = "no.such.thing"
     for who in ("1", ""):

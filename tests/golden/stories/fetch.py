@@ -144,7 +144,7 @@ def isolation_of_no_such_level(stage: Stage) -> None:
 
 @theme.story
 def leader_epochs(stage: Stage) -> None:
-    """Asked with an epoch the leader must have just that: an older one is FENCED, a newer one UNKNOWN."""
+    """A request's leader epoch must be current.  An older one gets FENCED_LEADER_EPOCH, a newer UNKNOWN_LEADER_EPOCH."""
     a = stage.connect()
     topic = filled(stage)
     for version in (9, 12):
@@ -154,7 +154,7 @@ def leader_epochs(stage: Stage) -> None:
 
 @theme.story
 def last_fetched_epochs(stage: Stage) -> None:
-    """Version 12 says which epoch the reader's log ends in: if that is not so here, the answer tells where they part."""
+    """Version 12 names the last epoch of the reader's log.  If the logs differ, the answer names the divergence."""
     a = stage.connect()
     topic = filled(stage)
     for offset, last_epoch in [(3, 0), (6, 0), (3, 1), (8, 0), (8, 1), (-1, 0), (0, -2)]:
@@ -203,7 +203,7 @@ def a_replica_that_is_none(stage: Stage) -> None:
 
 @theme.story
 def a_session(stage: Stage) -> None:
-    """Epoch 0 opens a session: afterwards only partitions with news are told of, and only changes are asked."""
+    """Epoch 0 opens a session.  Later requests and answers name only the partitions that have changed."""
     a = stage.connect()
     topic = filled(stage, partitions=2)
     opened = a.ask(fetch(topic, 0, 6, session_id=0, session_epoch=0), 12)
@@ -247,7 +247,7 @@ def session_numbers(stage: Stage) -> None:
 
 @theme.story
 def sessions_by_name_and_by_id(stage: Stage) -> None:
-    """A session keeps to names or to ids; a topic that is not there is told of each time."""
+    """A session uses either names or ids.  An unknown topic is reported each time."""
     a = stage.connect()
     topic = filled(stage)
     where = stage.topic_id(topic)
@@ -264,7 +264,7 @@ def sessions_by_name_and_by_id(stage: Stage) -> None:
 
 @theme.story
 def errors_in_a_session(stage: Stage) -> None:
-    """An error is told each time, and its end once."""
+    """An error is reported each time, and its end once."""
     a = stage.connect()
     topic = filled(stage)
     session = a.ask(fetch(topic, 7, 6, session_id=0, session_epoch=0), 12).session_id
@@ -380,7 +380,7 @@ def largest_timestamp(stage: Stage) -> None:
 
 @theme.story
 def offsets_by_epoch_and_isolation(stage: Stage) -> None:
-    """An older leader epoch is FENCED, a newer one UNKNOWN; committed and uncommitted end agree without transactions."""
+    """Wrong epochs get FENCED_LEADER_EPOCH or UNKNOWN_LEADER_EPOCH.  Without transactions both isolation levels agree."""
     a = stage.connect()
     topic = filled(stage)
     for epoch in (0, 1):
@@ -416,7 +416,7 @@ def end_of(topic: str, *epochs: int, current: int = -1, replica_id: int = -1) ->
 
 @theme.story_by_version("OffsetForLeaderEpoch")
 def ends_of_epochs(stage: Stage, version: int) -> None:
-    """The current epoch ends where the log does; of an epoch yet to come nothing is known."""
+    """The current epoch ends where the log does.  A future epoch is unknown."""
     a = stage.connect()
     topic = filled(stage)
     for epoch in (0, 1, -1):

@@ -138,7 +138,7 @@ def two(stage: Stage, a: Connection, b: Connection, group: str) -> tuple[str, st
 
 @theme.story_by_version("FindCoordinator")
 def find_coordinator(stage: Stage, version: int) -> None:
-    """Of groups, from version 4 of several at once; an empty key is one like others; of an unknown kind there is none."""
+    """Find a group's coordinator, from version 4 for several at once.  An empty key is valid; an unknown key type is not."""
     a = stage.connect()
     stage.coordinator("warm-up")
     if version < 4:
@@ -173,7 +173,7 @@ def joining_alone(stage: Stage, version: int) -> None:
 
 @theme.story_by_version("SyncGroup")
 def syncing(stage: Stage, version: int) -> None:
-    """The leader's share, again for who asks again; wrong generations and members; from version 5 wrong protocols."""
+    """A repeated SyncGroup gets the same assignment.  Wrong generations, members and (from version 5) protocols fail."""
     a = stage.connect()
     group = stage.name
     member = alone(stage, a, group)
@@ -209,7 +209,7 @@ def beating(stage: Stage, version: int) -> None:
 
 @theme.story_by_version("LeaveGroup")
 def leaving(stage: Stage, version: int) -> None:
-    """The last member leaves an empty group behind; who is not there cannot leave."""
+    """The last member leaves an empty group behind.  An unknown member cannot leave."""
     a = stage.connect()
     group = stage.name
     member = alone(stage, a, group)
@@ -235,7 +235,7 @@ def several_leave(stage: Stage) -> None:
 
 @theme.story
 def two_members_share(stage: Stage) -> None:
-    """The second one's coming makes a rebalance; the leader hears of both, and gives each its share."""
+    """A second member causes a rebalance.  The leader learns of both, and gives each its assignment."""
     a, b = stage.connect("a"), stage.connect("b")
     group = stage.name
     first, second = two(stage, a, b, group)
@@ -255,7 +255,7 @@ def two_members_share(stage: Stage) -> None:
 
 @theme.story
 def shares_from_a_follower(stage: Stage) -> None:
-    """Only the leader's assignments count; who gets none has an empty one."""
+    """Only the leader's assignments count.  A member that it leaves out gets an empty one."""
     a, b = stage.connect("a"), stage.connect("b")
     group = stage.name
     first = alone(stage, a, group)
@@ -271,7 +271,7 @@ def shares_from_a_follower(stage: Stage) -> None:
 
 @theme.story
 def rejoining(stage: Stage) -> None:
-    """Unchanged, a follower gets the generation there is; the leader's coming again, or other metadata, makes a new one."""
+    """An unchanged follower rejoins the current generation.  A rejoining leader, or changed metadata, begins a new one."""
     a, b = stage.connect("a"), stage.connect("b")
     group = stage.name
     first, second = two(stage, a, b, group)
@@ -327,7 +327,7 @@ def not_let_in(stage: Stage) -> None:
 
 @theme.story
 def instance_ids_that_cannot_be(stage: Stage) -> None:
-    """What may be the id of an instance, and what becomes of a request that has another."""
+    """Which instance ids are valid, and how an invalid one is answered."""
     stage.coordinator(stage.name)
     for number, instance in enumerate(["", "a b", ".", "x" * 249, "x" * 250]):
         a = stage.connect()
@@ -413,7 +413,7 @@ def never_syncing(stage: Stage) -> None:
 
 @theme.story
 def gone_while_waiting(stage: Stage) -> None:
-    """A rebalance under way: who waits in SyncGroup is told to join again."""
+    """When a rebalance begins, a member that waits in SyncGroup is told to join again."""
     a, b, c = stage.connect("a"), stage.connect("b"), stage.connect("c")
     group = stage.name
     first = alone(stage, a, group)
@@ -438,8 +438,9 @@ def gone_while_waiting(stage: Stage) -> None:
 
 @theme.story
 def a_static_member_returns(stage: Stage) -> None:
-    """Known by its instance id it needs no first round, and after a restart takes its place back without a rebalance;
-    its old self is FENCED_INSTANCE_ID."""
+    """A static member skips MEMBER_ID_REQUIRED, and returns from a restart without a rebalance.  Its old member id then
+    gets FENCED_INSTANCE_ID.
+    """
     a, b = stage.connect("a"), stage.connect("b")
     group = stage.name
     stage.coordinator(group)
@@ -466,7 +467,7 @@ def a_static_member_returns(stage: Stage) -> None:
 
 @theme.story
 def a_static_member_returns_changed(stage: Stage) -> None:
-    """With other protocols than before a static member's return is a rebalance."""
+    """A static member that returns with different protocols causes a rebalance."""
     a, b = stage.connect("a"), stage.connect("b")
     group = stage.name
     stage.coordinator(group)

@@ -1,4 +1,4 @@
-"""Offsets: committed, fetched, deleted, by members and by those who are none."""
+"""Offsets that members and non-members commit, fetch and delete."""
 
 from minikafka.wire.messages.groups import DeleteGroupsRequest, DescribeGroupsRequest, ListGroupsRequest
 from minikafka.wire.messages.offsets import OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest
@@ -45,7 +45,7 @@ def commit(
 
 
 def fetch(group: str, *topics: tuple[str, list[int]], version: int, everything: bool = False) -> OffsetFetchRequest:
-    """Of one group; `everything`: whatever it has committed."""
+    """Return an OffsetFetch for one group.  `everything` asks for all its committed offsets."""
     if version < 8:
         old = [OffsetFetchRequest.Topic(name=name, partition_indexes=indexes) for name, indexes in topics]
         return OffsetFetchRequest(group_id=group, topics=None if everything else old)
@@ -56,8 +56,9 @@ def fetch(group: str, *topics: tuple[str, list[int]], version: int, everything: 
 
 @theme.story_by_version("OffsetCommit")
 def committed_by_nobody(stage: Stage, version: int) -> None:
-    """Without a member, to a group that has none: it is made by that.  Unknown topics and partitions are told apart from
-    known ones; metadata may be null, but not too long."""
+    """A commit without a member creates the group.  Unknown topics and partitions get their own errors.  Metadata may be
+    null, but not too long.
+    """
     a = stage.connect()
     group, topic = stage.name, stage.topic(partitions=2)
     stage.coordinator(group)
@@ -79,7 +80,7 @@ def committed_by_nobody(stage: Stage, version: int) -> None:
 
 @theme.story_by_version("OffsetCommit")
 def committed_by_a_member(stage: Stage, version: int) -> None:
-    """The right member of the right generation, and all others; a group that has members takes nothing from outside."""
+    """A group with members accepts commits only from a member of the current generation."""
     a = stage.connect()
     group, topic = stage.name, stage.topic()
     member = alone(stage, a, group)
@@ -101,7 +102,7 @@ def committed_by_a_member(stage: Stage, version: int) -> None:
 
 @theme.story
 def committed_in_a_rebalance(stage: Stage) -> None:
-    """While members are called together one may still commit; while the leader shares, one may not."""
+    """A member may commit while the group waits for joins, but not while it waits for the leader's assignment."""
     a, b = stage.connect("a"), stage.connect("b")
     group, topic = stage.name, stage.topic()
     first = alone(stage, a, group)
@@ -140,7 +141,7 @@ def fetched(stage: Stage, version: int) -> None:
 
 @theme.story
 def several_groups(stage: Stage) -> None:
-    """From version 8 on of several groups at once; in version 9 who asks may say which member it is."""
+    """From version 8 a request covers several groups.  In version 9 the client may name its member id."""
     a = stage.connect()
     group, topic = stage.name, stage.topic()
     stage.coordinator(group)
@@ -162,7 +163,7 @@ def several_groups(stage: Stage) -> None:
 
 @theme.story
 def a_group_of_offsets_alone(stage: Stage) -> None:
-    """It is listed and described as Empty, without a protocol type, and can be deleted, offsets and all."""
+    """A group with only offsets is Empty and has no protocol type.  It can be deleted with its offsets."""
     a = stage.connect()
     group, topic = stage.name, stage.topic()
     stage.coordinator(group)
@@ -190,7 +191,7 @@ def forget(group: str, *rows: tuple[str, list[int]]) -> OffsetDeleteRequest:
 
 @theme.story
 def deleted(stage: Stage) -> None:
-    """One by one; of a topic that members subscribe to none, of another any."""
+    """Offsets are deleted one by one, except those of a topic that members subscribe to."""
     a = stage.connect()
     group, topic = stage.name, stage.topic(partitions=2)
     stage.coordinator(group)

@@ -54,7 +54,7 @@ def acks_0(stage: Stage, version: int) -> None:
 
 @theme.story
 def acks_0_and_refused(stage: Stage) -> None:
-    """Refused without an answer the client would never learn of it: the connection ends."""
+    """A refused batch with acks=0 closes the connection, because the client would not learn of it otherwise."""
     a = stage.connect()
     a.send(produce("nobody-made-it", batch("lost"), acks=0), 7).closed()
     topic = stage.topic()

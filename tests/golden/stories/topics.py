@@ -1,4 +1,4 @@
-"""Topics: made, described, widened, emptied, deleted; and what Metadata tells of them."""
+"""Topics that are created, described, enlarged, emptied and deleted, and what Metadata reports about them."""
 
 from minikafka.wire.messages.metadata import MetadataRequest
 from minikafka.wire.messages.topics import (
@@ -62,10 +62,10 @@ def one_topic(stage: Stage, version: int) -> None:
 
 @theme.story_by_version("Metadata")
 def no_such_topic(stage: Stage, version: int) -> None:
-    """Not there and not to be created, beside one that is; then one asked twice, and names that cannot be."""
+    """An unknown topic without auto-creation, beside a known one.  Then a topic named twice, and invalid names."""
     a = stage.connect()
     topic = stage.topic()
-    if version >= 4:  # before, asking is creating
+    if version >= 4:  # earlier versions always allow auto-creation
         a.ask(describe(topic, "nobody-made-it", allow_auto_topic_creation=False), version)
     a.ask(describe(topic, topic, allow_auto_topic_creation=False), version)
     a.ask(describe("no such name", "", ".", "x" * 250, allow_auto_topic_creation=False), version)
@@ -101,7 +101,7 @@ def asked_by_id(stage: Stage, version: int) -> None:
 
 @theme.story_by_version("Metadata", (12, 13))
 def ids_beside_names(stage: Stage, version: int) -> None:
-    """Where one topic of a request is asked by id, those asked by name are not looked at; a name beside an id neither."""
+    """If a request asks for any topic by id, all names in it are ignored."""
     topic, other = stage.topic(), stage.topic("-other")
     Topic = MetadataRequest.Topic
     by_id, by_name = Topic(topic_id=stage.topic_id(topic), name=None), Topic(name=other)
@@ -148,7 +148,7 @@ def refused(name: str, *topics: CreateTopicsRequest.Topic, version: int = 7) -> 
     """A creation that does not happen."""
 
     def story(stage: Stage) -> None:
-        """Refused, when it is meant and when it is only a question."""
+        """The creation is refused, with and without validate_only."""
         a = stage.connect()
         a.ask(create(*topics), version)
         a.ask(create(*topics, validate_only=True), version)
@@ -188,7 +188,7 @@ refused("placed_on_minus_one", placed("r", [-1]))
 
 @theme.story
 def names_that_collide(stage: Stage) -> None:
-    """Dots become underscores in the names of metrics, so of two names that differ in that alone only one may be."""
+    """Dots become underscores in the names of metrics, so two topics may not differ only in that."""
     a = stage.connect()
     a.ask(create(plain("collide.a_b")), 7)
     a.ask(create(plain("collide_a.b")), 7)
@@ -233,7 +233,7 @@ def widen(
 
 @theme.story_by_version("CreatePartitions")
 def widened(stage: Stage, version: int) -> None:
-    """The number in all is given, and only grows."""
+    """The request gives the total number of partitions, which can only grow."""
     a = stage.connect()
     topic = stage.topic(partitions=2)
     for count in (3, 3, 2, 0, -1):

@@ -1,4 +1,4 @@
-"""What clients send rarely, and what is answered then: each of these was once answered differently here."""
+"""Requests that clients rarely send, and their answers."""
 
 from minikafka.wire.messages.groups import DeleteGroupsRequest, FindCoordinatorRequest, ListGroupsRequest
 from minikafka.wire.messages.metadata import MetadataRequest
@@ -41,7 +41,7 @@ def groups_before_there_are_any(stage: Stage) -> None:
 
 @theme.story
 def acks_of_2(stage: Stage) -> None:
-    """Where a topic does not exist, or a batch is none, that is the answer: the number of replicas is looked at last."""
+    """An unknown topic or a malformed batch is reported first.  The invalid acks is checked last."""
     a = stage.connect()
     topic = stage.topic(partitions=2)
     a.ask(produce("nobody-made-it", batch("x"), acks=2), 9)
@@ -89,7 +89,7 @@ def larger_when_unpacked(stage: Stage) -> None:
 
 @theme.story
 def strange_sizes(stage: Stage) -> None:
-    """More bytes are wanted than an answer may have: it comes at once.  Of sizes below nothing, one is refused."""
+    """If min_bytes is more than an answer may hold, the answer comes at once.  One of the negative sizes is refused."""
     a = stage.connect()
     topic = filled(stage)
     a.ask(fetch(topic, 0, min_bytes=200, max_bytes=100, max_wait_ms=60_000), 12)

@@ -95,7 +95,7 @@ refused("a_negative_key", -1, 0)
 
 
 def malformed(name: str, data: bytes, reader: str = "ApiVersions", version: int = 0) -> None:
-    """Bytes after which a broker hangs up; but for lengths, of which any below 0 means null."""
+    """Declare a story of bytes that make a broker hang up.  The exception is a negative length, which means null."""
 
     def story(stage: Stage) -> None:
         """What cannot be read is not answered: the connection ends.  A length below -1 reads as -1."""
@@ -132,7 +132,7 @@ def no_client_id(stage: Stage) -> None:
 
 @theme.story
 def bytes_behind_the_body(stage: Stage) -> None:
-    """Bytes behind the last field belong to no field, and to no harm."""
+    """Bytes after the last field are ignored."""
     a = stage.connect()
     a.raw("ApiVersions 0 and seven bytes", frame(18, 0, b"further")).answer()
 
