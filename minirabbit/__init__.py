@@ -5,5 +5,6 @@ The study tour is README.md beside this file; `server.py` is where the process b
 
 PRODUCT = "RabbitMQ"
 RABBIT_VERSION = "3.13.7"
-"""What clients are told.  Celery chooses by it how it limits its deliveries: for a 4.x version a worker that holds more
-delayed tasks than its prefetch count stands still."""
+"""The version reported to clients.  Celery uses it to choose how to limit deliveries: with a 4.x version, a worker stalls
+if it holds more delayed tasks than its prefetch count.
+"""

@@ -73,13 +73,13 @@ NEEDS = {
     "basic.get": (("read", "queue"),),
     "basic.publish": (("write", "exchange"),),
 }
-"""By method, the rights that it needs, each with the field of the method that says on what."""
+"""The rights that each method needs.  Each right is paired with the field that names the queue or exchange."""
 
 NEEDS_BY_ARGUMENT = {
     "exchange.declare": ("exchange", "alternate-exchange"),
     "queue.declare": ("queue", "x-dead-letter-exchange"),
 }
-"""Declarations with this argument lead messages on to another exchange: they also need `read` on what they declare and
+"""Declarations with this argument pass messages on to another exchange: they also need `read` on what they declare and
 `write` on that exchange."""
 
 BINDS = {"queue.bind": "exchange", "queue.unbind": "exchange", "exchange.bind": "source", "exchange.unbind": "source"}
@@ -87,11 +87,11 @@ BINDS = {"queue.bind": "exchange", "queue.unbind": "exchange", "exchange.bind": 
 
 
 class BadUser(ValueError):
-    """A user or a permission cannot be like this; the text says why."""
+    """A user or a permission is invalid; the text says why."""
 
 
 class Permission(NamedTuple):
-    """Three patterns: a user has the right on everything in whose name the pattern is found.  An empty one gives nothing."""
+    """One pattern for each right.  The user has the right on every name that matches.  An empty pattern grants nothing."""
 
     configure: str
     write: str
@@ -120,7 +120,7 @@ def check_patterns(permission: Permission | TopicPermission) -> None:
 class User:
     """One user.
 
-    password_hash      base64 of salt and digest; empty: no password opens it
+    password_hash      base64 of salt and digest; if empty, the user cannot log in
     hashing            the algorithm, one of `HASHINGS`
     permissions        by virtual host; a user without an entry may not open the virtual host
     topic_permissions  by virtual host and exchange; without an entry all routing keys are allowed
@@ -141,7 +141,7 @@ class User:
     def may(self, right: str, vhost: str, name: str) -> bool:
         """Whether the user has the `right` (configure, write or read) on the queue or exchange `name`.
 
-        Line ends in the name do not count, since the virtual host drops them, too: nobody gets around a pattern by them.
+        Line ends in the name are ignored, as the virtual host ignores them.  So they cannot be used to bypass a pattern.
         """
         permission = self.permissions.get(vhost)
         if permission is None:
@@ -154,12 +154,12 @@ class User:
         if permission is None:
             return True
         pattern = getattr(permission, right) or "^$"
-        if "{" in pattern:  # a name is no pattern: the user `a.b` must not have the keys of `a-b`
+        if "{" in pattern:  # escape the names: the user `a.b` must not get the keys of `a-b`
             pattern = pattern.replace("{username}", re.escape(self.name)).replace("{vhost}", re.escape(vhost))
         return is_found(pattern, key)
 
     def is_right(self, password: str) -> bool:
-        """Whether this is the user's password.  The time it takes tells nothing about the digest."""
+        """Whether this is the user's password.  The time that the check takes reveals nothing about the digest."""
         try:
             kept = b64decode(self.password_hash, validate=True)
         except binascii.Error:
@@ -168,13 +168,13 @@ class User:
         return hmac.compare_digest(digest_of(password, salt, self.hashing), digest)
 
     def check_connections(self, others: int) -> None:
-        """Raise NotAllowed if a user with so many `others` open may open no further connection."""
+        """Raise NotAllowed if the user, who has `others` connections open, may not open another one."""
         if 0 <= (limit := self.limits.get("max-connections", -1)) <= others:
             refused = f"connection refused for user '{self.name}'"
             raise NotAllowed(f"{refused}: user connection limit ({limit}) is reached")
 
     def check_channels(self, others: int) -> None:
-        """Raise NotAllowed if a user with so many `others` open, on all connections, may open no further channel."""
+        """Raise NotAllowed if the user, who has `others` channels open in total, may not open another one."""
         if 0 <= (limit := self.limits.get("max-channels", -1)) <= others:
             opened = f"number of channels opened for user '{self.name}'"
             raise NotAllowed(f"{opened} has reached the maximum allowed user limit of ({limit})")
@@ -249,9 +249,9 @@ class Users:
         password_hash: str = "",
         hashing: str = "",
     ) -> User:
-        """Create or change a user; permissions and limits stay.  Without password and hash, no password opens it.
+        """Create or change a user; permissions and limits stay.  A user without password or hash cannot log in.
 
-        Raises BadUser for a hash that nobody could have made.
+        Raises BadUser for an invalid hash.
         """
         hashing = hashing or SHA256
         check_hash(name, password_hash, hashing)
@@ -286,7 +286,7 @@ def check_limits(limits: Mapping[str, object]) -> None:
 
 
 def check_hash(name: str, password_hash: str, hashing: str) -> None:
-    """Raise BadUser if a password cannot be kept like this.  An empty algorithm stands for the usual one."""
+    """Raise BadUser if the hash or its algorithm is invalid.  An empty algorithm means the default."""
     if hashing and hashing not in HASHINGS:
         raise BadUser(f"unknown hashing algorithm '{hashing}' for user '{name}'")
     try:

@@ -1,4 +1,4 @@
-"""Alarms: when memory or disk runs low, publishers wait until it is over.
+"""Alarms: when memory or disk runs low, publishers must wait.
 
 RabbitMQ compares the memory of its process with a share of the machine's.  CPython does not give memory back to the system
 when objects are freed: a process that held a backlog looks as large after the backlog was consumed, and an alarm would never
@@ -15,11 +15,11 @@ MEMORY, DISK = "memory", "disk"
 
 
 class Alarms:
-    """The resources that run low.  True, as a truth value, while there is any.
+    """The resources that run low.  The object is truthy while any alarm is on.
 
     memory_limit     octets at which the memory alarm begins; 0 holds back every publisher, as `rabbitmqctl
                      set_vm_memory_high_watermark 0` does
-    paging_ratio     the share of that limit from which on messages are kept out of memory
+    paging_ratio     the share of that limit at which messages are kept out of memory
     disk_limit       free octets on the disk below which the disk alarm begins
     memory_is_short  whether the paging ratio is reached
     """

@@ -7,8 +7,8 @@
             ├─ sessions        the clients that are connected
             └─ counts, alarms, timers
 
-One turn of the event loop is one unit.  `begin_turn` reads the clock once; the sessions run what their clients sent;
-`end_turn` hands one batch to the log.  Sessions whose output grew stand in `to_flush`, and the shell writes it.
+Work is grouped by turns of the event loop.  `begin_turn` reads the clock once; the sessions run what their clients sent;
+`end_turn` hands one batch to the log.  Sessions with queued output are in `to_flush`; the shell (server.py) writes it.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 
 
 HOPS_A_TURN = 10
-"""How often a message may die and be handed on within one turn."""
+"""How many times a message may be dead-lettered within one turn."""
 
 
 class Broker:
@@ -103,12 +103,12 @@ class Broker:
     def bury(self) -> None:
         """Hand the dead letters to their exchanges.
 
-        A queue that loses a message is in the middle of its own work, and its dead letter may enter the same queue.  So the
-        letters wait here for the end of the turn, or until somebody asks for a queue by name and could notice.
+        A queue that drops a message is in the middle of an operation, and the dead letter may enter the same queue.  So
+        dead letters wait until the turn ends, or until a client looks up a queue and could notice the delay.
 
-        A letter that finds the next queue full dies there again.  Hundreds of queues may hand one on in a row, each with a
-        longer history, and nobody else would be served meanwhile.  So after HOPS_A_TURN such steps the rest waits for the
-        next turn.  A crash between the two turns loses it, as RabbitMQ may lose any dead letter on its way.
+        If the next queue is full, the message is dead-lettered again.  A chain of hundreds of queues would block all
+        clients, with a longer history at each step.  So after HOPS_A_TURN steps the rest waits for the next turn.  A
+        crash between the two turns loses those messages.  RabbitMQ, too, may lose a dead letter on its way.
         """
         letters = self.dead_letters
         for _ in range(HOPS_A_TURN):
@@ -119,30 +119,30 @@ class Broker:
                 return
 
     def confirm(self, batch: int) -> None:
-        """All up to this batch of the log is on the disk: tell the publishers who wait for it."""
+        """Confirm the waiting publishes, now that the log is durable up to this batch."""
         for channel in tuple(self.waiting_for_disk):
             channel.on_durable(batch)
 
     def refuse_confirms(self) -> None:
-        """The log cannot be written: tell the publishers who wait for it, instead of letting them wait for a free disk."""
+        """Nack the waiting publishes because the log cannot be written.  Otherwise they would wait for free disk space."""
         for channel in tuple(self.waiting_for_disk):
             channel.on_refused()
 
     # -- the start --------------------------------------------------------------------------------------------------
 
     def recover(self, document: Any = None) -> list[str]:
-        """Take up what earlier runs left.  A broker that finds nothing begins with the default virtual host and user.
+        """Restore the state of earlier runs.  If there is none, create the default virtual host and user.
 
-        document   definitions, as RabbitMQ exports them, that are applied at each start.  A new broker gets no default
-                   virtual host and user beside them
+        document   definitions, as RabbitMQ exports them, that are applied at each start.  With a document, a new
+                   broker gets no default virtual host and user
 
-        Returns what was left out of the document, one line for each.  Raises BadDefinitions if it is wrong.
-        The order matters: a binding names an exchange and a queue, a queue lives by the policies that are there already.
+        Returns one line for each skipped entry of the document.  Raises BadDefinitions if the document is invalid.
         """
         kept: dict[str, list[tuple[tuple[str, ...], dict[str, Any]]]] = {}
         if self.definitions is not None:
             for kind, names, definition in self.definitions.everything():
                 kept.setdefault(kind, []).append((names, definition))
+        # Users, rights and policies come first: a queue follows the policies that exist when it is restored.
         for (name,), value in kept.get("vhost", []):
             self.virtual_hosts[name] = VirtualHost(self, name, value)
         for (name,), value in kept.get("user", []):
@@ -162,6 +162,7 @@ class Broker:
             self.parameters[component, vhost, name] = value["value"]
         for (name,), value in kept.get("global_parameter", []):
             self.global_parameters[name] = value["value"]
+        # Exchanges and queues come before the bindings that refer to them.
         for (vhost, name), value in kept.get("exchange", []):
             self.virtual_hosts[vhost].restore_exchange(name, value)
         restored = [
@@ -169,13 +170,15 @@ class Broker:
         ]
         for (vhost, *binding), value in kept.get("binding", []):
             self.virtual_hosts[vhost].restore_binding(binding, value)
+        # Only now can the log be read: it must know which queues still exist.
         held = self.store.recover([queue.number for queue in restored])
         for queue in restored:
             queue.recover(held[queue.number])
+        # Apply the document or the defaults on top of the restored state.
         left_out = []
         if document is not None:
             left_out = import_definitions(self, document)
-        elif not kept:  # whoever deleted the user guest does not want it back
+        elif not kept:  # only at the first start: a deleted user guest must not come back
             self._begin_with_defaults()
         self.end_turn()
         return left_out
@@ -295,7 +298,7 @@ class Broker:
         self._rights_changed()
 
     def delete_topic_permissions(self, user: str, vhost: str | None = None, exchange: str | None = None) -> None:
-        """Let a user use all routing keys again: with one exchange, all of a virtual host, or all.  Raises KeyError."""
+        """Remove a user's topic permissions: for one exchange, for one virtual host, or all.  Raises KeyError."""
         permissions = self.users.by_name[user].topic_permissions
         places = [place for place in permissions if vhost in (None, place[0]) and exchange in (None, place[1])]
         for place in places:
@@ -305,7 +308,7 @@ class Broker:
             self._rights_changed()
 
     def _rights_changed(self) -> None:
-        """Make channels ask again whether their users may publish: what they remember counts for one version only."""
+        """Invalidate the cached routes, so that channels check again whether their users may publish."""
         for host in self.virtual_hosts.values():
             host.routing.version += 1
 
@@ -322,7 +325,7 @@ class Broker:
         self.virtual_hosts[policy.vhost].apply_policies()
 
     def delete_policy(self, vhost: str, name: str) -> bool:
-        """Remove a policy; its queues and exchanges live by the next one that matches.  False if there is none."""
+        """Remove a policy; its queues and exchanges follow the next one that matches.  Return whether it existed."""
         if not self.policies.remove(vhost, name):
             return False
         self.forget("policy", (vhost, name))
@@ -350,19 +353,19 @@ class Broker:
         self.forget("global_parameter", (name,))
 
     def remember(self, kind: str, key: tuple[str, ...], value: Mapping[str, Any]) -> None:
-        """Make a declaration survive, if anything does."""
+        """Store a declaration so that it survives a restart.  Do nothing if the broker keeps no files."""
         if self.definitions is not None:
             self.definitions.put(kind, key, dict(value))
 
     def forget(self, kind: str, key: tuple[str, ...]) -> None:
-        """Let a declaration not survive any more."""
+        """Remove a stored declaration."""
         if self.definitions is not None:
             self.definitions.drop(kind, key)
 
     # -- names, memory and alarms -----------------------------------------------------------------------------------
 
     def make_name(self, prefix: str) -> str:
-        """A name that nobody has, such as `amq.gen-JzTY20BRgKO-HjmUJj0wLg`."""
+        """Return a new unique name, such as `amq.gen-JzTY20BRgKO-HjmUJj0wLg`."""
         return f"{prefix}-{urlsafe_b64encode(self.random.randbytes(16)).decode().rstrip('=')}"
 
     @property
@@ -379,7 +382,7 @@ class Broker:
         return sum(queue.memory_bytes for queue in self.all_queues())
 
     def look_at_alarms(self, memory_used: int, disk_free: int | None) -> bool:
-        """Compare with the limits, and let publishers go on if the last alarm has ended.  Returns whether that changed."""
+        """Update the alarms, and unblock publishers if the last one has ended.  Return whether the alarms changed."""
         changed = self.alarms.look(memory_used, disk_free)
         if changed and not self.alarms:
             for session in [session for session in self.sessions if session.blocked]:

@@ -1,4 +1,4 @@
-"""One channel of a connection: who consumes on it, which deliveries are open, and what a publisher was promised.
+"""One channel of a connection: its consumers, its open (unacknowledged) deliveries, and its pending confirms.
 
 Each delivery gets the next number of its channel, the delivery tag, and the client settles it by that number:
 
@@ -40,14 +40,14 @@ read_ack = struct.Struct(">4xQB").unpack
 NOTE_EVERY_MS = 60_000
 """How often the age of open deliveries is looked at."""
 AFTER_QOS_MS = 5
-"""How long after a changed limit of the channel the deliveries follow."""
+"""The delay between a change of the channel's prefetch limit and the deliveries that it allows."""
 
 
 class Outcome(Enum):
     """What a client decides about a delivery."""
 
     ACK = "ack"
-    REJECT = "reject"  # it becomes a dead letter, if its queue has a place for those
+    REJECT = "reject"  # it becomes a dead letter, if its queue has a dead-letter exchange
     REQUEUE = "requeue"
 
 
@@ -78,11 +78,11 @@ class Channel:
         self.unacked: dict[int, Entry] = {}
         self.subscriptions: dict[str, Subscription] = {}
         self.prefetch = 0
-        self.budget: Budget | None = None  # only a channel that was told a global prefetch has one
+        self.budget: Budget | None = None  # None until a global prefetch is set
         self.last_queue = ""
         self.confirms: Confirms | None = None
         self.transaction: Transaction | None = None
-        self.reply_name = ""  # the name for direct replies, and who takes them: see direct_replies.py
+        self.reply_name = ""  # the name and the consumer for direct replies: see direct_replies.py
         self.reply_subscription: Subscription | None = None
         self._settled_until = 0  # an earlier delivery tag may be open only after a rollback
         self._delivered_until: deque[tuple[int, int]] = deque()  # (time, the latest delivery tag then)
@@ -97,7 +97,7 @@ class Channel:
         self.session.send(method.frame(self.number))
 
     def name_of_last_queue(self) -> str:
-        """What an empty queue name means.  Raises NotFound if the channel has declared none."""
+        """Return the last declared queue, which an empty queue name refers to.  Raises NotFound if there is none."""
         if not self.last_queue:
             raise NotFound("no previously declared queue")
         return self.last_queue
@@ -105,10 +105,10 @@ class Channel:
     # -- deliveries and their end -------------------------------------------------------------------------------------
 
     def acknowledge(self, payload: bytes) -> None:
-        """Basic.Ack, undecoded.  Nearly always it settles one delivery, outside a transaction."""
+        """Handle the raw payload of a Basic.Ack.  The fast path settles one delivery outside a transaction."""
         try:
             tag, multiple = read_ack(payload)
-        except struct.error:  # it has the wrong size, and the decoder has the right words for that
+        except struct.error:  # the size is wrong: let the decoder raise the proper error
             asked = BasicAck.decode(payload)
             tag, multiple = asked.delivery_tag, asked.multiple
         if multiple or self.transaction is not None:
@@ -126,7 +126,7 @@ class Channel:
             self.wake_all()
 
     def wake_all(self) -> None:
-        """All consumers of this channel may have room again: the session wakes them when it has read on."""
+        """Ask the session to wake all consumers of this channel, because they may have room again."""
         self.session.to_wake.update(dict.fromkeys(self.subscriptions.values()))
 
     def take_unacked(self, tag: int, multiple: bool) -> dict[int, Entry]:
@@ -151,12 +151,12 @@ class Channel:
         return {each: unacked.pop(each) for each in tags}
 
     def take_back(self, entries: dict[int, Entry]) -> None:
-        """Open deliveries again, because a transaction was rolled back."""
+        """Mark deliveries as unacknowledged again, because a transaction was rolled back."""
         self.unacked = dict(sorted({**entries, **self.unacked}.items()))
         self._settled_until = 0
 
     def settle(self, entries: dict[int, Entry], outcome: Outcome) -> None:
-        """The client has decided about these deliveries.  In a transaction its decision waits for the commit."""
+        """Apply the client's decision about these deliveries.  In a transaction, keep it until the commit."""
         if self.transaction is not None:
             self.transaction.settle(entries, outcome)
         else:
@@ -206,7 +206,7 @@ class Channel:
     def check_age(self, now_ms: int) -> None:
         """Raise PreconditionFailed if a delivery is open for longer than `consumer_timeout`: its consumer hangs, perhaps.
 
-        Instead of a time for each delivery, the latest tag is noted once a minute.  So the end comes up to a minute
+        Instead of a time for each delivery, the latest tag is noted once a minute.  So the error comes up to a minute
         late, and a delivery costs nothing.
         """
         notes = self._delivered_until
@@ -229,13 +229,13 @@ class Channel:
     # -- what a publisher is told -------------------------------------------------------------------------------------
 
     def wait_for_disk(self) -> None:
-        """Something is to be said once the present batch of the log is on the disk."""
+        """Request a sync of the log's current batch; `on_durable` is called when it is done."""
         broker = self.session.broker
         broker.waiting_for_disk[self] = None
         broker.store.sync()
 
     def on_durable(self, batch: int) -> None:
-        """All that was written up to this batch of the message log is on the disk: say what waited for it."""
+        """Send the confirms or the Tx.CommitOk that waited for this batch of the log to become durable."""
         waits = False
         if self.confirms is not None:
             self.confirms.on_durable(batch)
@@ -248,7 +248,7 @@ class Channel:
             self.session.broker.waiting_for_disk.pop(self, None)
 
     def on_refused(self) -> None:
-        """The disk is full, nobody knows for how long: refuse what waits for it, since its publisher may wait too."""
+        """Refuse the publishes or the commit that wait for a full disk, so that the publisher does not wait forever."""
         self.session.broker.waiting_for_disk.pop(self, None)
         if self.confirms is not None:
             self.confirms.give_up()
@@ -269,7 +269,7 @@ class Channel:
     # -- the end ------------------------------------------------------------------------------------------------------
 
     def end(self) -> None:
-        """The channel is over.  The session gives back `subscriptions` and `unacked`."""
+        """Clean up a closed channel.  The session itself ends `subscriptions` and requeues `unacked`."""
         self.send_confirms()
         if self.transaction is not None:
             self.transaction.roll_back()

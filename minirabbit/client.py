@@ -9,9 +9,9 @@
             message.ack()
 
 One task reads the socket and hands each method to its channel (client_channel.py).  An error of the protocol ends the channel
-or the connection.  It is raised where somebody waits and for all later calls, as the class that errors.py has for its code.
+or the connection.  It is raised in all waiting and later calls, as the class that errors.py has for its code.
 
-A method that has no function here can be asked by its name: `await channel.ask(QueueDelete(queue="jobs"), QueueDeleteOk)`.
+A method that has no function here can be sent directly: `await channel.ask(QueueDelete(queue="jobs"), QueueDeleteOk)`.
 
 Source: AMQP 0-9-1, section 2.2.4, "The Connection Class"; https://www.rabbitmq.com/docs/confirms.
 """
@@ -35,7 +35,7 @@ from minirabbit.wire.types import Table
 READ_BYTES = 256 * 1024
 FRAME_MAX = 131072
 GOODBYE_S = 2.0
-"""How long `close` waits for an answer, and once more for what was written to leave."""
+"""How long `close` waits for an answer, and then again for buffered output to be sent."""
 CAPABILITIES: Table = {
     "publisher_confirms": True,
     "basic.nack": True,
@@ -47,11 +47,11 @@ CAPABILITIES: Table = {
 
 
 class ConnectionLost(Exception):
-    """The connection ended without a word of the protocol."""
+    """The connection ended without a Connection.Close."""
 
 
 class Address(NamedTuple):
-    """Where a broker is, and who asks."""
+    """The address of a broker, and the credentials to log in with."""
 
     host: str
     port: int
@@ -83,12 +83,12 @@ class Address(NamedTuple):
 
 
 async def connect(url: str, *, timeout_s: float = 10.0, heartbeat_s: int = 60, name: str = "mini") -> Connection:
-    """A connection that is ready for channels.
+    """Connect and log in; return a connection that is ready for channels.
 
-    heartbeat_s   the longest silence before an end takes the other for dead; 0 for no such limit
+    heartbeat_s   the heartbeat interval.  A peer that is silent for twice as long counts as dead; 0 turns this off
     name          how the broker's management shows the connection
 
-    Raises ValueError for a URL that is none, OSError or TimeoutError if nobody answers, an AmqpError that says what the
+    Raises ValueError for an invalid URL, OSError or TimeoutError if nobody answers, an AmqpError that says what the
     broker does not allow, and ConnectionLost if it hangs up without a reason.
     """
     address = Address.parse(url)
@@ -98,7 +98,7 @@ async def connect(url: str, *, timeout_s: float = 10.0, heartbeat_s: int = 60, n
         try:
             await connection._log_in(address, heartbeat_s, name)
         except BaseException:
-            connection._end(ConnectionLost("the broker and the client came to no agreement"))
+            connection._end(ConnectionLost("the handshake failed"))
             raise
     return connection
 
@@ -137,9 +137,10 @@ class Connection(Conversation):
         return channel
 
     async def close(self) -> None:
-        """Says goodbye, and closes the socket.  Does nothing if the connection has ended already.
+        """Send Connection.Close and close the socket.  Do nothing if the connection has ended already.
 
-        During an alarm RabbitMQ does not read what publishers send, and so does not answer: then nobody is waited for.
+        During an alarm RabbitMQ does not read what publishers send, and so does not answer.  The wait ends after
+        GOODBYE_S.
         """
         if self.error is None:
             with suppress(AmqpError, ConnectionLost, OSError, TimeoutError):  # it may end by itself meanwhile
@@ -164,7 +165,7 @@ class Connection(Conversation):
             self._tasks.append(asyncio.create_task(self._beat(heartbeat_s)))
 
     async def _listen(self) -> None:
-        """Hands out what the socket gives, until it is closed."""
+        """Read from the socket and dispatch each method, until the socket is closed."""
         try:
             while data := await self._input.read(READ_BYTES):
                 self._heard_at = asyncio.get_running_loop().time()
@@ -173,11 +174,11 @@ class Connection(Conversation):
                 if self._frames.error is not None:
                     raise self._frames.error
             self._end(ConnectionLost("the broker closed the connection"))
-        except Exception as error:  # whatever it is: nobody may wait for ever
+        except Exception as error:  # any error must reach the callers, or they would wait forever
             self._end(error)
 
     async def _beat(self, interval_s: int) -> None:
-        """Shows the broker that this end lives, and looks whether the broker does."""
+        """Send heartbeats, and end the connection if the broker stays silent."""
         while self.error is None:
             self._write(HEARTBEAT)
             await asyncio.sleep(interval_s / 2)
@@ -185,7 +186,7 @@ class Connection(Conversation):
                 self._end(ConnectionLost(f"the broker was silent for {2 * interval_s} s"))
 
     def _take(self, item: Item) -> None:
-        """One method from the broker, with its content if it has one."""
+        """Handle one method from the broker, with its content if it has one."""
         number, payload, header, body = item
         if payload[:4] not in m.METHODS:
             raise CommandInvalid(f"the broker sent a method that this client does not know: {payload[:4].hex()}")

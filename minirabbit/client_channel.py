@@ -1,9 +1,10 @@
-"""One channel of the client in client.py: questions and answers, publishes and their confirms, consumers and their messages.
+"""One channel of the client in client.py: requests and answers, publishes and their confirms, consumers and their
+messages.
 
-A broker answers the questions of a channel in their order, so each answer belongs to the question that has waited longest.
-What comes unasked names whom it is for: a delivery its consumer, a confirm the number of the publish.
+A broker answers the requests of a channel in order, so each answer belongs to the oldest waiting request.  Other
+methods name their target: a delivery names its consumer, and a confirm names the number of the publish.
 
-When a channel ends, whoever waits on it gets the error, and so does everybody who comes later.
+When a channel ends, every waiting call raises the error, and so does every later call.
 """
 
 from __future__ import annotations
@@ -33,12 +34,12 @@ class QueueGone(Exception):
 
 
 class Conversation:
-    """Questions and answers on one channel; channel 0 is the connection's own."""
+    """Requests and answers on one channel; channel 0 belongs to the connection itself."""
 
     def __init__(self, connection: Connection, number: int) -> None:
         self.connection = connection
         self.number = number
-        self.error: Exception | None = None  # why nothing more can be said
+        self.error: Exception | None = None  # the error that ended the channel
         self._questions: deque[asyncio.Future[Any]] = deque()
 
     def tell(self, method: m.Method) -> None:
@@ -64,9 +65,9 @@ class Conversation:
         return question
 
     def _answer(self, answer: object) -> None:
-        """Wakes the question that has waited longest."""
+        """Pass an answer to the oldest waiting request."""
         if not self._questions:
-            raise UnexpectedFrame(f"{answer} answers no question")
+            raise UnexpectedFrame(f"{answer} answers no request")
         question = self._questions.popleft()
         if not question.done():  # its caller may have given up
             question.set_result(answer)
@@ -107,7 +108,7 @@ class Channel(Conversation):
     def __init__(self, connection: Connection, number: int) -> None:
         super().__init__(connection, number)
         self._consumers: dict[str, Consumer] = {}
-        self._started = 0  # consumers
+        self._started = 0  # how many consumers were started
         self._published = 0
         self._unconfirmed: dict[int, Publish] = {}  # by number, in order
 
@@ -151,7 +152,7 @@ class Channel(Conversation):
     def send(
         self, body: bytes, *, exchange: str = "", routing_key: str = "", mandatory: bool = True, **properties: object
     ) -> asyncio.Future[None]:
-        """As `publish`, without waiting: returns what to wait for, so that many messages can be on their way at once."""
+        """Publish without waiting, and return a future for the confirm.  Many messages can thus be in flight at once."""
         method, header = m.BasicPublish(0, exchange, routing_key, mandatory), make_header(len(body), **properties)
         self._write(with_content(self.number, method.encode(), header, body, self.connection.frame_max))
         confirmed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
@@ -188,7 +189,7 @@ class Channel(Conversation):
             self._end(ChannelError("the channel is closed"))
 
     def _hear(self, method: m.Method, header: bytes, body: bytes) -> None:
-        """Takes what the broker says on this channel."""
+        """Handle a method that the broker sent on this channel."""
         match method:
             case m.BasicDeliver():
                 if consumer := self._consumers.get(method.consumer_tag):
@@ -256,7 +257,7 @@ class Consumer:
         return found
 
     async def cancel(self) -> None:
-        """No more messages; those that have arrived can still be taken."""
+        """Stop the deliveries.  Messages that have arrived can still be read."""
         await self.channel.ask(m.BasicCancel(self.tag), m.BasicCancelOk)
         self.channel._consumers.pop(self.tag, None)
         self._arrived.put_nowait(StopAsyncIteration())
@@ -273,7 +274,7 @@ class Publish(NamedTuple):
 
 
 def fail(waiting: asyncio.Future[Any], error: Exception) -> None:
-    """Ends a wait with an error.  Nobody is warned if nobody waits any more."""
+    """Fail a future, without asyncio's warning that nobody retrieved the exception."""
     if not waiting.done():
         waiting.set_exception(error)
         waiting.exception()

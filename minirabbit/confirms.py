@@ -1,8 +1,8 @@
-"""Publisher confirms: which publishes of a channel are safe, and how few acks say so.
+"""Publisher confirms: which publishes of a channel are safe, and how to say so with few acks.
 
 After Confirm.Select the publishes of a channel are numbered from 1.  Each is answered by an ack, or by a nack if a
 queue refused it.  A transient message is safe at once; a persistent one that a durable queue keeps is safe when its
-batch of the message log is on the disk.  So publishes become safe out of order:
+batch of the message log is durable.  So publishes become safe out of order:
 
     published     1   2   3   4   5   6         2 and 4 are persistent and wait for the disk
     safe now      x       x       x   x
@@ -59,17 +59,17 @@ class Confirms:
         self._waiting: deque[Run] = deque()  # for the disk: ordered by number and by batch at once
 
     def accept(self) -> None:
-        """The next publish is as safe as it will ever be."""
+        """Record that the next publish can be acked at once."""
         self.last_tag = tag = self.last_tag + 1
         self._safe.append(tag)
 
     def refuse(self) -> None:
-        """A queue refused the next publish."""
+        """Record that a queue refused the next publish."""
         self.last_tag += 1
         self._refused.append(self.last_tag)
 
     def wait_for(self, batch: int) -> bool:
-        """The next publish is safe once this batch of the log is on the disk.  Returns whether it is the batch's first."""
+        """Record that the next publish waits until this batch is durable.  Return whether it is the first to wait for it."""
         self.last_tag = tag = self.last_tag + 1
         waiting = self._waiting
         if waiting:
@@ -84,14 +84,14 @@ class Confirms:
         return True
 
     def on_durable(self, batch: int) -> None:
-        """Everything up to this batch of the log is on the disk."""
+        """Mark the publishes up to this batch of the log as safe."""
         waiting = self._waiting
         while waiting and waiting[0].batch <= batch:
             run = waiting.popleft()
             self._safe.extend(range(run.first, run.last + 1))
 
     def give_up(self) -> None:
-        """The disk takes nothing: refuse every publish that waits for it.  A nack promises nothing about a message."""
+        """Refuse all publishes that wait for the disk, which cannot be written.  A nack promises nothing about a message."""
         for run in self._waiting:
             self._refused.extend(range(run.first, run.last + 1))
         self._waiting.clear()
@@ -115,7 +115,8 @@ class Confirms:
         answers = [Answer(False, tag, False) for tag in refused]
         if not safe:
             return answers
-        safe.sort()  # nearly in order already, which costs one look at each
+        safe.sort()  # nearly sorted already, so this takes linear time
+        # One ack with `multiple` covers the safe publishes before the first one that waits or was refused.
         smallest_open = self._waiting[0].first if self._waiting else self.last_tag + 1
         limit = min(smallest_open, refused[0]) if refused else smallest_open
         if safe[-1] < limit:

@@ -4,8 +4,8 @@
     at the broker     received, confirmed, ...            here
     of all queues     `totals`                            those that exist now, and those that are gone
 
-The Prometheus page and the management API show them.  What is a state rather than a sum (ready messages, open channels) is
-not counted: it is read off the queues and sessions themselves.
+The Prometheus page and the management API show them.  Current values (ready messages, open channels) are not counted here:
+they are read from the queues and sessions.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ class Counts:
         self.of_gone_queues = dict.fromkeys(OF_A_QUEUE, 0)
 
     def keep_of(self, queue: Queue) -> None:
-        """The queue is deleted; what it has counted stays in the sums."""
+        """Keep the counts of a deleted queue in the totals."""
         for name in OF_A_QUEUE:
             self.of_gone_queues[name] += getattr(queue, name)
 

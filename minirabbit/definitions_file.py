@@ -10,8 +10,8 @@
 definitions_transfer.py moves it into a broker and out.
 
 RabbitMQ has written some things in more than one way, and all of them are read here: tags as one text with commas, an empty
-table as `[]`, a table as a list of pairs.  What it does not know it ignores, and so do we.  But where RabbitMQ answers
-`function_clause`, a complaint here names the place: `queues[3] 'jobs': durable must be true or false`.
+table as `[]`, a table as a list of pairs.  Unknown fields are ignored, as in RabbitMQ.  But where RabbitMQ answers
+`function_clause`, our error names the place: `queues[3] 'jobs': durable must be true or false`.
 
 Source: https://www.rabbitmq.com/docs/definitions, and documents that RabbitMQ 3.10.8 exported.
 """
@@ -31,8 +31,8 @@ class BadDefinitions(ValueError):
 class Item(NamedTuple):
     """One entry of a document, checked and complete.
 
-    section   where it stood: `queues`
-    where     for complaints: `queues[3] 'jobs'`
+    section   its part of the document: `queues`
+    where     for error messages: `queues[3] 'jobs'`
     value     its fields; those that were absent have their defaults
     """
 
@@ -41,8 +41,8 @@ class Item(NamedTuple):
     value: dict[str, Any]
 
 
-# -- what stands in an entry ----------------------------------------------------------------------------------------------
-# Each function takes what stands in the document and returns what the rest of the program wants.  It raises ValueError.
+# -- the fields of an entry -----------------------------------------------------------------------------------------------
+# Each function checks a value from the document and returns it in the form that the broker needs.  It raises ValueError.
 
 
 def text(value: Any) -> str:
@@ -92,14 +92,14 @@ def end(value: Any) -> str:
 
 
 def anything(value: Any) -> Any:
-    """Read the value of a parameter, whatever it is.  Here, too, a list of pairs stands for a table."""
+    """Read the value of a parameter, of any type.  Here, too, a list of pairs is read as a table."""
     if value and isinstance(value, list) and all(isinstance(pair, list) and len(pair) == 2 for pair in value):
         value = table(value)
     return {name: anything(inner) for name, inner in value.items()} if isinstance(value, dict) else value
 
 
 REQUIRED = object()
-"""Stands for the default of a field that has none."""
+"""Marks a field that has no default."""
 
 SECTIONS: dict[str, dict[str, tuple[Callable[[Any], Any], Any]]] = {
     "users": {
@@ -174,8 +174,7 @@ SECTIONS: dict[str, dict[str, tuple[Callable[[Any], Any], Any]]] = {
         "arguments": (table, {}),
     },
 }
-"""The sections in the order in which they have to be applied, and the fields of their entries: how to read each, its
-default."""
+"""The sections in the order in which they must be applied.  Each field has a function that reads it and a default."""
 
 OF_ONE_VIRTUAL_HOST = ("parameters", "policies", "queues", "exchanges", "bindings")
 """The sections in a document of one virtual host."""

@@ -1,11 +1,11 @@
-"""Definitions into a broker and out of it.  The document itself is described in definitions_file.py.
+"""Import and export of a broker's definitions.  The document itself is described in definitions_file.py.
 
 An import adds and changes, and deletes nothing.  Queues and exchanges that exist stay as they are, even if the document
 declares them otherwise; users, permissions, policies and parameters are replaced.
 
-What is wrong in itself (a missing field, an unknown virtual host, a queue with impossible arguments) is found before
-anything changes.  A refusal that depends on the state of the broker (a limit that is reached) leaves what came before
-it in the document.
+Errors in the document itself (a missing field, an unknown virtual host, invalid queue arguments) are found before
+anything changes.  If an entry fails because of the broker's state (a limit is reached), the entries before it stay
+applied.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ def import_definitions(broker: Broker, document: Any, vhost: str | None = None) 
 
 
 def _check(broker: Broker, items: list[Item]) -> None:
-    """Find what could not be applied, before anything is."""
+    """Raise BadDefinitions for an invalid entry, before anything is applied."""
     vhosts = {*broker.virtual_hosts, *(item.value["name"] for item in items if item.section == "vhosts")}
     users = {*broker.users.by_name, *(item.value["name"] for item in items if item.section == "users")}
     for section, where, value in items:
@@ -175,7 +175,7 @@ APPLY: dict[str, Callable[[Broker, Value], str | None]] = {
     "queues": _declare_queue,
     "bindings": _bind,
 }
-"""How an entry of each section is applied; the answer, if there is one, says why it was left out."""
+"""The function that applies an entry of each section.  If it skips the entry, it returns the reason."""
 
 
 # -- out of the broker ----------------------------------------------------------------------------------------------------
@@ -184,8 +184,8 @@ APPLY: dict[str, Callable[[Broker, Value], str | None]] = {
 def export_definitions(broker: Broker, vhost: str | None = None) -> dict[str, Any]:
     """The document of the whole broker, or of one virtual host.
 
-    Predeclared exchanges, exclusive queues and what is bound to them are left out: every broker has the first, and the others
-    cannot be declared for somebody else.
+    Predeclared exchanges are left out, because every broker has them.  Exclusive queues and their bindings are left
+    out, because they belong to one connection.
     """
     hosts = list(broker.virtual_hosts.values()) if vhost is None else [broker.virtual_hosts[vhost]]
     users = broker.users.by_name.values()

@@ -32,7 +32,7 @@ PREFIX = PSEUDO_QUEUE + "."
 
 
 def expect_replies(channel: Channel, subscription: Subscription) -> None:
-    """From now on the channel takes answers.  Raises PreconditionFailed if the consumer wants to acknowledge them."""
+    """Let the channel receive direct replies.  Raises PreconditionFailed unless the consumer uses no-ack."""
     if not subscription.no_ack:
         raise PreconditionFailed("reply consumer cannot acknowledge")
     if channel.reply_name:
@@ -43,14 +43,14 @@ def expect_replies(channel: Channel, subscription: Subscription) -> None:
 
 
 def expect_no_replies(channel: Channel) -> None:
-    """The consumer was cancelled, or the channel ends."""
+    """Stop direct replies to the channel, because its consumer was cancelled or the channel ends."""
     channel.vhost.reply_channels.pop(channel.reply_name, None)
     channel.reply_name = ""
     channel.reply_subscription = None
 
 
 def with_reply_name(channel: Channel, header: bytes) -> bytes:
-    """The header of a question, in which the name that stands for this channel replaces the pseudo-queue's."""
+    """Return the header of a request with `reply_to` set to this channel's own reply name."""
     if not channel.reply_name:
         raise PreconditionFailed("fast reply consumer does not exist")
     return changed(header, reply_to=channel.reply_name)
@@ -64,5 +64,5 @@ def deliver_reply(vhost: VirtualHost, name: str, message: Message) -> None:
 
 
 def is_known(vhost: VirtualHost, name: str) -> bool:
-    """Whether somebody waits for answers under this name.  A passive declare of it asks this."""
+    """Whether a channel waits for replies under this name.  Clients ask this with a passive Queue.Declare."""
     return name == PSEUDO_QUEUE or name in vhost.reply_channels

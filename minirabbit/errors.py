@@ -5,7 +5,7 @@ connection is closed.  The reply text is the name of the code, a dash and the ex
 
     raise NotFound("no queue 'jobs' in vhost '/'")     Channel.Close 404 "NOT_FOUND - no queue 'jobs' in vhost '/'"
 
-A mistake of our own is an assertion and never one of these.  Source: AMQP 0-9-1, "Reply codes" (amqp0-9-1.xml).
+A bug in the server fails an assertion instead.  Source: AMQP 0-9-1, "Reply codes" (amqp0-9-1.xml).
 """
 
 from __future__ import annotations
@@ -64,7 +64,7 @@ class ConnectionForced(ConnectionError_):
 
 
 class LoginRefused(ConnectionError_):
-    """The only 403 that closes a connection: the user or the password is wrong."""
+    """The only ACCESS_REFUSED that closes a connection: the user or the password is wrong."""
 
     code, name = 403, "ACCESS_REFUSED"
 

@@ -64,11 +64,11 @@ CAPABILITIES = (
 FRAME_MAX_LEAST = 4096
 """Every peer must take frames of this size, says the specification."""
 SILENCE_MS = 3000
-"""How long a client waits for the end after a mistake that is not answered."""
+"""How long the server stays silent before it closes the socket, after an error that it does not report."""
 
 
 def read_plain(response: bytes) -> tuple[str, str]:
-    """The name and the password in a response of PLAIN, which stand behind a zero octet each.  Raises SyntaxFault."""
+    """Return the name and the password of a PLAIN response; each follows a zero octet.  Raises SyntaxFault."""
     parts = response.split(b"\0")
     if len(parts) != 3:
         raise SyntaxFault("a response of PLAIN has three parts")
@@ -76,7 +76,7 @@ def read_plain(response: bytes) -> tuple[str, str]:
 
 
 def read_amqplain(response: bytes) -> tuple[str, str]:
-    """The same for AMQPLAIN, whose response is a field table without its length.  Raises SyntaxFault."""
+    """Return the name and the password of an AMQPLAIN response, a field table without its length.  Raises SyntaxFault."""
     table = decode_entries(response)
     name, password = table.get("LOGIN"), table.get("PASSWORD")
     if not isinstance(name, str) or not isinstance(password, str):
@@ -89,7 +89,7 @@ MECHANISMS = {"PLAIN": read_plain, "AMQPLAIN": read_amqplain}
 
 
 def text(octets: bytes) -> str:
-    """The text in these octets; what is not UTF-8 survives."""
+    """Decode octets as UTF-8; invalid octets are preserved."""
     return octets.decode("utf-8", "surrogateescape")
 
 
@@ -97,7 +97,7 @@ def text(octets: bytes) -> str:
 
 
 def log_in(session: Session, given: ConnectionStartOk) -> ConnectionTune:
-    """The client says who it is.  Raises LoginRefused."""
+    """Check the client's name and password, and propose our limits.  Raises LoginRefused."""
     session.client_properties = given.client_properties
     capabilities = given.client_properties.get("capabilities")
     session.capabilities = capabilities if isinstance(capabilities, dict) else {}
@@ -115,9 +115,9 @@ def log_in(session: Session, given: ConnectionStartOk) -> ConnectionTune:
 
 
 def agree_on_limits(session: Session, given: ConnectionTuneOk) -> None:
-    """The client may lower the first two limits, and chooses the third.  Raises NotAllowed.
+    """Accept the client's limits: it may lower `channel_max` and `frame_max`, and it chooses `heartbeat`.
 
-    For the first two 0 means "no limit", and so counts as higher than ours.
+    A maximum of 0 means "no limit", and so counts as higher than ours.  Raises NotAllowed.
     """
     for name, least in (("channel_max", 0), ("frame_max", FRAME_MAX_LEAST)):
         ours, wanted = getattr(session, name), getattr(given, name)
@@ -132,7 +132,7 @@ def agree_on_limits(session: Session, given: ConnectionTuneOk) -> None:
 
 
 def open_virtual_host(session: Session, given: ConnectionOpen) -> ConnectionOpenOk:
-    """The client chooses where it works.  Raises NotAllowed."""
+    """Open the virtual host that the client chose, if its rights and the limits allow that.  Raises NotAllowed."""
     name, user = given.virtual_host, session.user
     assert user is not None
     vhost = session.broker.virtual_hosts.get(name)
@@ -155,7 +155,7 @@ def open_virtual_host(session: Session, given: ConnectionOpen) -> ConnectionOpen
 
 
 def update_secret(session: Session, given: ConnectionUpdateSecret) -> ConnectionUpdateSecretOk:
-    """A client with a token that expires brings the next one.  Passwords do not expire, so nothing depends on it."""
+    """Accept and ignore a renewed token.  Only passwords are used here, and they do not expire."""
     return ConnectionUpdateSecretOk()
 
 
@@ -177,7 +177,7 @@ STEPS: dict[tuple[str, type[Method]], Step] = {
 
 
 class Handshake:
-    """Where a connection stands.  `state` is one of the names above."""
+    """The progress of a connection's handshake.  `state` is NEW, STARTING, TUNING, OPENING or RUNNING."""
 
     __slots__ = ("_header", "state")
 
@@ -209,7 +209,7 @@ class Handshake:
         return answer
 
     def tells(self, session: Session, error: AmqpError) -> bool:
-        """Whether the client hears of this mistake, or only silence."""
+        """Whether this error is reported to the client.  If not, the server stays silent."""
         if self.state == RUNNING or (self.state in (TUNING, OPENING) and isinstance(error, NotAllowed)):
             return True
         return isinstance(error, LoginRefused) and session.understands("authentication_failure_close")

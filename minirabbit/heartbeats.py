@@ -1,13 +1,13 @@
-"""Heartbeats: how both ends of a connection notice that the other one has gone without a word.
+"""Heartbeats: how both ends of a connection notice that the other one has vanished.
 
-TCP does not tell when a machine loses its power or a cable is cut.  So client and server agree on an interval in Tune and
-TuneOk, and whoever has nothing to say sends an empty frame before it has passed:
+TCP does not notice when a machine loses its power or a cable is cut.  So client and server agree on an interval in Tune and
+TuneOk, and an idle side sends an empty frame before the interval has passed:
 
     interval 60 s     ours: a heartbeat after 30 s without any output
                       theirs: dead after 120 s without a single octet, whatever it belongs to
 
-RabbitMQ has two processes for each connection that sleep in turn.  Here one look over all connections, twice a second, costs
-the connections nothing: they set `heard` and `spoke`, and the look turns these into times.  Hence a time is exact to half a
+RabbitMQ has two processes for each connection that sleep in turn.  Here one check of all connections runs twice a second.
+A connection only sets the flags `heard` and `spoke`, and the check turns them into times.  So the times are exact to half a
 second.
 
 Source: AMQP 0-9-1, section 4.2.7, "Heartbeat Frames"; RabbitMQ, `rabbit_heartbeat.erl`.
@@ -22,7 +22,7 @@ LOOK_SECONDS = 0.5
 
 
 class Due(Enum):
-    """What a look finds to do for a connection."""
+    """The action that `look` finds to be due for a connection."""
 
     NOTHING = auto()
     BEAT = auto()
@@ -39,7 +39,7 @@ class Beating(Protocol):
 
 
 def look(connection: Beating, interval: int, now: float) -> Due:
-    """Note what happened since the last look, and say what is due.  An `interval` of 0 means that nobody beats."""
+    """Record the traffic since the last call, and return the action that is due.  An `interval` of 0 means no heartbeats."""
     if connection.heard:
         connection.heard = False
         connection.heard_at = now

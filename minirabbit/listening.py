@@ -1,4 +1,4 @@
-"""Where clients come in: from the settings of rabbitmq.conf to addresses, with and without TLS."""
+"""Turns the settings of rabbitmq.conf into the addresses to listen on, with and without TLS."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from serving.listener import TLS_VERSIONS, Endpoint, ListenError, Tcp, Unix, tls
 
 EVERYWHERE = ("*", "-::*")
 LOOPBACKS = ("127.0.0.1", "-::1")
-"""A dash: not every machine has IPv6."""
+"""A leading dash marks an address as optional, because not every machine has IPv6."""
 
 CIPHERS_OF_TLS_1_3 = {"TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256"}
 """OpenSSL uses these for TLS 1.3, and Python cannot tell it otherwise."""

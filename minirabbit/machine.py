@@ -19,9 +19,10 @@ CONTAINER_LIMITS = ("/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.l
 
 
 class SteadyClock(SystemClock):
-    """The wall clock as it was at the start, and from there on steady.
+    """A clock that starts at the wall clock's time and then never jumps.
 
-    Messages expire by it, and queues.  If somebody sets the machine's clock back by an hour, they do not live an hour longer.
+    Messages and queues expire by this clock.  If the machine's clock is set back by an hour, they do not live an hour
+    longer.
     """
 
     def now_ms(self) -> int:

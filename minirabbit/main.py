@@ -1,4 +1,4 @@
-"""The program: argv in, an exit code out.  Here alone the real clock, dice and disk are chosen."""
+"""The program: argv in, an exit code out.  Only this module chooses the real clock, random generator and disk."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ from serving.readers import read_rabbitmq_conf
 USAGE = """Usage: mini rabbit start [rabbitmq.conf] [--port 5672] [--management-port 15672] [--dir data/rabbit]
                          [--node-name rabbit@localhost] [--definitions file.json] [--setting value ...]
 
-A RabbitMQ server on one node.  Every setting of rabbitmq.conf can stand in a file, in the environment
-(MINI_RABBIT_DEFAULT_USER=ann, MINI_RABBIT_LISTENERS_TCP_DEFAULT=5672) or here; the later wins.  Without any it serves
+A RabbitMQ server on one node.  Every setting of rabbitmq.conf can be given in a file, in the environment
+(MINI_RABBIT_DEFAULT_USER=ann, MINI_RABBIT_LISTENERS_TCP_DEFAULT=5672) or here; the last wins.  By default it serves
 this machine on port 5672, to the user guest with the password guest, and keeps durable queues and their persistent
 messages in ./data/rabbit; --dir "" keeps everything in memory.
 Other users of this machine can see the arguments of a program: write a password into a file.
@@ -55,7 +55,7 @@ def build(process: Process) -> Server:
 
 def main(arguments: Sequence[str]) -> int:
     """Run a server as `arguments` say, until it ends."""
-    # Messages and deliveries hold no cycles; looking for some less often leaves more time for them.
+    # Messages and deliveries hold no reference cycles, so the garbage collector can run less often.
     gc.set_threshold(70_000, 20, 100)
     return run(PROGRAM, arguments)
 

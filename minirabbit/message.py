@@ -9,7 +9,7 @@ A publish arrives in three frames: the method, the content header, the body.  Th
 Basic.Deliver ends with the same two short strings, and a content header that nobody changed goes out as it came in.  So a
 delivery is put together from slices, and the properties are decoded only if a rule asks for one of them.
 
-What differs from queue to queue (was it delivered before, when does it expire) is an `Entry` of queues/queue.py.
+What differs from queue to queue (was it delivered before, when does it expire) is an `Entry` of queues/entry.py.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ class Message:
     body_of      the number of the logged message whose body this one shares, or 0; a dead letter has new headers and the old
                  body, which is not written a second time
     dead_letter  whether this broker wrote the history of deaths in its headers; what a client publishes in `x-death` is not
-                 believed
+                 trusted
     """
 
     __slots__ = ("address", "body", "body_of", "dead_letter", "header", "number", "persistent")

@@ -84,7 +84,7 @@ class Port(OrWord):
 
 
 class OneOf(Choice):
-    """One of the option's choices, or an explanation why another one that RabbitMQ knows is not to be had here."""
+    """One of the option's choices.  Any other value is refused with the explanation `why_not`."""
 
     def __init__(self, why_not: str) -> None:
         self.why_not = why_not
@@ -97,7 +97,7 @@ class OneOf(Choice):
 
 
 def regular_expression(what: str) -> Callable[[str], None]:
-    """A check: the value is a regular expression."""
+    """Return a check that a value is a valid regular expression."""
 
     def check(value: str) -> None:
         try:

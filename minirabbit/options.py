@@ -1,8 +1,8 @@
 """The settings of rabbitmq.conf: name, kind, default, meaning.
 
-A row says what may be said; `serving.config` reads files, the environment and arguments by it and prints `--help`.  All names
-are RabbitMQ's.  What this server has no use for stands apart (silent_options.py), and so does what protects something
-(security_options.py).
+Each row declares one setting.  `serving.config` uses the rows to read files, the environment and arguments, and to print
+`--help`.  All names are RabbitMQ's.  Settings without effect are in silent_options.py, and security settings are in
+security_options.py.
 
 Names of our own, for the command line: `--port`, `--management-port`, `--dir`, `--node-name`, `--definitions`.
 
@@ -40,11 +40,11 @@ LEVELS = ("debug", "info", "notice", "warning", "error", "critical", "alert", "e
 
 # fmt: off
 PLACE = [
-    Option("dir", Text, "data/rabbit", "Folder of what survives a restart; an empty text keeps everything in memory.",
+    Option("dir", Text, "data/rabbit", "Folder for durable data; if empty, everything stays in memory.",
            mutable=False, ours=True),
     Option("node-name", Text, "rabbit@localhost", "The name of this node, as RABBITMQ_NODENAME sets it.",
            mutable=False, ours=True),
-    fixed("cluster_name", Text, "", "What clients are told; the node's name if empty."),
+    fixed("cluster_name", Text, "", "The cluster name reported to clients; the node's name if empty."),
     fixed("load_definitions", Text, "",
           "A file of users, queues and so on (JSON, as RabbitMQ exports it) that is applied at each start.",
           aliases=("definitions", "definitions.local.path", "management.load_definitions")),
@@ -55,20 +55,20 @@ PLACE = [
 ]
 
 NETWORK = [
-    Option("port", Integer, AMQP_PORT, "Port of AMQP on this machine's loopback; counts before listeners.tcp.",
+    Option("port", Integer, AMQP_PORT, "Port of AMQP on this machine's loopback; overrides listeners.tcp.",
            minimum=0, maximum=65535, mutable=False, ours=True),
     Family("listeners.tcp.$name", AddressKind, {"default": Address(LOOPBACK, AMQP_PORT)},
            "Where to listen: a port on every address, or one address and port.", mutable=False),
-    Family("listeners.ssl.$name", AddressKind, {}, "The same for TLS.", mutable=False),
+    Family("listeners.ssl.$name", AddressKind, {}, "Where to listen with TLS.", mutable=False),
     fixed("tcp_listen_options.backlog", Integer, 128, "Connections that may wait to be accepted.", minimum=1),
     fixed("tcp_listen_options.keepalive", Boolean, False, "Whether TCP asks silent clients if they are still there."),
-    fixed("handshake_timeout", or_infinity(), 10_000, "Milliseconds until a client has opened its virtual host."),
+    fixed("handshake_timeout", or_infinity(), 10_000, "Milliseconds in which a client must open its virtual host."),
     fixed("heartbeat", Seconds, 60, "Seconds between heartbeats, as offered; 0 for none.", minimum=0, maximum=65535),
-    fixed("frame_max", Size, 131_072, "Octets in a frame at most, as offered to clients; 0 for no limit."),
-    fixed("initial_frame_max", Size, 4096, "The same before clients have answered."),
-    fixed("channel_max", Integer, 2047, "Channels of a connection at most, as offered to clients; 0 for no limit.",
+    fixed("frame_max", Size, 131_072, "Maximum frame size in bytes, as offered to clients; 0 for no limit."),
+    fixed("initial_frame_max", Size, 4096, "Maximum frame size in bytes until the client has agreed on one."),
+    fixed("channel_max", Integer, 2047, "Maximum channels per connection, as offered to clients; 0 for no limit.",
           aliases=("max_channels_per_connection",), minimum=0, maximum=65535),
-    fixed("max_message_size", Integer, 128 * 2**20, "Octets in a message's body at most.", minimum=1, maximum=512 * 2**20),
+    fixed("max_message_size", Integer, 128 * 2**20, "Maximum message body in bytes.", minimum=1, maximum=512 * 2**20),
     fixed("consumer_timeout", Milliseconds, 1_800_000, "How long a consumer may hold a message without acknowledging it.",
           minimum=1),
 ]
@@ -76,13 +76,13 @@ NETWORK = [
 FIRST_START = [
     fixed("default_vhost", Text, "/", "The virtual host that the first start creates."),
     fixed("default_user", Text, "guest", "The user that the first start creates."),
-    Option("default_pass", Text, "guest", "That user's password.", mutable=False, secret=True, check=not_encrypted),
-    Family("default_user_tags.$tag", Boolean, {"administrator": True}, "That user's tags.", mutable=False),
-    fixed("default_permissions.configure", Text, ".*", "What that user may declare and delete, as a regular expression.",
+    Option("default_pass", Text, "guest", "Password of default_user.", mutable=False, secret=True, check=not_encrypted),
+    Family("default_user_tags.$tag", Boolean, {"administrator": True}, "Tags of default_user.", mutable=False),
+    fixed("default_permissions.configure", Text, ".*", "What default_user may declare and delete, as a regular expression.",
           check=regular_expression("default_permissions.configure")),
-    fixed("default_permissions.write", Text, ".*", "Where that user may publish.",
+    fixed("default_permissions.write", Text, ".*", "Where default_user may publish.",
           check=regular_expression("default_permissions.write")),
-    fixed("default_permissions.read", Text, ".*", "What that user may consume.",
+    fixed("default_permissions.read", Text, ".*", "What default_user may consume.",
           check=regular_expression("default_permissions.read")),
     fixed("default_queue_type", Choice, "classic", "The type of queues in virtual hosts that set none.",
           choices=("classic", "quorum")),
@@ -91,32 +91,32 @@ FIRST_START = [
 RESOURCES = [
     fixed("vm_memory_high_watermark.relative", Real, 0.4, "The share of the machine's memory at which publishers wait.",
           minimum=0),
-    fixed("vm_memory_high_watermark.absolute", Size, 0, "The same in octets; counts before the share."),
+    fixed("vm_memory_high_watermark.absolute", Size, 0, "Bytes of memory at which publishers wait; overrides the share."),
     fixed("vm_memory_high_watermark_paging_ratio", Real, 0.5,
-          "The share of that limit from which on messages wait on the disk.", minimum=0, maximum=1),
-    fixed("total_memory_available_override_value", Size, 0, "The machine's memory; 0: what it says itself."),
-    fixed("disk_free_limit.absolute", Size, 50_000_000, "Free octets on the disk below which publishers wait."),
-    fixed("disk_free_limit.relative", Real, 0, "The same as a multiple of the machine's memory.", minimum=0),
+          "The share of the memory limit at which messages wait on the disk.", minimum=0, maximum=1),
+    fixed("total_memory_available_override_value", Size, 0, "The machine's memory; 0 detects it."),
+    fixed("disk_free_limit.absolute", Size, 50_000_000, "Free bytes on the disk below which publishers wait."),
+    fixed("disk_free_limit.relative", Real, 0, "The disk limit as a multiple of the machine's memory.", minimum=0),
 ]
 
 SITES = [
     fixed("management.tcp.port", Port, MANAGEMENT_PORT, "Port of the management API and its page.",
           aliases=("management-port", "management.listener.port"), minimum=0, maximum=65535),
-    fixed("management.tcp.ip", Text, "127.0.0.1", "Its address.", aliases=("management.listener.ip",)),
-    fixed("management.ssl.port", Port, None, "Port of the same over TLS.", minimum=0, maximum=65535),
-    fixed("management.ssl.ip", Text, "127.0.0.1", "Its address."),
+    fixed("management.tcp.ip", Text, "127.0.0.1", "Address of the management API.", aliases=("management.listener.ip",)),
+    fixed("management.ssl.port", Port, None, "Port of the management API over TLS.", minimum=0, maximum=65535),
+    fixed("management.ssl.ip", Text, "127.0.0.1", "Address of the management API over TLS."),
     fixed("management.ssl.certfile", Text, "", "Certificate, as PEM."),
-    fixed("management.ssl.keyfile", Text, "", "Its key, as PEM."),
-    fixed("management.ssl.cacertfile", Text, "", "Who may vouch for clients' certificates, as PEM."),
+    fixed("management.ssl.keyfile", Text, "", "The certificate's key, as PEM."),
+    fixed("management.ssl.cacertfile", Text, "", "Trusted authorities for client certificates, as PEM."),
     Option("management.ssl.password", Text, "", "The password of the key.", mutable=False, secret=True,
            check=not_encrypted),
     fixed("management.ssl.verify", Choice, "verify_none", "Whether clients' certificates are checked.",
           choices=("verify_none", "verify_peer")),
     fixed("management.ssl.fail_if_no_peer_cert", Boolean, False, "Whether clients without a certificate are refused."),
-    fixed("management.path_prefix", Text, "", "What stands before all paths of the site."),
-    fixed("management.http.max_body_size", Integer, 20_000_000, "Octets in a request's body at most.", minimum=0),
+    fixed("management.path_prefix", Text, "", "Prefix of all paths of the site."),
+    fixed("management.http.max_body_size", Integer, 20_000_000, "Maximum request body in bytes.", minimum=0),
     Family("management.cors.allow_origins.$name", Text, {}, "Other sites whose pages may call the API.", mutable=False),
-    fixed("management.cors.max_age", Integer, 1800, "Seconds for which browsers may remember that.", minimum=0),
+    fixed("management.cors.max_age", Integer, 1800, "Seconds for which browsers may cache a CORS answer.", minimum=0),
     fixed("management.csp.policy", Text, "script-src 'self' 'unsafe-eval' 'unsafe-inline'; object-src 'self'",
           "Content-Security-Policy."),
     fixed("management.hsts.policy", Text, "", "Strict-Transport-Security."),
@@ -125,9 +125,9 @@ SITES = [
     fixed("management.headers.frame_options", Text, "", "X-Frame-Options."),
     fixed("prometheus.tcp.port", Port, PROMETHEUS_PORT,
           "Port of the metrics for Prometheus; 20 above the management port if that one is given.", minimum=0, maximum=65535),
-    fixed("prometheus.tcp.ip", Text, "127.0.0.1", "Its address."),
-    fixed("prometheus.path", Text, "/metrics", "Their path."),
-    fixed("prometheus.return_per_object_metrics", Boolean, False, "Whether each queue and connection is told apart."),
+    fixed("prometheus.tcp.ip", Text, "127.0.0.1", "Address of the metrics."),
+    fixed("prometheus.path", Text, "/metrics", "Path of the metrics."),
+    fixed("prometheus.return_per_object_metrics", Boolean, False, "Whether each queue and connection is reported separately."),
 ]
 
 LOGGING = [
@@ -136,10 +136,10 @@ LOGGING = [
     fixed("log.console.formatter", Choice, "plaintext", "How a line looks.", choices=("plaintext", "json")),
     fixed("log.dir", Text, "", "Folder of the log file."),
     fixed("log.file", Text, "", "The log file; `false` for none."),
-    fixed("log.file.level", Choice, "info", "What is logged there.", choices=LEVELS),
+    fixed("log.file.level", Choice, "info", "What is logged to the file.", choices=LEVELS),
     fixed("log.syslog", Boolean, False, "Whether the system's own log gets a copy."),
-    fixed("log.syslog.identity", Text, "rabbitmq", "The name that it stands under there."),
-    fixed("log.syslog.facility", Text, "daemon", "And the facility."),
+    fixed("log.syslog.identity", Text, "rabbitmq", "The program's name in syslog."),
+    fixed("log.syslog.facility", Text, "daemon", "The syslog facility."),
 ]
 # fmt: on
 

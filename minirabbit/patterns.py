@@ -7,7 +7,7 @@ are those of ASCII.
 A pattern may match anywhere in a name: `^` and `$` must be written if they are meant.
 
 PCRE gives up on a name if a pattern such as `^([a-z]+-?)+$` has too many ways to match it.  Python does not, and the broker
-would stand still because a client chose a long name.  So patterns with many choices are matched in another way
+would freeze because a client chose a long name.  So patterns with many choices are matched in another way
 (position_sets.py).
 """
 
@@ -20,7 +20,7 @@ from functools import lru_cache
 from minirabbit.position_sets import NotUnderstood, parse
 
 CHOICES_MAX = 3
-"""The most choices with which a pattern is left to `re`: some million steps for the worst name of 255 octets."""
+"""A pattern with at most this many choices is left to `re`: the worst name of 255 octets takes a few million steps."""
 
 POSIX_CLASSES = {
     "alnum": "a-zA-Z0-9",
@@ -39,7 +39,7 @@ DIALECT = re.compile(r"\[:(?P<posix>\w+):\]|(?P<end>\\z)|(?P<last>\\Z)|\\.", re.
 
 @lru_cache(maxsize=1_000)
 def compiled(pattern: str) -> re.Pattern[str]:
-    """The pattern as Python's.  Raises re.error."""
+    """Translate a PCRE pattern for Python and compile it.  Raises re.error."""
 
     def translate(found: re.Match[str]) -> str:
         if found["posix"] in POSIX_CLASSES:
@@ -54,7 +54,7 @@ def compiled(pattern: str) -> re.Pattern[str]:
 
 @lru_cache(maxsize=1_000)
 def _finder(pattern: str) -> Callable[[str], object]:
-    """A function that finds the pattern in a name: its answer is true or false in a condition.  Raises re.error."""
+    """Return a function whose result is truthy if the pattern matches a name.  Raises re.error."""
     by_re = compiled(pattern)
     try:
         part = parse(by_re.pattern)
@@ -70,5 +70,5 @@ def is_found(pattern: str, name: str) -> bool:
 
 @lru_cache(maxsize=10_000)
 def matches(pattern: str, name: str) -> bool:
-    """The same as `is_found`, with a memory: the permissions of a user are asked about the same few names again and again."""
+    """Return `is_found`, cached: a user's permissions are checked against the same few names again and again."""
     return is_found(pattern, name)

@@ -8,9 +8,9 @@ One policy at most applies to an object: of those that match, the one with the h
 together, so `tmp.a` has no dead-letter exchange above.  If priorities are equal, the name that sorts first wins; in RabbitMQ
 that is left to chance.
 
-A policy that has a setting which a type of queue does not know does not apply to queues of that type, in whole.
+If a queue type does not support one of a policy's settings, the whole policy does not apply to queues of that type.
 
-How the definition meets the arguments with which a queue was declared is told in queues/rules.py; an exchange takes only
+queues/rules.py combines the definition with a queue's own arguments; an exchange takes only
 `alternate-exchange`.
 
 Source: https://www.rabbitmq.com/docs/policies; the texts of refusals are RabbitMQ's.
@@ -26,7 +26,7 @@ from minirabbit.patterns import compiled, is_found
 
 
 class BadPolicy(ValueError):
-    """A policy cannot be set like this; the text says why."""
+    """A policy is invalid; the text says why."""
 
 
 # -- what a definition may hold -------------------------------------------------------------------------------------------
@@ -84,7 +84,7 @@ SETTINGS: dict[str, tuple[Check, str]] = {
     "queue-version": (one_of(1, 2), "is not a valid queue-version value"),
     "stream-max-segment-size-bytes": (at_least(0), "is not a valid segment size"),
 }
-"""The settings of a definition: what each may be, and how a refusal of it ends."""
+"""The settings of a definition, each with its check and the end of its error text."""
 
 STREAMS = {"initial-cluster-size", "max-age", "stream-max-segment-size-bytes"}
 MIRRORS = {name for name in SETTINGS if name.startswith("ha-")}

@@ -1,14 +1,14 @@
-"""Regular expressions that take the same time for every name.
+"""Regular expressions without backtracking, so that no name can make them take exponential time.
 
-Python's `re` follows one way through a pattern at a time and goes back when it fails.  `^(a+)+$` can split thirty letters in
-half a billion ways, and if a `!` stands behind them, `re` tries them all.  Here all ways are followed at once.  What is kept
-is only where in the name they have arrived, and a name of 255 octets has no more than 256 such places:
+Python's `re` follows one path through a pattern at a time and backtracks when it fails.  `^(a+)+$` can split thirty
+letters in half a billion ways, and if a `!` follows them, `re` tries them all.  Here all paths are followed at once.
+We keep only the positions in the name that they have reached, and a name of 255 octets has no more than 256 positions:
 
-    ^(a+)+$  on  aa!       {0}  ^  {0}  (a+)+  {1, 2}  $  {}          no way has arrived at the end: not found
+    ^(a+)+$  on  aa!       {0}  ^  {0}  (a+)+  {1, 2}  $  {}          no path has reached the end: not found
 
-A pattern becomes a function from a set of places to the set of places behind what it matches.  Single characters, classes
-and anchors are matched by `re`.  Which ways `re` would have preferred does not matter: the question is only whether there
-is one.
+A pattern becomes a function from the positions where a match may start to the positions where it may end.  Single
+characters, classes and anchors are matched by `re`.  It does not matter which path `re` would prefer, only whether
+there is one.
 
 Source: K. Thompson, "Regular Expression Search Algorithm", 1968; https://swtch.com/~rsc/regexp/regexp1.html.
 """
@@ -20,7 +20,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 Step = Callable[[str, set[int]], set[int]]
-"""Takes a name and places in it; returns the places behind what the pattern matches there."""
+"""Takes a name and start positions in it; returns the positions where matches of the pattern end."""
 
 ENDLESS = 1_000
 """The weight of a pattern for which `re` may need longer than anybody can wait."""
@@ -35,7 +35,7 @@ COUNTS = {"*": (0, None), "+": (1, None), "?": (0, 1)}
 class Part(NamedTuple):
     """A part of a pattern.
 
-    weight   how many choices `re` has on one way through it, each with up to 256 answers; ENDLESS: it grows with the name
+    weight   how many choices `re` makes on one path, each with up to 256 options; ENDLESS if that grows with the name
     """
 
     step: Step
@@ -123,7 +123,7 @@ def _matched_by_re(text: str, flags: int) -> Step:
 
 
 def _looked_ahead(step: Step, wanted: bool) -> Step:
-    """Keeps the places behind which the pattern matches, or does not match."""
+    """Return a lookahead: a step that keeps the positions where the pattern matches (or, if not `wanted`, where it fails)."""
     return lambda name, places: {place for place in places if bool(step(name, {place})) is wanted}
 
 

@@ -1,7 +1,7 @@
 """What a client may not declare or delete, and how RabbitMQ says so.
 
 A client library shows these sentences to its users, and some of them look for a part of one.  So they are RabbitMQ's own.
-What the arguments of a queue may be stands in queues/arguments.py, and the same for exchanges in routing/exchanges.py.
+The arguments of queues are checked in queues/arguments.py, and those of exchanges in routing/exchanges.py.
 
 Source: RabbitMQ, `rabbit_channel.erl` (check_name, check_not_default_exchange) and `rabbit_amqqueue.erl`.
 """
@@ -36,7 +36,7 @@ def without_line_ends(name: str) -> str:
 
 
 def refuse_other_owner(queue: Queue, session: object | None, vhost: str) -> None:
-    """Raises ResourceLocked if a queue is exclusive to another session, or not exclusive at all and `session` wants that."""
+    """Raise ResourceLocked unless `session` is the queue's owner.  A queue that is not exclusive has the owner None."""
     if queue.owner is not session:
         raise ResourceLocked(
             f"cannot obtain exclusive access to locked queue '{queue.name}' in vhost '{vhost}'. It could be originally "
@@ -47,7 +47,7 @@ def refuse_other_owner(queue: Queue, session: object | None, vhost: str) -> None
 def check_same_queue(
     queue: Queue, owner: object | None, durable: bool, auto_delete: bool, arguments: Mapping[str, Any], vhost: str
 ) -> None:
-    """Refuse to declare an existing queue otherwise.  Raises ResourceLocked, PreconditionFailed."""
+    """Refuse to declare an existing queue with different properties.  Raises ResourceLocked, PreconditionFailed."""
     refuse_other_owner(queue, owner, vhost)
     for field, received, current in (
         ("durable", durable, queue.durable),
@@ -62,9 +62,9 @@ def check_same_queue(
 
 
 def refuse_deletion(queue: Queue, if_unused: bool, if_empty: bool, vhost: str) -> None:
-    """Raises PreconditionFailed for a queue that is in use or not empty, if the client wants it to stay then.
+    """Raise PreconditionFailed if `if_unused` or `if_empty` forbids deleting the queue.
 
-    A quorum queue cannot be asked for that: NotImplemented_.
+    A quorum queue supports neither flag, and raises NotImplemented_.
     """
     flag = "if-unused" if if_unused else "if-empty" if if_empty else ""
     if flag and queue.kind == "quorum":

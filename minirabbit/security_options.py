@@ -1,7 +1,7 @@
 """Settings that protect something: TLS, logins, limits.
 
-A setting that protects and that this server does not have refuses the start with a sentence that says what to do.  A user who
-is told nothing would rely on a protection that is not there.
+If a setting asks for a protection that this server lacks, the server refuses to start and says what to do.  Otherwise
+the user would rely on a protection that does not exist.
 
 Source: the schemas of RabbitMQ 3.13 and its plugins (`priv/schema/*.schema`).
 """
@@ -33,7 +33,7 @@ OLDER_NAMES = (
 
 
 def not_encrypted(value: str) -> None:
-    """A check: RabbitMQ would decrypt the value, and here everybody could read it in the file and log in with it."""
+    """Refuse an encrypted value.  We cannot decrypt it, so the readable text in the file would become the password."""
     if value.startswith("encrypted:"):
         raise ValueError(ENCRYPTED)
 
@@ -44,7 +44,7 @@ def lacking(name: str, default: str, why: str) -> Option:
 
 
 def lacking_family(name: str, why: str) -> Family:
-    """The same for a group of settings."""
+    """A group of settings for a protection that this server does not have."""
     return Family(name, Text, {}, mutable=False, lacking=why)
 
 
@@ -53,9 +53,9 @@ def fixed(name: str, kind: Kind | type[Kind], default: object, doc: str, **more:
     return Option(name, kind, default, doc, mutable=False, **more)  # type: ignore[arg-type]
 
 
-OPERATOR_POLICIES = "operator policies are not there: set the limits by a policy in a file of definitions"
+OPERATOR_POLICIES = "operator policies are not supported: set the limits by a policy in a file of definitions"
 VHOST_LIMITS = (
-    "default limits are not there: set max-queues and max-connections for each virtual host by `rabbitmqctl`'s API"
+    "default limits are not supported: set max-queues and max-connections for each virtual host by `rabbitmqctl`'s API"
 )
 
 # fmt: off
@@ -64,13 +64,13 @@ SECURITY_OPTIONS = [
     Family("auth_mechanisms.$name", OneOf(PASSWORDS_ONLY), {"1": "PLAIN", "2": "AMQPLAIN"},
            "How clients may log in.", choices=("PLAIN", "AMQPLAIN"), mutable=False),
     Family("auth_backends.$num", OneOf(OWN_USERS_ONLY), {"1": "internal"},
-           "Who knows the users.", choices=("internal", "rabbit_auth_backend_internal"), mutable=False),
+           "Where users are looked up.", choices=("internal", "rabbit_auth_backend_internal"), mutable=False),
     Family("loopback_users.$user", Boolean, {"guest": True},
            "Users who may connect from this machine only; `none` lets everybody connect from everywhere.", mutable=False),
     fixed("password_hashing_module", Choice, "rabbit_password_hashing_sha256", "How new passwords are kept.",
           choices=tuple(HASHINGS)),
     lacking("credential_validator.validation_backend", "rabbit_credential_validator_accept_everything",
-            "passwords of new users are not judged here: leave the setting out, and choose good ones"),
+            "passwords of new users are not validated here: leave the setting out, and choose good ones"),
     Option("credential_validator.min_length", Text, "", mutable=False, effect=False),
     Option("credential_validator.regexp", Text, "", mutable=False, effect=False),
     lacking_family("default_users.$name",
@@ -79,10 +79,10 @@ SECURITY_OPTIONS = [
     lacking_family("default_limits.$id", VHOST_LIMITS),
 
     # TLS.
-    fixed("ssl_options.certfile", Text, "", "The server's certificate and those that vouch for it, as PEM."),
+    fixed("ssl_options.certfile", Text, "", "The server's certificate and its chain, as PEM."),
     fixed("ssl_options.keyfile", Text, "", "The key of that certificate, as PEM."),
     Option("ssl_options.password", Text, "", "The password of the key.", mutable=False, secret=True, check=not_encrypted),
-    fixed("ssl_options.cacertfile", Text, "", "Who may vouch for clients' certificates, as PEM."),
+    fixed("ssl_options.cacertfile", Text, "", "Trusted authorities for client certificates, as PEM."),
     fixed("ssl_options.verify", Choice, "verify_none", "Whether clients' certificates are checked.",
           choices=("verify_none", "verify_peer")),
     fixed("ssl_options.fail_if_no_peer_cert", Boolean, False, "Whether clients without a certificate are refused."),
@@ -98,9 +98,9 @@ SECURITY_OPTIONS = [
     lacking_family("ssl_options.cacerts.$name", AS_FILES),
 
     # Limits.
-    fixed("connection_max", or_infinity(), INFINITY, "Client connections at most.", aliases=("max_connections",)),
-    fixed("vhost_max", or_infinity(), INFINITY, "Virtual hosts at most."),
-    fixed("cluster_queue_limit", or_infinity(), INFINITY, "Queues at most, in all virtual hosts together."),
+    fixed("connection_max", or_infinity(), INFINITY, "Maximum client connections.", aliases=("max_connections",)),
+    fixed("vhost_max", or_infinity(), INFINITY, "Maximum number of virtual hosts."),
+    fixed("cluster_queue_limit", or_infinity(), INFINITY, "Maximum number of queues, in all virtual hosts together."),
     lacking("cluster_exchange_limit", "infinity", "exchanges are not limited here: leave the setting out"),
     lacking("ranch_connection_max", "infinity", "there is one limit of connections: set connection_max"),
     lacking("channel_max_per_node", "infinity", "channels are limited for each connection: set channel_max"),

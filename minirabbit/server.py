@@ -1,6 +1,6 @@
 """The shell: sockets, timers and files around the broker.
 
-What happens in one turn of the event loop, and in which order, is the promise that a client relies on:
+Clients rely on the order of the steps in one turn of the event loop:
 
     1  octets arrive; each session carries out what its client sent      (engine: no input or output)
     2  what that changed goes to the message log in one write            (store)
@@ -9,9 +9,9 @@ What happens in one turn of the event loop, and in which order, is the promise t
 Many clients are served in one turn, so a busy broker writes larger pieces and fewer of them.  A confirm that waits for the
 disk leaves in a later turn, when the log says that its batch is durable.
 
-A client that does not read is treated in two steps.  From CROWDED_BYTES of unread output on it gets no more deliveries, but
-it is read: it may be busy with sending acknowledgements.  At SLOW_READER_BYTES it is not read either, since it goes on asking
-for replies that it does not take.  RabbitMQ stops at once for both, by the back pressure of its socket.
+A client that does not read is slowed in two steps.  At CROWDED_BYTES of unread output it gets no more deliveries.  We
+still read from it, because it may be busy sending acknowledgements.  At SLOW_READER_BYTES we stop reading too, because
+it keeps asking for replies that it does not read.  RabbitMQ stops both at once, through the backpressure of its socket.
 """
 
 from __future__ import annotations
@@ -56,9 +56,9 @@ CLOSE_OK_SECONDS = 0.5
 """How long a shutdown waits for clients to answer Connection.Close.  A socket that is closed while its client still sends is
 reset, and the client would never read why."""
 KEEPALIVE_SECONDS = 7200
-"""The silence after which TCP asks whether a client is still there, if that is switched on: what Linux does by itself."""
+"""The idle time after which TCP keepalive, if enabled, probes a client.  This is the default of Linux."""
 OCTETS_BETWEEN_LOOKS = 16 * 1024 * 1024
-"""After so much input, or an eighth of a small limit, memory is looked at, even if it was looked at a moment ago."""
+"""Memory use is checked early after this much input, or after an eighth of the memory limit if that is less."""
 
 
 class Client(Connection):
@@ -105,7 +105,7 @@ class Client(Connection):
             self.hold(ALARM, deaf=True)
 
     def flush_session(self) -> None:
-        """Write what the session has to say, and end the connection if the session has ended."""
+        """Write the session's output, and close the connection if the session has ended."""
         session = self.session
         pieces = session.take_output()
         if pieces:
@@ -165,7 +165,8 @@ class Server:
         self.background = background or Background()
         self.endpoints = endpoints
         self.disk_free = disk_free
-        self.request_stop: Callable[[int], None] = _nobody_to_stop  # the program's: end the process in good order
+        self.request_stop: Callable[[int], None] = _nobody_to_stop  # set by main.py: ends the process cleanly
+        # The sockets.
         self.connections = OpenConnections(
             limits=Limits(slow_reader_bytes=SLOW_READER_BYTES, crowded_bytes=CROWDED_BYTES)
         )
@@ -173,20 +174,22 @@ class Server:
         if settings.tcp_listen_options_keepalive:
             self.listener.keepalive_seconds = KEEPALIVE_SECONDS
         self.clients: dict[Session, Client] = {}
-        self.throttled: dict[Client, None] = {}  # whose deliveries go on in the next turn
+        self.throttled: dict[Client, None] = {}  # clients whose deliveries continue in the next turn
         self.sites: list[Site] = []
-        self.octets = 0  # that came since memory was looked at
+        # The state of turns, timers and resource checks.
+        self.octets = 0  # received since memory was last checked
         limit = OCTETS_BETWEEN_LOOKS if alarms is None else min(OCTETS_BETWEEN_LOOKS, alarms.memory_limit // 8)
         self._octets_between_looks = limit
-        self.started = False  # the broker has taken up what earlier runs left
+        self.started = False  # the broker has restored the state of earlier runs
         self.over = False  # the log is closed, or cannot be relied on: nothing is written or confirmed any more
         self._disk_refuses = False  # the log could not be written when we last looked
         self._in_turn = False
         self._timer: asyncio.TimerHandle | None = None
-        self._timer_ms = 0  # for when it is set
+        self._timer_ms = 0  # the time at which the timer fires
         self._looks = 0
         self._lock: Any = None
         self._empty: asyncio.Future[None] | None = None  # done when the last client has gone, during `stop`
+        # The engine and its files.
         self.broker = Broker(
             settings,
             clock=clock,
@@ -227,7 +230,7 @@ class Server:
         return self.listener.addresses
 
     async def start(self) -> None:
-        """Listen, take up what earlier runs left, and begin the regular work.  Raises ListenError, StartError."""
+        """Listen, restore the state of earlier runs, and start the periodic work.  Raises ListenError, StartError."""
         await self.listener.start(self.endpoints if self.endpoints is not None else endpoints_of(self.settings))
         self.begin_turn()
         try:
@@ -237,7 +240,7 @@ class Server:
         except BadDefinitions as error:
             raise StartError(f"{self.settings.load_definitions}: {error}") from None
         self.started = True
-        for client in list(self.clients.values()):  # they came while we read
+        for client in list(self.clients.values()):  # they connected during the start
             client.resume(STARTING)
         for line in left_out:
             logger.warning("Left out of %s: %s", self.settings.load_definitions, line)
@@ -256,7 +259,7 @@ class Server:
         except OSError as error:
             raise StartError(f"cannot read {self.settings.load_definitions!r}: {error.strerror}") from None
         except ValueError as error:
-            raise StartError(f"{self.settings.load_definitions!r} is no JSON: {error}") from None
+            raise StartError(f"{self.settings.load_definitions!r} is not valid JSON: {error}") from None
 
     async def stop(self) -> None:
         """Tell clients why they are cut off, put back what they have not acknowledged, and close the log cleanly."""
@@ -286,7 +289,7 @@ class Server:
             self._lock.close()
 
     def _fail(self, error: OSError) -> None:
-        """The disk may have lost what was promised to be on it: confirm nothing more, and end."""
+        """Drop all clients and exit, because the disk may have lost written data.  Nothing more may be confirmed."""
         logger.critical("Cannot make messages durable: %s: exiting", error)
         self.over = True
         for connection in self.connections:
@@ -294,7 +297,7 @@ class Server:
         self.request_stop(1)
 
     def forget(self, session: Session) -> None:
-        """Its socket is closed."""
+        """Remove a session whose socket is closed."""
         del self.clients[session]
         self.broker.sessions.pop(session, None)
         self.broker.to_flush.pop(session, None)
@@ -305,14 +308,16 @@ class Server:
     # -- turns ------------------------------------------------------------------------------------------------------
 
     def begin_turn(self) -> None:
-        """Something happens to the broker: what follows from it is written and sent when this turn of the loop ends."""
+        """Begin a turn, if none is running.  Call this before changing the broker: `end_turn` writes and sends the
+        results.
+        """
         if not self._in_turn:
             self._in_turn = True
             self.broker.begin_turn()
             self.loop.call_soon(self.end_turn)
 
     def end_turn(self) -> None:
-        """The log first, then the clients."""
+        """Write this turn's batch to the log, and only then send each client its output."""
         if not self._in_turn or self.over:
             return
         self._in_turn = False
@@ -327,8 +332,9 @@ class Server:
                     self._flush(clients[session])
         if self.throttled:
             self.loop.call_soon(self._go_on)
-        if broker.dead_letters:  # a long row of them: others come first
+        if broker.dead_letters:  # a long chain of dead letters continues in the next turn
             self.begin_turn()
+        # Check the resources after much input, and whenever the disk starts or stops refusing writes.
         if self.octets > self._octets_between_looks or (broker.store.refusing is None) is self._disk_refuses:
             self._look_at_resources()
         next_at = broker.timers.next_at
@@ -336,7 +342,7 @@ class Server:
             self._set_timer(next_at)
 
     def _flush(self, client: Client) -> None:
-        """Write what a client is told.  If that fails by a mistake of ours, the others must not suffer."""
+        """Write a client's output.  If a bug makes that fail, drop only this client."""
         try:
             client.flush_session()
         except Exception as error:
@@ -344,7 +350,7 @@ class Server:
             client.abort("internal error")
 
     def _on_durable(self, batch: int) -> None:
-        """The log says, in a turn of its own, that a batch is on the disk: confirms leave."""
+        """Send the confirms that waited for this batch.  The log calls this after an fsync, in a turn of its own."""
         self.begin_turn()
         self.broker.confirm(batch)
 
@@ -362,7 +368,7 @@ class Server:
         self._timer = self.loop.call_later(delay_ms / 1000, self._run_timers)
 
     def _run_timers(self) -> None:
-        """Messages expire, unused queues go."""
+        """Run the timers that are due; they expire messages and delete unused queues."""
         self._timer = None
         self.begin_turn()
         self.broker.timers.run_due(self.broker.now_ms)
@@ -370,7 +376,7 @@ class Server:
     # -- regular work -----------------------------------------------------------------------------------------------
 
     def _look(self) -> None:
-        """Twice a second over all connections: heartbeats, and once a second what has a deadline or uses memory."""
+        """Check the heartbeats of all connections twice a second, and deadlines and resources once a second."""
         self.begin_turn()
         now = self.loop.time()
         self._looks += 1
@@ -415,18 +421,18 @@ class Server:
 
 
 def _nobody_to_stop(exit_code: int) -> None:
-    """A server in a test has no process of its own."""
+    """Do nothing: a server in a test has no process to stop."""
 
 
 def kept_by(settings: Any) -> str:
-    """What survives a restart, for the log."""
+    """Return a log line that says what survives a restart."""
     if not settings.dir:
         return "Nothing is kept: queues and messages are gone when the server stops"
     return f"Durable queues and their persistent messages are kept in {settings.dir}"
 
 
 def end_of(address: Any) -> tuple[str, int]:
-    """One end of a socket: host and port.  A Unix socket has a path or nothing, and a client that hung up nothing."""
+    """Return host and port of a socket address.  A Unix socket may have no path, and a client that hung up has no address."""
     if not isinstance(address, tuple):
         return address or "unknown", 0
     host = str(address[0])

@@ -76,7 +76,7 @@ class Session:
     - At the end of a turn, for each session in `broker.to_flush`: writes `take_output()`; closes the socket if `ended`.
     - `pause_output()` if the peer does not read; `resume_output()` if it does again.  If `throttled` is true after a write
       and the socket has room, it calls `resume_output()` in a later turn: the deliveries of one turn are limited.
-    - Stops to read the socket while `blocked` is true (an alarm holds this publisher).
+    - Stops reading the socket while `blocked` is true (an alarm holds this publisher).
     - `tick()` about once a second: handshakes that take too long, consumers that never acknowledge.
     - Heartbeats: `heartbeat` is the agreed interval in seconds, 0 for none.
 
@@ -109,7 +109,7 @@ class Session:
         self.vhost: VirtualHost | None = None
         self.connected_at_ms = broker.now_ms
         self.end_at_ms = broker.now_ms + settings.handshake_timeout  # when to close the socket; 0: not at all
-        self.closing = False  # Connection.Close was sent or answered: nothing counts but the end
+        self.closing = False  # Connection.Close was sent or answered: other methods are ignored
         self.ended = False  # when `out` is written, the socket is to be closed
 
         # What leaves.
@@ -124,7 +124,7 @@ class Session:
         self.channels: dict[int, Channel] = {}
         self.closed_channels: dict[int, bool] = {}  # we sent Channel.Close; True if the client did so too
         self.exclusive_queues: dict[str, Queue] = {}  # by name; the virtual host enters and removes them
-        self.destinations = Destinations()  # what Basic.Publish methods mean
+        self.destinations = Destinations()  # cached routes, by the payload of Basic.Publish
         self.to_wake: dict[Consumer, None] = {}  # consumers that may have room again
         self.to_confirm: dict[Channel, None] = {}  # channels with publishes that can be answered
 
@@ -157,7 +157,7 @@ class Session:
     # -- what comes in ------------------------------------------------------------------------------------------------
 
     def begin(self) -> None:
-        """The socket is there.  The server says nothing before the client's protocol header."""
+        """Do nothing on a new connection: the server waits for the client's protocol header."""
 
     def receive(self, data: bytes) -> None:
         """Take what the socket gave, and carry out each whole method in it."""
@@ -168,7 +168,7 @@ class Session:
             if is_right is None:
                 return
             if not is_right:
-                self.send(PROTOCOL_HEADER)  # this one would be right
+                self.send(PROTOCOL_HEADER)  # tell the client which protocol we speak
                 self._end()
                 return
             self.send(start(self.broker.cluster_name, " ".join(self.broker.settings.auth_mechanisms.values())))
@@ -179,7 +179,7 @@ class Session:
             self._take(items)
 
     def _take(self, items: list[Item]) -> None:
-        """Carry out what was read, and then look at what ended reading, if anything did."""
+        """Carry out the methods that were read, then report the reader's error if there is one."""
         if self.broker.alarms:
             self._hold_publishes(items)
         else:
@@ -192,7 +192,7 @@ class Session:
         channels, to_wake = self.channels, self.to_wake
         remaining = iter(items)
         number, payload, published = 0, b"", 0
-        while True:  # once, and once more after each mistake
+        while True:  # after an error, continue with the remaining items
             try:
                 for number, payload, header, body in remaining:
                     channel = channels.get(number)
@@ -216,13 +216,13 @@ class Session:
                 break
             except AmqpError as error:
                 self.refuse(number, payload, error)
-            except Exception:  # a mistake of ours ends this connection, and no other one
+            except Exception:  # a bug in the server ends only this connection
                 logger.exception("%s: a method failed, payload %r", self.name, payload[:64])
                 self.refuse(number, payload, InternalError())
         self.broker.counts.received += published
 
     def _take_outside_of_channels(self, number: int, payload: bytes) -> None:
-        """Take what belongs to no open channel: methods of the connection, the begin of a channel, and what is late."""
+        """Handle a method without an open channel: a connection method, Channel.Open, or a late one for a closed channel."""
         kind = payload[:4]
         if number == 0 and kind == ConnectionClose.ID:
             self._release()
@@ -283,29 +283,29 @@ class Session:
     # -- what leaves --------------------------------------------------------------------------------------------------
 
     def send(self, frames: bytes) -> None:
-        """Write something to the client at the end of this turn."""
+        """Queue frames for the client; they are written at the end of this turn."""
         if not self.out:
             self.broker.to_flush[self] = None
         self.out.append(frames)
 
     def take_output(self) -> list[bytes]:
-        """What is to be written now, in order."""
+        """Remove and return the queued output, in order."""
         out, self.out = self.out, []
         self.unsent_bytes = 0
         return out
 
     def throttle(self) -> None:
-        """This turn has delivered enough to this client; the shell calls `resume_output` when it has taken that."""
+        """Pause deliveries to this client, which got enough in this turn.  The shell calls `resume_output` later."""
         self.throttled = True
         self._pause_consumers(True)
 
     def pause_output(self) -> None:
-        """The client does not read: its consumers take no more deliveries.  Its acks and publishes are read on."""
+        """Pause deliveries to a client that does not read.  Its acks and publishes are still handled."""
         self.unread = True
         self._pause_consumers(True)
 
     def resume_output(self) -> None:
-        """The client has read: deliveries go on."""
+        """Resume deliveries, because the client has read its output."""
         self.unread = self.throttled = False
         self._pause_consumers(False)
         self._wake_consumers()
@@ -352,9 +352,9 @@ class Session:
         self.broker.counts.channels_closed += len(channels)
 
     def _close_for(self, error: AmqpError, class_id: int = 0, method_id: int = 0) -> None:
-        """A mistake ends the connection.  During the handshake the client may be left without an answer."""
+        """Close the connection because of an error.  During the handshake the client may get no answer."""
         if self.closing:
-            self._end()  # it damages even its farewell
+            self._end()  # a second error while closing: do not wait any longer
             return
         logger.warning("%s: closed: %s", self.name, error.text)
         self._release()
@@ -376,12 +376,12 @@ class Session:
             self._end()
 
     def _end(self) -> None:
-        """The shell is to close the socket, after what is written."""
+        """Ask the shell to close the socket after it has written the queued output."""
         self.closing = self.ended = True
         self.broker.to_flush[self] = None
 
     def _await_end(self, within_ms: int = CLOSE_OK_MS) -> None:
-        """Nothing more is carried out.  The socket is closed when the client has answered, or closed it, or after a while."""
+        """Stop carrying out methods, and wait up to `within_ms` for the client to answer or to close its socket."""
         self.closing = True
         self.blocked = False
         self.held.clear()
@@ -396,7 +396,7 @@ class Session:
         self.to_wake.clear()
 
     def lost(self) -> None:
-        """The socket is closed, whoever did it."""
+        """Clean up after either side has closed the socket."""
         if not self.closing:
             self._release()
         self.closing = self.ended = True

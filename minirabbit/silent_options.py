@@ -1,8 +1,8 @@
-"""Settings that many a rabbitmq.conf says and nothing here depends on: Erlang's tuning, clustering, other protocols.
+"""Settings of rabbitmq.conf that have no effect here: Erlang's tuning, clustering, other protocols.
 
-They are accepted, so that anyone's file starts this server.  The log names those whose values differ from RabbitMQ's
-defaults: whoever sets `mqtt.listeners.tcp.default` should read that nobody listens there.  Settings that protect something
-are in security_options.py.
+They are accepted, so that any existing file starts this server.  The log names those whose values differ from
+RabbitMQ's defaults: a user who sets `mqtt.listeners.tcp.default` should learn that nothing listens there.  Settings
+that protect something are in security_options.py.
 
 Source: the schemas of RabbitMQ 3.13 and its plugins (`priv/schema/*.schema`), the defaults of `rabbit.app`.
 """
@@ -74,7 +74,7 @@ SOCKETS = {
     "tcp_listen_options.linger.timeout": "0",
     "tcp_listen_options.nodelay": "true",
 }
-"""As it is here in any case."""
+"""Socket options that cannot be changed here."""
 
 QUEUES = {
     "link_max_per_session": "",
@@ -105,7 +105,7 @@ FAMILIES = (
     "quorum_queue", "raft", "runtime_parameters", "stomp", "stream", "sysmon_handler", "tcp_listen_options",
     "trust_store", "web_mqtt", "web_stomp",
 )  # fmt: skip
-"""Whole groups, of which other tables may know some members: those are found first."""
+"""Whole groups of settings.  If another table declares a member of a group, that declaration wins."""
 
 
 def silent(name: str, default: str) -> Option:

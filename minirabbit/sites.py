@@ -1,7 +1,7 @@
 """The HTTP sites beside the broker: the management API with its page, and the metrics for Prometheus.
 
-They stand on aiohttp, which takes longer to import than the whole broker needs to start, and more memory.  Many a broker
-is never asked.  So the ports are bound at the start, and a site is built when somebody connects for the first time:
+They use aiohttp.  Importing it takes more time and memory than starting the whole broker, and many brokers never get an
+HTTP request.  So the ports are bound at the start, and a site is built when somebody connects for the first time:
 
     start ── listen ──────────── the first connection ── import, build ── the site accepts it, and all that follow
                └ a taken port is noticed now
@@ -65,7 +65,7 @@ def places_of(settings: Any) -> list[Place]:
 
 
 class Site:
-    """One site: a bound socket, and from the first connection on what answers there."""
+    """One site: a bound socket, and the application that is built at the first connection."""
 
     def __init__(self, server: Server, place: Place, background: Background) -> None:
         """Listen.  Raises AddressInUse, ListenError."""
@@ -118,7 +118,7 @@ class Site:
 
 
 def open_sites(server: Server, background: Background, places: Sequence[Place]) -> list[Site]:
-    """Listen for all of them, or for none.  Raises AddressInUse, ListenError."""
+    """Bind the ports of all sites; if one fails, close the others.  Raises AddressInUse, ListenError."""
     sites: list[Site] = []
     try:
         for place in places:

@@ -24,12 +24,13 @@ BACKLOG_BYTES = 1024 * 1024
 """How much of a backlog one turn of the event loop delivers to one client.  A client that starts to consume a long queue
 would otherwise get all of it into our memory at once, and everybody else would wait meanwhile."""
 TURN_BYTES = 16 * 1024 * 1024
-"""How much one turn delivers to one client in any case.  What publishers send just now has no backlog before it and goes
-straight through: to let it wait in its queue for a turn would cost more than to send it."""
+"""The most that one turn delivers to one client when there is no backlog.  Newly published messages then go straight
+through, because keeping them in the queue for a turn would cost more than sending them.
+"""
 
 
 class Subscription(Consumer):
-    """What Basic.Consume began."""
+    """A consumer that a client started with Basic.Consume."""
 
     __slots__ = ("_deliveries", "channel")
 
@@ -74,7 +75,7 @@ class Subscription(Consumer):
                 session.throttle()
 
     def cancelled(self) -> None:
-        """The queue was deleted.  The client is told if it announced that it understands this."""
+        """End this consumer because its queue was deleted.  Send Basic.Cancel if the client supports that."""
         channel = self.channel
         channel.subscriptions.pop(self.tag, None)
         if channel.session.understands("consumer_cancel_notify"):
@@ -82,7 +83,7 @@ class Subscription(Consumer):
 
 
 def wake(consumers: Iterable[Consumer]) -> None:
-    """Let the queues of consumers that may have room again go on.  Consumers of the same queue are served in turn."""
+    """Resume deliveries to consumers that may have room again.  Consumers of the same queue take turns."""
     together: dict[Queue, list[Consumer]] = {}
     for consumer in consumers:
         if consumer.queue is not None:

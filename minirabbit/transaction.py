@@ -38,7 +38,7 @@ class Transaction:
         self.commits_with = 0
 
     def check_idle(self) -> None:
-        """Between Tx.Commit and its answer the client must not go on."""
+        """Raise ChannelFault while a commit runs: the client must wait for Tx.CommitOk."""
         if self.commits_with:
             raise ChannelFault("unexpected command while processing 'tx.commit'")
 
@@ -74,7 +74,7 @@ class Transaction:
             channel.send(TxCommitOk())
 
     def on_durable(self, batch: int) -> None:
-        """Answer the commit if its batch of the log is on the disk."""
+        """Answer the commit if its batch of the log is durable."""
         if 0 < self.commits_with <= batch:
             self.commits_with = 0
             self.channel.send(TxCommitOk())

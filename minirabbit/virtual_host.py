@@ -1,11 +1,11 @@
 """A virtual host: a name space of exchanges, bindings and queues, and the rules about declaring and deleting them.
 
-Every request comes as a method of this class, from a channel's handler or from the management API.  A refusal is an error of
-errors.py with RabbitMQ's own text.  Permissions are asked before, by the handlers: nothing here knows who a user is.  But an
-exclusive queue belongs to one session, so most methods are told the session; None means the management API.
+Channel handlers and the management API call the methods of this class.  A refusal is an error of errors.py with
+RabbitMQ's own text.  The callers check permissions first, so this class knows no users.  But an exclusive queue belongs
+to one session, so most methods take the session; None means the management API.
 
-The virtual host is also what its queues call upon (`QueueHost` in queues/host.py): the time, the log, the timers, and where
-a dead letter goes.
+The virtual host also serves its queues (`QueueHost` in queues/host.py): it provides the time, the log and the timers,
+and it routes dead letters.
 
 Source: RabbitMQ, `rabbit_channel.erl` (handle_method), `rabbit_amqqueue.erl`, `rabbit_exchange.erl`, `rabbit_binding.erl`.
 """
@@ -56,7 +56,7 @@ class VirtualHost:
         self.name = name
         self.metadata: dict[str, Any] = {"description": "", "tags": [], **(metadata or {})}
         self.queues: dict[str, Queue] = {}
-        self.reply_channels: dict[str, Channel] = {}  # who waits for direct replies, by `amq.rabbitmq.reply-to....`
+        self.reply_channels: dict[str, Channel] = {}  # channels that wait for direct replies, by reply name
         self.destinations: dict[str, Any] = {}  # what channels remember of their routes, by user (handlers/publish.py)
         self.routing: Routing[Queue] = Routing()
 
@@ -155,6 +155,7 @@ class VirtualHost:
             queue = self.queue(session, name)
             queue.touch()
             return queue
+        # Determine the final name and arguments.
         name = without_line_ends(name)
         refuse_reserved("queue", name)
         arguments = self._with_default_type(arguments or {}, durable, exclusive, auto_delete)
@@ -164,12 +165,14 @@ class VirtualHost:
                 raise PreconditionFailed(f"Cannot declare a server-named queue for type rabbit_{kind}_queue")
             name = self.broker.make_name("amq.gen")
         owner = session if exclusive else None
+        # Declaring an existing queue only checks it.
         existing = self.queues.get(name)
         if existing is not None:
             check_same_queue(existing, owner, durable and not exclusive, auto_delete, arguments, self.name)
             existing.touch()
             return existing
 
+        # Create the queue, and store its declaration if it is durable.
         check_declaration(name, self.name, arguments, durable=durable, exclusive=exclusive, auto_delete=auto_delete)
         self._check_room_for(name)
         durable = durable and not exclusive  # an exclusive queue cannot outlive its connection, so it survives nothing
@@ -189,14 +192,14 @@ class VirtualHost:
     def _with_default_type(
         self, arguments: Mapping[str, Any], durable: bool, exclusive: bool, auto_delete: bool
     ) -> Mapping[str, Any]:
-        """The arguments with the virtual host's default queue type, for a queue that says none and could have that type."""
+        """Add the default queue type to the arguments, if they name none and the queue can have that type."""
         kind = self.metadata.get("default_queue_type") or self.broker.settings.default_queue_type
         if not kind or kind == "classic" or "x-queue-type" in arguments or exclusive or auto_delete or not durable:
             return arguments
         return {**arguments, "x-queue-type": kind}
 
     def _check_room_for(self, name: str) -> None:
-        """Refuse one queue too many, for the virtual host or for the whole broker.  Raises PreconditionFailed."""
+        """Raise PreconditionFailed if the virtual host or the broker has reached its limit of queues."""
         limit = self.limits.get("max-queues", -1)
         if 0 <= limit <= len(self.queues):
             reason = f"queue limit in vhost '{self.name}' ({limit}) is reached"
@@ -260,7 +263,7 @@ class VirtualHost:
     def unbind_queue(
         self, session: Session | None, queue: str, exchange: str, key: str, arguments: Mapping[str, Any] | None = None
     ) -> None:
-        """Remove a binding of a queue.  A binding that does not exist, to whatever end, is no error."""
+        """Remove a binding of a queue.  It is not an error if the binding, the queue or the exchange does not exist."""
         queue, exchange = without_line_ends(queue), without_line_ends(exchange)
         refuse_default_exchange(exchange)
         if exchange in self.routing.exchanges and queue in self.queues:
@@ -279,7 +282,7 @@ class VirtualHost:
     def unbind_exchange(
         self, source: str, destination: str, key: str, arguments: Mapping[str, Any] | None = None
     ) -> None:
-        """Remove a binding between exchanges.  A binding that does not exist, to whatever end, is no error."""
+        """Remove a binding between exchanges.  It is not an error if the binding or an exchange does not exist."""
         source, destination = without_line_ends(source), without_line_ends(destination)
         refuse_default_exchange(source)
         refuse_default_exchange(destination)
@@ -295,12 +298,12 @@ class VirtualHost:
         self._forget(self.routing.unbind(source, destination, key, arguments))
 
     def _binding_key(self, binding: Any) -> tuple[str, ...]:
-        """What names a binding among the definitions: both ends, the key and the arguments, which may be all that differs."""
+        """Return a binding's key in the definitions.  It includes the arguments, since two bindings may differ only there."""
         kind = "queue" if binding.to_queue else "exchange"
         return self.name, binding.source.name, kind, binding.destination.name, binding.key, spelled(binding.arguments)
 
     def _forget(self, removed: Removed[Queue]) -> None:
-        """Let the exchanges and bindings that went not come back at the next start."""
+        """Delete removed exchanges and bindings from the stored definitions."""
         for binding in removed.bindings:
             if binding.source.durable and binding.destination.durable and binding.source.name:
                 self.broker.forget("binding", self._binding_key(binding))
@@ -315,13 +318,13 @@ class VirtualHost:
     ) -> tuple[Sequence[Queue], bool]:
         """Route a message into its queues, with the further keys that its headers CC and BCC name.
 
-        Returns the queues that it was routed to, and False beside them if one of them rejected it (`reject-publish`).  A
+        Returns the queues that it was routed to, and whether all of them accepted it (see `reject-publish`).  A
         channel that remembers its routes calls `Queue.publish` itself.  Raises PreconditionFailed for a bad CC or BCC.
         """
         extra: Sequence[str] = ()
         if b"CC" in properties.encoded_headers:  # most messages have neither, and need no decoding
             extra = extra_keys(properties.headers)
-            if "BCC" in properties.headers:  # its receivers are nobody else's business
+            if "BCC" in properties.headers:  # consumers must not see the blind copies
                 rest = with_entries(properties.encoded_headers, {"BCC": None})
                 message.header = changed(message.header, headers=rest)
                 properties = properties_of(message.header)
@@ -335,7 +338,8 @@ class VirtualHost:
     def publish_dead_letter(self, queue: Queue, message: Message, reason: str) -> None:
         """Route a message that died in `queue` on to its dead-letter exchange; without one, the message is gone.
 
-        Where the message died already without a client's doing since, it does not go again: it would circle for ever.
+        The message skips a queue where it died before, unless a client has rejected it since.  Otherwise it would cycle
+        forever.
         """
         exchange = self.routing.exchanges.get(queue.dead_letter_exchange or "")
         if queue.dead_letter_exchange is None or exchange is None:
@@ -351,7 +355,7 @@ class VirtualHost:
     # -- policies -------------------------------------------------------------------------------------------------
 
     def apply_policies(self) -> None:
-        """Let every queue and exchange live by the policy that matches it now."""
+        """Apply to every queue and exchange the policy that matches it now."""
         for queue in list(self.queues.values()):
             self._apply_policy_to_queue(queue)
         for exchange in self.routing.exchanges.values():
@@ -368,7 +372,7 @@ class VirtualHost:
     # -- the start and the end ------------------------------------------------------------------------------------
 
     def restore_exchange(self, name: str, value: Mapping[str, Any]) -> None:
-        """Take up an exchange of an earlier run."""
+        """Restore an exchange of an earlier run."""
         exchange = Exchange(
             name, value["kind"], True, value["auto_delete"], value["internal"], arguments=value["arguments"]
         )
@@ -376,13 +380,13 @@ class VirtualHost:
         self._apply_policy_to_exchange(exchange)
 
     def restore_queue(self, name: str, value: Mapping[str, Any]) -> Queue:
-        """Take up a queue of an earlier run, still without its messages."""
+        """Restore a queue of an earlier run, still without its messages."""
         queue = new_queue(self, name, durable=True, **value)
         self._add_queue(queue)
         return queue
 
     def restore_binding(self, key: Sequence[str], value: Mapping[str, Any]) -> None:
-        """Take up a binding of an earlier run."""
+        """Restore a binding of an earlier run."""
         source, kind, name, routing_key, _ = key
         destination = self.queues[name] if kind == "queue" else self.routing.exchanges[name]
         self.routing.bind(source, destination, routing_key, value["arguments"])
@@ -428,5 +432,5 @@ class VirtualHost:
 
 
 def spelled(arguments: Mapping[str, Any]) -> str:
-    """Arguments as one text, the same for equal arguments in another order."""
+    """Return the arguments as a string that does not depend on their order."""
     return repr(sorted(arguments.items(), key=lambda item: item[0]))

@@ -3,7 +3,7 @@
     table.py       which function carries out which method, and what holds for all of them
     channel.py     flow, close             exchange.py   declare, delete, bind
     access.py      the obsolete request    queue.py      declare, delete, bind, purge
-    basic.py       consume, get, ack       publish.py    Basic.Publish, the road that must be quick
+    basic.py       consume, get, ack       publish.py    Basic.Publish, the path that must be fast
     confirm.py     publisher confirms      tx.py         transactions
 
 The methods of class `connection` belong to no channel: they are the states of handshake.py.

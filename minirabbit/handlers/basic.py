@@ -55,7 +55,7 @@ def qos(channel: Channel, asked: BasicQos) -> BasicQosOk:
 
 @handles(BasicConsume, last_queue=True)
 def consume(channel: Channel, asked: BasicConsume) -> BasicConsumeOk:
-    """Start a consumer.  RabbitMQ has never heeded `no_local`, and neither do we: the publisher gets its own messages."""
+    """Start a consumer.  As in RabbitMQ, `no_local` is ignored: the publisher gets its own messages."""
     if asked.consumer_tag in channel.subscriptions:
         raise NotAllowed(f"attempt to reuse consumer tag '{asked.consumer_tag}'")
     tag = asked.consumer_tag or channel.session.broker.make_name("amq.ctag")

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 @handles(ConfirmSelect)
 def select(channel: Channel, asked: ConfirmSelect) -> ConfirmSelectOk:
-    """Answer each publish from now on.  A second call changes nothing: the publishes are not numbered anew."""
+    """Confirm each publish from now on.  A second call changes nothing: the numbering does not restart."""
     if channel.transaction is not None:
         raise PreconditionFailed("cannot switch from tx to confirm mode")
     if channel.confirms is None:

@@ -1,13 +1,12 @@
-"""Basic.Publish: the road that every message takes, so it is short.
+"""Basic.Publish: every message takes this path, so it is kept short.
 
-A publisher sends the same method again and again: the same exchange, the same routing key, the same two bits.  What it
-means is decided once and kept under all its octets, so that nothing of it is decoded a second time:
+A publisher sends the same method again and again: the same exchange, the same routing key, the same two bits.  So the
+method is resolved once, and the result is cached with the raw payload as its key:
 
     payload of Basic.Publish -> Destination: may this user, does the exchange exist, which queues take it
 
-That holds until an exchange, a binding, a queue or a permission changes; `Routing.version` tells.  A message is
-examined more closely only if its properties ask for something (`Properties.plain`), if its headers decide the way, or
-in a transaction.
+The cache is valid until an exchange, a binding, a queue or a permission changes, which raises `Routing.version`.  A
+message is examined more closely only if its properties concern the broker (`Properties.plain`) or decide its route.
 
 RabbitMQ keeps rights and routes of a channel in a similar way.
 """
@@ -37,11 +36,11 @@ if TYPE_CHECKING:
 MANDATORY, IMMEDIATE = 1, 2
 """The bits of Basic.Publish."""
 DESTINATIONS_MAX = 10_000
-"""How many destinations the publishers of one user keep in one virtual host.  Half a kilobyte each, about."""
+"""How many destinations are cached for one user in one virtual host.  Each takes about half a kilobyte."""
 
 
 class Destination:
-    """What one Basic.Publish means.
+    """The resolved target of a Basic.Publish.
 
     address   exchange and routing key as they came, for `Message.address`
     queues    where messages go, or None if that differs from message to message
@@ -60,7 +59,7 @@ class Destination:
 
 
 class Destinations(dict[bytes, Destination]):
-    """What the publishers of one user have asked for in one virtual host, right for one `version` of its routing.
+    """The cached destinations of one user in one virtual host, valid for one `version` of its routing.
 
     exchanges  those that the user may publish to, by their names as short strings
     """
@@ -73,14 +72,14 @@ class Destinations(dict[bytes, Destination]):
         self.exchanges: dict[bytes, Exchange] = {}
 
     def start_anew(self, version: int) -> None:
-        """Something has changed: forget everything."""
+        """Empty the cache, because the routing or the permissions have changed."""
         self.clear()
         self.exchanges.clear()
         self.version = version
 
 
 class Publication(NamedTuple):
-    """A message whose way is known.  In a transaction it goes that way at the commit."""
+    """A message whose queues are known.  In a transaction it enters them at the commit."""
 
     message: Message
     properties: Properties
@@ -90,6 +89,7 @@ class Publication(NamedTuple):
 
 def publish(channel: Channel, payload: bytes, header: bytes, body: bytes) -> None:
     """Carry out a Basic.Publish with its content."""
+    # Find the queues, usually in the cache.
     destinations = channel.session.destinations
     if destinations.version != channel.vhost.routing.version:
         destinations.start_anew(channel.vhost.routing.version)
@@ -99,6 +99,7 @@ def publish(channel: Channel, payload: bytes, header: bytes, body: bytes) -> Non
     queues = destination.queues
     if queues is None or not properties.plain:
         queues, properties = examine(channel, destination, message, properties)
+    # Hand the message over, now or at the commit.
     if channel.transaction is not None:
         channel.transaction.publish(Publication(message, properties, queues, destination.mandatory))
         return
@@ -106,6 +107,7 @@ def publish(channel: Channel, payload: bytes, header: bytes, body: bytes) -> Non
         accepted = queues[0].publish(message, properties)
     else:
         accepted = hand_over(channel, message, properties, queues, destination.mandatory)
+    # Decide how and when the publisher is answered.
     confirms = channel.confirms
     if confirms is None:
         return
@@ -114,7 +116,7 @@ def publish(channel: Channel, payload: bytes, header: bytes, body: bytes) -> Non
         confirms.refuse()
     elif not (message.persistent and message.number):
         confirms.accept()
-    else:  # the log holds it: it is safe when this batch is on the disk
+    else:  # the log holds it: it is safe when this batch is durable
         if confirms.wait_for(channel.session.broker.store.batch):
             channel.wait_for_disk()
         return
@@ -144,12 +146,12 @@ def hand_over(
 
 
 def find_destination(channel: Channel, payload: bytes) -> Destination:
-    """Decide what a Basic.Publish means, and remember it.  Raises AccessRefused, NotFound, NotImplemented_ and others.
+    """Resolve a Basic.Publish and cache the result.  Raises AccessRefused, NotFound, NotImplemented_ and others.
 
         4 class, method | 2 ticket | exchange: u8 length, name | routing key: u8 length, key | 1 bits
 
     A publisher that uses each routing key once still names the same exchange.  So the exchange is remembered by itself, and
-    such a method is cut by hand, which takes a third of the time of `BasicPublish.decode`.
+    such a method is parsed by hand, which takes a third of the time of `BasicPublish.decode`.
     """
     destinations, vhost = channel.session.destinations, channel.vhost
     size, bits = len(payload), payload[-1]
@@ -169,7 +171,7 @@ def find_destination(channel: Channel, payload: bytes) -> Destination:
     )
     if len(destinations) >= DESTINATIONS_MAX:
         destinations.clear()
-    if not key.startswith(PREFIX):  # the name of a requester is used once
+    if not key.startswith(PREFIX):  # direct reply names are short-lived, so they are not cached
         destinations[payload] = destination
     return destination
 
@@ -216,10 +218,10 @@ def examine(
             check_keys(user, "write", channel.vhost, destination.exchange.name, *further_keys)
         routing = channel.vhost.routing
         queues = routing.route(destination.exchange, destination.key, properties, further_keys).queues
-        if "BCC" in properties.headers:  # its receivers are nobody else's business
+        if "BCC" in properties.headers:  # consumers must not see the blind copies
             others = with_entries(properties.encoded_headers, {"BCC": None})
             message.header = changed(message.header, headers=others)
             properties = properties_of(message.header)
     else:
-        check_table(properties.encoded_headers)  # a damaged table is refused here, before a queue has to live with it
+        check_table(properties.encoded_headers)  # refuse a damaged table before it enters a queue
     return queues, properties

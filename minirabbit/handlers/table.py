@@ -41,7 +41,7 @@ class Handler(NamedTuple):
 
 
 HANDLERS: dict[bytes, Handler] = {}
-"""By the first four octets of a method's payload."""
+"""The handlers, by the first four octets of a method's payload."""
 
 
 def handles(method: type[Method], *, last_queue: bool = False) -> Callable[[F], F]:
@@ -81,5 +81,6 @@ def carry_out(channel: Channel, payload: bytes, too_large: bytes = b"") -> None:
     answer = handler.run(channel, asked)
     if answer is not None and not getattr(asked, "no_wait", False):
         channel.send(answer)
+        # Move the answer in front of the frames that the handler queued.
         if len(session.out) > before + 1:
             session.out.insert(before, session.out.pop())

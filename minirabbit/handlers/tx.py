@@ -25,7 +25,7 @@ def select(channel: Channel, asked: TxSelect) -> TxSelectOk:
 
 @handles(TxCommit)
 def commit(channel: Channel, asked: TxCommit) -> None:
-    """Carry everything out.  The answer comes from the transaction, once the messages are as safe as they have to be."""
+    """Commit the transaction.  `Transaction` sends the answer, once the persistent messages are durable."""
     if channel.transaction is None:
         raise PreconditionFailed("channel is not transactional")
     channel.transaction.commit()

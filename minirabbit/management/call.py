@@ -36,7 +36,7 @@ BODY_MAX = 32 * 1024 * 1024
 
 
 class Needs(IntEnum):
-    """The least that a user must be.  Each level includes those before it."""
+    """The access level that a route requires.  Each level includes those before it."""
 
     MANAGEMENT = 1
     POLICYMAKER = 2
@@ -45,7 +45,7 @@ class Needs(IntEnum):
 
 
 class Refused(Exception):
-    """The answer is an error: a status, and RabbitMQ's two words about it in JSON."""
+    """An error response: an HTTP status, and the JSON fields `error` and `reason` as RabbitMQ sends them."""
 
     def __init__(self, status: int, error: str, reason: object) -> None:
         super().__init__(reason)
@@ -53,12 +53,12 @@ class Refused(Exception):
 
 
 def not_found() -> Refused:
-    """Whatever the path names does not exist."""
+    """Return the error for a path that names nothing."""
     return Refused(404, "Object Not Found", "Not Found")
 
 
 def bad_request(reason: object) -> Refused:
-    """The request is wrong; `reason` says what."""
+    """Return the error for an invalid request; `reason` says what is wrong."""
     return Refused(400, "bad_request", reason)
 
 
@@ -126,7 +126,7 @@ class Call:
         return [self.body[name] for name in names]
 
     def flag(self, name: str) -> bool:
-        """A key of the body that is true or false; false if it is missing.  As in RabbitMQ a text will do."""
+        """Return a boolean of the body, or False if it is missing.  As in RabbitMQ, it may be given as a string."""
         value = self.body.get(name, False)
         if value in ("true", "false"):
             return bool(value == "true")
@@ -135,7 +135,7 @@ class Call:
         return value
 
     def count(self, name: str) -> int | None:
-        """A key of the body that is a number from 0 on, or None if it is missing.  `rabbitmqadmin` sends numbers as texts."""
+        """Return a non-negative integer of the body, or None if it is missing.  `rabbitmqadmin` sends numbers as strings."""
         value = self.body.get(name)
         if isinstance(value, str) and value.isdecimal():
             value = int(value)

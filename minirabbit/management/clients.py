@@ -1,4 +1,4 @@
-"""Questions about connections and channels, and the way to close one."""
+"""API routes that show connections and channels, and close a connection."""
 
 from __future__ import annotations
 

@@ -2,8 +2,9 @@
 
     GET /api/queues?columns=name,message_stats.publish&sort=messages&sort_reverse=true&page=2&page_size=50&name=mail
 
-5,000 queues are 8 MB of JSON.  Made in one go they would hold the event loop for a quarter of a second, and every client of
-the broker with it.  So the objects are made and written in slices of a few milliseconds, and other work goes on in between.
+5,000 queues are 8 MB of JSON.  Built all at once, they would block the event loop for a quarter of a second, and every
+client of the broker with it.  So the objects are built and written in slices of a few milliseconds, and other work goes on
+in between.
 
 Source: https://www.rabbitmq.com/docs/management, "Pagination" and "Sorting"; the texts of refusals are RabbitMQ's.
 """
@@ -36,7 +37,7 @@ def as_json(value: object) -> str:
 
 
 def plain(value: object) -> object:
-    """What JSON has no word for: decimals of field tables, and octets."""
+    """Convert a value for which JSON has no type: a decimal of a field table, or octets."""
     if isinstance(value, Decimal):
         return float(value)
     if isinstance(value, bytes | bytearray):
@@ -45,7 +46,7 @@ def plain(value: object) -> object:
 
 
 async def paced(views: Iterable[View]) -> AsyncIterator[View]:
-    """The same objects, with a pause for the event loop whenever they took a slice of time."""
+    """Yield the views, and let the event loop run after each slice of time."""
     now = asyncio.get_running_loop().time
     until = now() + SLICE_SECONDS
     for view in views:
@@ -56,7 +57,7 @@ async def paced(views: Iterable[View]) -> AsyncIterator[View]:
 
 
 async def answer_list(request: web.Request, views: Iterable[View]) -> web.StreamResponse:
-    """Answer with a list of objects, as the query wants it."""
+    """Answer with a list of objects, filtered, sorted and paged as the query asks."""
     query = request.query
     columns = query.get("columns", "")
     if "page" not in query and "sort" not in query:
@@ -121,7 +122,7 @@ def page_of(found: list[View], total: int, query: Mapping[str, str], columns: st
 
 
 def is_named(view: View, wanted: str, is_pattern: bool) -> bool:
-    """Whether the name of an object holds a text, or matches a pattern.  Raises Refused for a pattern that is none."""
+    """Whether an object's name contains a text, or matches a pattern.  Raises Refused for an invalid pattern."""
     name = str(view.get("name", ""))
     if not is_pattern:
         return wanted.lower() in name.lower()

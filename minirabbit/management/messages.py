@@ -1,6 +1,6 @@
 """Messages over HTTP: publish one, and look at what a queue holds.
 
-This is for people and for tests.  A program that lives on messages wants AMQP: over HTTP there are neither confirms nor
+This is for people and for tests.  Applications should use AMQP: over HTTP there are neither confirms nor
 deliveries, and Get takes messages out and puts them back, which changes their `redelivered`.
 """
 
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 ACK_MODES = ("ack_requeue_true", "ack_requeue_false", "reject_requeue_true", "reject_requeue_false")
 """What becomes of the messages that Get has shown.  The first and the third put them back, the second forgets them, and the
-last makes dead letters of them.  The names are older than their meanings."""
+last makes dead letters of them.  The names are RabbitMQ's."""
 AS_TEXT, AS_BASE64 = "auto", "base64"
 
 

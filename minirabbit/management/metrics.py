@@ -3,7 +3,7 @@
     GET /metrics               sums over all queues; what RabbitMQ's dashboard "Overview" for Grafana asks for
     GET /metrics/per-object    the same, and one line for each queue
 
-Nearly all panels of that dashboard join their figures with `rabbitmq_identity_info`, which says whose they are.
+Nearly all panels of that dashboard join their figures with `rabbitmq_identity_info`, which names the node and the cluster.
 
 Source: RabbitMQ 3.13, `prometheus_rabbitmq_core_metrics_collector` and `prometheus_rabbitmq_global_metrics_collector`.
 """
@@ -89,8 +89,9 @@ def metrics_of(server: Server, each_queue: bool) -> list[Metric]:
     def consumers() -> int:
         return sum(len(queue.consumers) for queue in queues)
 
+    # Gauges of the node and its process.
     table = [
-        Metric("identity_info", "gauge", "Whose figures these are.", lambda: {identity: 1}, IDENTITY),
+        Metric("identity_info", "gauge", "The node and its cluster.", lambda: {identity: 1}, IDENTITY),
         Metric("build_info", "gauge", "The version.", lambda: {(RABBIT_VERSION, PRODUCT): 1}, BUILD),
         Metric("connections", "gauge", "Open connections.", lambda: len(broker.sessions)),
         Metric("channels", "gauge", "Open channels.", channels),
@@ -98,18 +99,20 @@ def metrics_of(server: Server, each_queue: bool) -> list[Metric]:
         Metric("channel_consumers", "gauge", "Consumers.", consumers),
         Metric("queues", "gauge", "Queues.", lambda: len(queues)),
         Metric("process_resident_memory_bytes", "gauge", "Memory that the process uses.", resident_octets),
-        Metric("resident_memory_limit_bytes", "gauge", "Where the alarm of memory is.", lambda: alarm_limit(broker)),
+        Metric("resident_memory_limit_bytes", "gauge", "Limit of the memory alarm.", lambda: alarm_limit(broker)),
         Metric("disk_space_available_bytes", "gauge", "Free octets of the disk.", lambda: server.disk_free() or 0),
         Metric("process_open_fds", "gauge", "Open files and sockets.", lambda: len(os.listdir("/proc/self/fd"))),
-        Metric("process_max_fds", "gauge", "How many there may be.", open_files_max),
+        Metric("process_max_fds", "gauge", "Limit of open files and sockets.", open_files_max),
         Metric("process_open_tcp_sockets", "gauge", "Open sockets.", lambda: len(broker.sessions)),
-        Metric("process_max_tcp_sockets", "gauge", "How many there may be.", open_files_max),
+        Metric("process_max_tcp_sockets", "gauge", "Limit of open sockets.", open_files_max),
         Metric("global_publishers", "gauge", "Channels that publish.", lambda: {PROTOCOL: publishers(broker)}, LABEL),
         Metric("global_consumers", "gauge", "Consumers.", lambda: {PROTOCOL: consumers()}, LABEL),
     ]
+    # Counters since the start.
     table += [Metric(name, "counter", doc, partial(sums.__getitem__, name)) for name, doc in CHURN.items()]
     for name, (ours, doc) in GLOBAL.items():
         table.append(Metric(f"global_{name}", "counter", doc, partial(with_protocol, sums[ours]), LABEL))
+    # Gauges of queues: one for each queue, or their sum.
     for name, (doc, read) in OF_QUEUES.items():
         if each_queue:
             table.append(Metric(name, "gauge", doc, partial(by_queue, broker, read), ("vhost", "queue")))
@@ -140,7 +143,7 @@ def by_queue(broker: Broker, read: Callable[[Queue], int]) -> Mapping[Labels, Fi
 
 
 def publishers(broker: Broker) -> int:
-    """Channels that wait for confirms or are in a transaction: those are publishers for sure."""
+    """Count the channels in confirm or transaction mode, which are taken to be the publishers."""
     channels = (channel for session in broker.sessions for channel in session.channels.values())
     return sum(channel.confirms is not None or channel.transaction is not None for channel in channels)
 
@@ -161,7 +164,7 @@ class Table:
         return [metric.family(PREFIX) for metric in metrics_of(self._server, self._each_queue)]
 
     def describe(self) -> Iterable[Family]:
-        """Nothing beforehand: the figures may not be there yet."""
+        """Describe no metrics in advance, because the figures may not exist yet."""
         return ()
 
 

@@ -1,4 +1,4 @@
-"""Questions about the broker as a whole: overview, nodes, health, definitions."""
+"""API routes about the broker as a whole: overview, nodes, health, definitions."""
 
 from __future__ import annotations
 
@@ -161,7 +161,7 @@ def put_cluster_name(call: Call) -> int:
 
 
 def health(call: Call) -> View:
-    """The checks that are right whenever the broker answers: virtual hosts, quorum, certificates, the old `healthchecks`."""
+    """Answer the checks that always pass here: virtual hosts, quorum, certificates, the old `healthchecks`."""
     return {"status": "ok"}
 
 
@@ -190,7 +190,7 @@ def health_of_protocol(call: Call) -> View:
 
 
 class Unhealthy(Refused):
-    """A health check that failed; `more` stands in the answer beside the reason."""
+    """A health check that failed; the fields of `more` are added to the answer."""
 
     def __init__(self, reason: str, **more: Any) -> None:
         super().__init__(503, "", reason)
@@ -212,7 +212,7 @@ def definitions(call: Call) -> View:
 
 
 def put_definitions(call: Call) -> int:
-    """POST what another broker has exported.  What exists already stays."""
+    """POST definitions that another broker has exported.  Existing queues and exchanges stay as they are."""
     try:
         import_definitions(call.broker, call.body, call.host.name if "vhost" in call.request.match_info else None)
     except BadDefinitions as error:

@@ -1,6 +1,6 @@
-"""Questions and changes about what is in a virtual host: queues, exchanges, bindings, policies, and the virtual hosts.
+"""API routes for virtual hosts and their queues, exchanges, bindings and policies.
 
-Every function takes a `Call` and returns what to answer: a list of views, one view, or a status with nothing behind it.
+Every route takes a `Call` and returns the answer: a list of views (JSON objects), one view, or a status without a body.
 """
 
 from __future__ import annotations
@@ -79,7 +79,7 @@ def queue(call: Call) -> View:
 
 
 def put_queue(call: Call) -> int:
-    """Declare a queue, durable if the body does not say otherwise by `"durable": false`."""
+    """Declare a queue.  It is durable only if the body says `"durable": true`."""
     host, name = call.host, call["name"]
     call.check("configure", host, name)
     was_there = name in host.queues
@@ -235,7 +235,7 @@ def bind(call: Call) -> web.Response:
 
 
 def check_rights_to_bind(call: Call, key: str) -> None:
-    """Binding wants `write` on what gets the messages, and `read` on what they come from and on the routing key."""
+    """Check that the user has `write` on the destination, and `read` on the source and on the routing key."""
     call.check("write", call.host, call["destination"])
     call.check("read", call.host, call["source"])
     check_keys(call.user, "read", call.host, call["source"], key)

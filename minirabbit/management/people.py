@@ -1,4 +1,4 @@
-"""Questions and changes about users: who there is, what each may do, and who asks right now."""
+"""API routes for users and their permissions."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ def delete_user(call: Call) -> int:
 
 
 def texts(call: Call, names: tuple[str, ...]) -> list[str]:
-    """The texts under these keys of the body.  Raises Refused: a pattern that is not one would protect something else."""
+    """Return the strings under these keys of the body.  Raises Refused for other types, which would give wrong patterns."""
     values = call.need(names)
     for name, value in zip(names, values, strict=True):
         if not isinstance(value, str):
@@ -87,7 +87,7 @@ def permissions(call: Call) -> list[View]:
     """Permissions by user and virtual host: all of them, or those of the user or of the virtual host that the path names."""
     parts = call.request.match_info
     if "vhost" in parts:
-        call.host  # noqa: B018  it must exist, and be open to who asks
+        call.host  # noqa: B018  it must exist, and the user must have access
     if "user" in parts:
         user_of(call)
     return [
@@ -130,7 +130,7 @@ def topic_permissions(call: Call) -> list[View]:
     """Topic permissions: all of them, or those of the user or of the virtual host that the path names."""
     parts = call.request.match_info
     if "vhost" in parts:
-        call.host  # noqa: B018  it must exist, and be open to who asks
+        call.host  # noqa: B018  it must exist, and the user must have access
     if "user" in parts:
         user_of(call)
     return [

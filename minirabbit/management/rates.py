@@ -1,7 +1,7 @@
 """Rates: how fast the counters of queues, connections and of the whole broker grow.
 
-Nothing is measured where messages pass.  Every five seconds the site looks at the counters, and the difference to the last
-look is the rate, as in RabbitMQ.  A look at 5,000 queues is done in slices, so that clients of the broker do not wait for it.
+No rate is computed on the path of a message.  As in RabbitMQ, the site samples the counters every five seconds, and the
+difference from the last sample gives the rate.  It samples 5,000 queues in slices, so that clients do not have to wait.
 """
 
 from __future__ import annotations
@@ -12,13 +12,13 @@ from typing import NamedTuple
 
 LOOK_SECONDS = 5.0
 SLICE = 200
-"""So many things are looked at before the event loop goes on."""
+"""How many objects are sampled before the event loop runs again."""
 
 Counters = tuple[int, ...]
 
 
 class Look(NamedTuple):
-    """What was seen of one thing.
+    """One sample of the counters of a queue, a connection or the broker.
 
     counters   as they were
     rates      how much each has grown a second since the look before
@@ -46,13 +46,13 @@ class Rates:
         self._last_ms = now_ms()
 
     async def run(self) -> None:
-        """Look again and again."""
+        """Take a sample every LOOK_SECONDS."""
         while True:
             await self.look()
             await asyncio.sleep(LOOK_SECONDS)
 
     async def look(self) -> None:
-        """Look once at everything.  What is gone is forgotten."""
+        """Sample all counters once, and forget the objects that no longer exist."""
         now_ms = self._now_ms()
         seconds = max(0.001, (now_ms - self._last_ms) / 1000)
         before, looks = self._looks, {}
@@ -74,7 +74,7 @@ class Rates:
 
 
 def compared(before: Look | None, counters: Counters, seconds: float, now_ms: int) -> Look:
-    """A look, given the one before."""
+    """Return a new sample, with the rates since the previous one."""
     if before is None:
         return Look(counters, (0.0,) * len(counters), now_ms)
     if before.counters == counters:

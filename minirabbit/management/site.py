@@ -141,7 +141,7 @@ ROUTES: tuple[tuple[str, str, Needs, Answer], ...] = (
     ("GET", "/healthchecks/node", MONITOR, node.health),
     ("GET", "/aliveness-test/{vhost}", ANY, node.aliveness),
 )
-"""Method, path behind /api, the least that the user must be, and the function that answers."""
+"""Method, path after /api, required access level, and the function that answers."""
 
 CHANGING = {"PUT", "POST", "DELETE"}
 UNKNOWN = {"error": "Object Not Found", "reason": "Not Found"}
@@ -243,7 +243,7 @@ def login_wanted(request: web.Request) -> web.Response:
     """The answer to a wrong login, or to none.
 
     A browser that reads `WWW-Authenticate` asks for a password in a window of its own.  The page for people has a form for
-    that, so its requests, which say that they come from a script, are answered without.
+    that, so its requests, which say that they come from a script, are answered without that header.
     """
     response = refusal(401, "not_authorized", "Login failed")
     if "X-Requested-With" not in request.headers:

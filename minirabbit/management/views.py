@@ -132,7 +132,7 @@ def queue_view(broker: Broker, host: VirtualHost, queue: Queue, rates: Rates) ->
 
 
 def consumer_capacity(queue: Queue) -> float:
-    """1 if some consumer could take a message at once, else 0.  RabbitMQ tells the share of time in which one could."""
+    """1 if some consumer could take a message at once, else 0.  RabbitMQ reports the share of time in which one could."""
     return float(any(consumer.has_room() for consumer in queue.consumers))
 
 
@@ -238,7 +238,7 @@ def connection_view(broker: Broker, session: Session, client: Client, rates: Rat
 
 
 def channel_name(channel: Channel) -> str:
-    """How the API calls a channel: the connection, and the channel's number in it."""
+    """The API's name for a channel: the connection, and the channel's number in it."""
     return f"{channel.session.name} ({channel.number})"
 
 

@@ -41,12 +41,12 @@ class Argument(NamedTuple):
 
 
 def anything(value: Any) -> Fault:
-    """RabbitMQ does not look at it either."""
+    """Accept any value, as RabbitMQ does."""
     return None
 
 
 def integer(value: Any) -> Fault:
-    """A whole number; `true` is none."""
+    """A whole number; a boolean does not count as one."""
     return None if type_name(value) in ("signedint", "long") else f'"expected integer, got {type_name(value)}"'
 
 
@@ -91,7 +91,7 @@ def flag(value: Any) -> Fault:
 
 
 def one_of(*choices: str, otherwise: str) -> Callable[[Any], Fault]:
-    """One of these strings.  `otherwise` is the fault of another string, with `%s` where that string stands."""
+    """Return a check for one of these strings.  `otherwise` is the fault for any other string, which replaces its `%s`."""
 
     def fault_of(value: Any) -> Fault:
         return text(value) or (None if value in choices else otherwise.replace("%s", value))
@@ -134,7 +134,7 @@ CONSUMER_ARGUMENTS = (
 )
 
 
-# -- the questions of the broker --------------------------------------------------------------------------------------
+# -- the checks that the broker calls ---------------------------------------------------------------------------------
 
 
 def check_declaration(
@@ -220,7 +220,7 @@ ABSENT = object()
 
 
 def _described(value: Any, beside: Any) -> str:
-    """A value in the refusal of a second declaration.  Its type is told only if the other side has no value."""
+    """Format a value for the refusal of a second declaration.  Its type is named only if the other side has no value."""
     if value is ABSENT:
         return "none"
     printed = str(value).lower() if isinstance(value, bool) else str(value)

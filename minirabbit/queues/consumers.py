@@ -33,7 +33,7 @@ class Consumer:
     tag, arguments  as Basic.Consume gave them
     no_ack          deliveries count as acknowledged, so no prefetch limits them
     exclusive       no other consumer is allowed beside this one
-    priority        x-priority: who has the higher one and has room is served first
+    priority        x-priority: among consumers with room, the highest is served first
     prefetch        deliveries that it may hold unacknowledged; 0 is no limit
     budget          the limit of its channel, or None
     paused          its client does not read, so nothing is delivered.  After a change to False call `queue.wake(consumer)`
@@ -110,8 +110,8 @@ class Subscribers:
 
     consumers      all of them, in the order in which they came
     single_active  only one gets messages (x-single-active-consumer), and the next one takes over when it leaves
-    active         that one
-    by_priority    whether the highest priority takes over, or who came first
+    active         the single active consumer, or None
+    by_priority    whether the highest priority takes over, or the oldest consumer
     """
 
     __slots__ = ("_lines", "_priorities", "active", "by_priority", "consumers", "single_active")
@@ -121,17 +121,17 @@ class Subscribers:
         self.single_active = single_active
         self.active: Consumer | None = None
         self.by_priority = by_priority
-        self._lines: list[deque[Consumer]] = []  # those in turn, the highest priority first
-        self._priorities: list[int] = []  # the negative priority of each line: ascending, as `bisect` wants it
+        self._lines: list[deque[Consumer]] = []  # consumers that wait for their turn, the highest priority first
+        self._priorities: list[int] = []  # the negated priority of each line: ascending, as `bisect` needs it
 
     def refuses(self, consumer: Consumer) -> bool:
-        """Whether the consumer cannot come, because it wants to be alone or another one does."""
+        """Whether the consumer must be refused, because it or an existing consumer is exclusive."""
         if consumer.exclusive and (self.consumers or self.single_active):
             return True
         return bool(self.consumers) and self.consumers[0].exclusive
 
     def add(self, consumer: Consumer) -> None:
-        """A consumer comes."""
+        """Add a consumer."""
         self.consumers.append(consumer)
         if not self.single_active:
             self.join(consumer)
@@ -139,7 +139,7 @@ class Subscribers:
             self._activate(consumer)
 
     def remove(self, consumer: Consumer) -> None:
-        """A consumer leaves.  The cost is the number of consumers."""
+        """Remove a consumer, in O(consumers)."""
         self.consumers.remove(consumer)
         line = self._line(consumer.priority)
         if consumer in line:
@@ -182,10 +182,10 @@ class Subscribers:
 
 
 def end_subscriptions(consumers: Collection[Consumer], entries: Iterable[Entry]) -> None:
-    """A channel ends: its consumers go, and all that was delivered on it goes back to the queues, for others.
+    """Remove the consumers of a closed channel, and requeue its unacknowledged deliveries.
 
-    The consumers first lose their room and then their place.  So the next one of a queue with a single active consumer gets
-    what the last one held before it gets anything later.
+    The consumers are paused first, and removed only after the requeue.  So in a queue with a single active consumer,
+    the successor gets the requeued messages before any later ones.
     """
     for consumer in consumers:
         consumer.paused = True

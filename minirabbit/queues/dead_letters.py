@@ -1,4 +1,4 @@
-"""Dead letters: the history that a message carries from queue to queue, and the rule that ends a circle.
+"""Dead letters: the history that a message carries from queue to queue, and the rule that ends a cycle.
 
 A message dies in a queue when a client rejects it, when its time to live ends, when the queue is full, or when it came back
 too often.  If the queue has a dead-letter exchange, the body goes there with a new header:
@@ -36,6 +36,7 @@ def dead_letter_of(
     routing_key    x-dead-letter-routing-key, or None to keep the message's own keys
     """
     properties = properties_of(message.header)
+    # Count this death.  The history has one entry for each queue and reason.
     deaths = deaths_of(message)
     here = next((death for death in deaths if death["queue"] == queue and death["reason"] == reason), None)
     if here is None:
@@ -52,6 +53,7 @@ def dead_letter_of(
     else:
         death = here | {"count": here["count"] + 1}
 
+    # Collect the changes to the headers; None removes a header.
     history = [death, *(other for other in deaths if other is not here)]
     entries: dict[str, Any] = {"x-death": history}
     of_this_death = {"reason": reason, "queue": queue, "exchange": message.exchange}
@@ -63,6 +65,7 @@ def dead_letter_of(
     if routing_key is not None:
         entries["CC"] = None  # the new key replaces all keys
 
+    # Build the new message, which shares the old body.
     letter = Message(
         address_of(exchange, message.routing_key if routing_key is None else routing_key),
         # Without its time to live: otherwise the letter would expire in the dead-letter queue too.
@@ -89,8 +92,9 @@ def deaths_of(message: Message) -> list[dict[str, Any]]:
 
 
 _histories: dict[bytes, list[dict[str, Any]]] = {}
-"""The histories of letters on their way, by header.  Each queue that may take a letter asks for its history, and so does the
-next death; in a chain of full queues these follow each other at once."""
+"""A cache of decoded histories, by header.  A history is needed for each target queue and again at the next death.  In a
+chain of full queues these uses follow each other at once.
+"""
 
 
 def _remember(header: bytes, history: list[dict[str, Any]]) -> None:
@@ -102,7 +106,7 @@ def _remember(header: bytes, history: list[dict[str, Any]]) -> None:
 def is_circle(letter: Message, queue: str, reason: str) -> bool:
     """Whether a dead letter must not enter `queue`: it died there before, and no client rejected it since.
 
-    Without this rule two queues that expire into each other would pass a message to and fro for ever.  A rejection is a
+    Without this rule two queues that expire into each other would pass a message back and forth forever.  A rejection is a
     decision of a client, so a retry loop that passes through one goes on.
     """
     if reason == REJECTED:

@@ -1,7 +1,7 @@
 """One message in one queue, as long as the queue holds it in memory.
 
-A `Message` is shared by all queues that it was routed to.  What differs from queue to queue stands in an `Entry`: how long
-this queue keeps the message, who has it now, and where it stood.
+A `Message` is shared by all queues that it was routed to.  An `Entry` holds what differs from queue to queue: when the
+message expires, which consumer has it, and its place in the order.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ class Entry:
 
     message        what was published; a quorum queue replaces it by a copy with `x-delivery-count`
     queue          the queue that holds it
-    consumer       who has it; None while it waits, and for one that Basic.Get took
+    consumer       the consumer that holds it; None while it waits, and for one that Basic.Get took
     number         its number in the message log, if this queue asked the log to keep it; else 0
     priority       0 in a queue without priorities
     place          its place among the messages of its priority, given at the first delivery; 0 before that
@@ -52,5 +52,5 @@ class Entry:
         self.deliveries = 0
 
     def __lt__(self, other: Entry) -> bool:
-        """Whether this message stood before the other one of the same priority.  Heaps of returned messages ask this."""
+        """Whether this message comes before another one of the same priority.  The heap of requeued messages uses this."""
         return self.place < other.place

@@ -9,11 +9,11 @@
        └─ full        └─ expired, or too many                              │
              └────────────────────┴──────── dead letter, or nothing ◀──────┘
 
-After each call one of two things is true: no message is ready, or no consumer has room.  So a new message that meets a
-consumer with room has nobody before it, and goes straight through.
+After each call one of two things is true: no message is ready, or no consumer has room.  So if a consumer has room for
+a new message, no older message is waiting, and the new one goes straight through.
 
-A queue is told the time and the log by its host, and calls nothing but its consumers and its host.  Sending a dead letter
-may publish to this same queue, so its numbers are right whenever it asks the host for that.
+A queue gets the time and the log from its host, and calls only its consumers and its host.  A dead letter may be
+published to this same queue, so the queue updates its counts before it hands one to the host.
 
 Source: RabbitMQ 3.13, `rabbit_amqqueue_process` and `rabbit_queue_consumers`.
 """
@@ -57,7 +57,7 @@ class Queue:
 
     kind = CLASSIC
     overflows: tuple[str, ...] = (DROP_HEAD, REJECT, REJECT_AND_DEAD_LETTER)
-    """What this type of queue can do when it is full.  The first one is done if the rules ask for another."""
+    """The overflow modes that this type of queue supports.  The first one replaces an unsupported mode."""
 
     __slots__ = (
         "_expiry_at", "_lent", "_may_expire", "_places", "_store", "_subscribers", "_waiting",
@@ -141,6 +141,7 @@ class Queue:
                 return False
             expires_at_ms = self.rules.expiry_of(properties, self.host.now_ms)
             priority = min(properties.priority, self.max_priority)
+        # Fast path: a message that a no-ack consumer takes at once needs neither an entry nor the log.
         consumer = None if self.ready else self._subscribers.next()
         if consumer is not None and consumer.no_ack:
             self.delivered_no_ack += 1
@@ -182,7 +183,7 @@ class Queue:
         self._waiting.add(entry)
 
     def read_back(self, message: Message, expires_at_ms: int, deliveries: int, priority: int) -> Entry:
-        """A waiting message comes back from the log into memory."""
+        """Return the entry for a waiting message that was read back from the log."""
         entry = Entry(message, self, expires_at_ms, priority)
         entry.number = message.number
         entry.deliveries = deliveries
@@ -219,7 +220,7 @@ class Queue:
         return entry
 
     def _lend(self, entry: Entry, consumer: Consumer | None) -> None:
-        """A message is delivered, and the queue waits for its acknowledgement.  Without a consumer it goes to Basic.Get."""
+        """Deliver a message and track it as unacknowledged.  `consumer` is None for Basic.Get."""
         self.unacked += 1
         self.unacked_bytes += len(entry.message.body)
         if entry.number:
@@ -265,7 +266,7 @@ class Queue:
         `wake(consumer)` for each consumer that is `stalled`, so that many acks are followed by one run of deliveries.
         """
         self.acked += 1
-        # What follows is `_return`, in place: no other call comes as often as this one.
+        # This is `_return`, inlined because no other method is called as often.
         self.unacked -= 1
         self.unacked_bytes -= len(entry.message.body)
         consumer = entry.consumer
@@ -278,12 +279,12 @@ class Queue:
             self._forget(entry)
 
     def reject(self, entry: Entry) -> None:
-        """The client refuses a delivery for good (requeue=0): it becomes a dead letter.  Then `wake`, as after an ack."""
+        """Dead-letter a delivery that the client rejected with requeue=0.  Call `wake` afterwards, as after an ack."""
         self._return(entry)
         self._discard(entry, "rejected")
 
     def requeue(self, entries: Iterable[Entry], *, lost: bool = False) -> None:
-        """Deliveries come back to their old places, and go to whoever has room now.
+        """Put deliveries back in their old places, and deliver them to consumers that have room.
 
         lost   the client did not ask for it: its channel ended (see `end_subscriptions`)
         """
@@ -302,7 +303,7 @@ class Queue:
         self._run()
 
     def _return(self, entry: Entry) -> None:
-        """A delivery is outstanding no longer, which makes room in the prefetch of its consumer."""
+        """Stop tracking a delivery as unacknowledged, which makes room in its consumer's prefetch."""
         self.unacked -= 1
         self.unacked_bytes -= len(entry.message.body)
         consumer = entry.consumer
@@ -314,7 +315,7 @@ class Queue:
             del self._lent[entry.number]
 
     def _put_back(self, entry: Entry, lost: bool) -> None:
-        """A delivery that failed waits again, before all messages that were never delivered."""
+        """Put a failed delivery back, ahead of all messages that were never delivered."""
         self._note_return(entry)
         self.ready += 1
         self.ready_bytes += len(entry.message.body)
@@ -330,12 +331,12 @@ class Queue:
             self._store.note_delivery(entry.number, self.number, entry.deliveries)
 
     def _forget(self, entry: Entry) -> None:
-        """This queue does not hold the message any more."""
+        """Record in the log that this queue no longer holds the message."""
         if entry.number and not self.deleted:
             self._store.settle(entry.number, self.number)
 
     def _discard(self, entry: Entry, reason: str) -> None:
-        """A message dies here.  The log hears of its dead letter first, since that shares the body."""
+        """Drop a message, and hand it to the host as a dead letter if the queue has a dead-letter exchange."""
         if not self.deleted:
             self._bury(entry.message, reason)
             self._forget(entry)
@@ -347,7 +348,7 @@ class Queue:
     # -- limits ---------------------------------------------------------------------------------------------------
 
     def _tidy(self) -> None:
-        """Drop from the head what is too much, and what has expired."""
+        """Drop messages from the head while the queue is over its limits or they have expired."""
         if self.rules.overflow == DROP_HEAD:
             while self.ready and self.rules.exceeded_by(self.ready, self.ready_bytes):
                 self._discard(self._take(), "maxlen")
@@ -374,11 +375,11 @@ class Queue:
             self._discard(self._take(), "expired")
 
     def touch(self) -> None:
-        """Somebody declared the queue again or read from it: `x-expires` counts from now."""
+        """Record that the queue was used: `x-expires` counts from now."""
         self.used_at = self.host.now_ms
 
     def expire(self) -> None:
-        """Delete the queue if nobody used it for as long as `x-expires` says; otherwise look again when that may be."""
+        """Delete the queue if it was unused for as long as `x-expires` says; otherwise set a timer to check again."""
         if self.rules.expires is None or self.consumers or self.deleted:
             return
         due_at = self.used_at + self.rules.expires
@@ -390,7 +391,7 @@ class Queue:
     # -- consumers ------------------------------------------------------------------------------------------------
 
     def add_consumer(self, consumer: Consumer) -> None:
-        """Start deliveries to a consumer.  Raises AccessRefused if one of the two sides wants to be alone."""
+        """Start deliveries to a consumer.  Raises AccessRefused if that conflicts with exclusive use."""
         if self._subscribers.refuses(consumer):
             raise AccessRefused(f"queue '{self.name}' in vhost '{self.host.name}' in exclusive use")
         consumer.queue = self
@@ -398,7 +399,7 @@ class Queue:
         self._run()
 
     def remove_consumer(self, consumer: Consumer) -> None:
-        """Stop deliveries to a consumer; what it holds stays with it.  The last one takes an auto-delete queue with it."""
+        """Stop deliveries to a consumer, which keeps what it holds.  An auto-delete queue is deleted with its last one."""
         if consumer.queue is not self:
             return
         consumer.queue = None
@@ -453,7 +454,7 @@ class Queue:
                 self._store.note_delivery(entry.number, self.number, entry.deliveries)
 
     def use_policy(self, definition: Mapping[str, Any]) -> None:
-        """Live by this policy (its definition, {} for none) beside the queue's own arguments, from now on."""
+        """Apply a policy's definition ({} for none) together with the queue's own arguments."""
         before, self.rules = self.rules, Rules(self.arguments, definition)
         if self.rules.overflow not in self.overflows:
             self.rules.overflow = self.overflows[0]

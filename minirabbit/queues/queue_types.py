@@ -21,6 +21,6 @@ def new_queue(
     arguments: Mapping[str, Any] | None = None,
     number: int = 0,
 ) -> Queue:
-    """Make the queue that `x-queue-type` names.  `check_declaration` (arguments.py) has looked at the arguments before."""
+    """Create the queue that `x-queue-type` names.  `check_declaration` (arguments.py) must have checked the arguments."""
     kind = QuorumQueue if (arguments or {}).get("x-queue-type") == QUORUM else Queue
     return kind(host, name, durable=durable, owner=owner, auto_delete=auto_delete, arguments=arguments, number=number)

@@ -55,7 +55,7 @@ class QuorumQueue(Queue):
         super().add_consumer(consumer)
 
     def _put_back(self, entry: Entry, lost: bool) -> None:
-        """A delivery failed: the message waits again, unless this was once too often."""
+        """Requeue a failed delivery, or dead-letter it if it has reached the delivery limit."""
         limit = self.rules.delivery_limit
         if limit is not None and entry.deliveries >= limit:
             self._discard(entry, DELIVERY_LIMIT)
@@ -71,7 +71,7 @@ class QuorumQueue(Queue):
         entry.message = counted(entry.message, entry.deliveries)
 
     def read_back(self, message: Message, expires_at_ms: int, deliveries: int, priority: int) -> Entry:
-        """A waiting message comes back from the log into memory, with its count in the header."""
+        """Return the entry for a message that was read back from the log, with its delivery count in the header."""
         entry = super().read_back(message, expires_at_ms, deliveries, priority)
         if deliveries:
             entry.message = counted(message, deliveries)
@@ -79,13 +79,13 @@ class QuorumQueue(Queue):
 
 
 def counted(message: Message, deliveries: int) -> Message:
-    """The message as a consumer gets it after so many failed deliveries."""
+    """Return a copy of the message with the header `x-delivery-count`."""
     headers = with_entries(properties_of(message.header).encoded_headers, {"x-delivery-count": deliveries})
     return copy_of(message, changed(message.header, headers=headers))
 
 
 def copy_of(message: Message, header: bytes) -> Message:
-    """The same message with another header."""
+    """Return a copy of the message with another header."""
     copy = Message(message.address, header, message.body, message.persistent)
     copy.number = message.number
     copy.body_of = message.body_of

@@ -1,7 +1,7 @@
-"""The rules that a queue lives by: its own arguments and the policy that applies to it, put together.
+"""The effective rules of a queue: its own arguments combined with the policy that applies to it.
 
-A living queue can get another policy at any time; its arguments never change.  Where both speak, the argument wins if it is
-a text, and the smaller one wins if they are numbers.
+A queue can get another policy at any time; its arguments never change.  If both set a text, the argument wins.  If both
+set a number, the smaller one wins.
 
 Source: https://www.rabbitmq.com/docs/parameters#policies, and `rabbit_queue_type_util:args_policy_lookup`.
 """
@@ -21,12 +21,12 @@ class Rules:
     """What a queue may hold, how long, and where the rest goes.  None stands for a limit that is not set.
 
     message_ttl              milliseconds that a message may wait
-    expires                  milliseconds after which an unused queue goes
+    expires                  milliseconds after which an unused queue is deleted
     max_length, max_bytes    ready messages, and octets of their bodies
     overflow                 what happens beyond that: "drop-head", "reject-publish" or "reject-publish-dlx"
     dead_letter_exchange     where messages go that died here; the empty name is the default exchange
     dead_letter_routing_key  the key that they get, instead of their own
-    delivery_limit           how often a message of a quorum queue may come back; -1 is no limit
+    delivery_limit           how often a message of a quorum queue may come back; a negative argument sets no limit
     limits_messages          whether one of message_ttl, max_length and max_bytes is set
     """
 
@@ -62,13 +62,13 @@ class Rules:
         self.limits_messages = (self.message_ttl, self.max_length, self.max_bytes) != (None, None, None)
 
     def exceeded_by(self, messages: int, octets: int) -> bool:
-        """Whether so many ready messages with bodies of so many octets are too many."""
+        """Whether this number of ready messages, or this total size of their bodies, exceeds a limit."""
         return (self.max_length is not None and messages > self.max_length) or (
             self.max_bytes is not None and octets > self.max_bytes
         )
 
     def expiry_of(self, properties: Properties, now_ms: int) -> int:
-        """When a message that comes now expires: the shorter of its own time to live and the queue's counts.  0 is never."""
+        """Return when a new message expires, or 0 for never.  The shorter time to live counts: its own or the queue's."""
         lives = self.message_ttl
         if properties.expiration is not None:
             own = int(properties.expiration)

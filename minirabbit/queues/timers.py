@@ -1,4 +1,4 @@
-"""Deeds that wait for a moment: when the next message expires, when an unused queue goes.
+"""The broker's timers, for example to expire the next message or to delete an unused queue.
 
 Nothing here knows the clock.  The shell asks `next_at`, sleeps that long and calls `run_due` with the time.
 """
@@ -14,15 +14,15 @@ Key = tuple[Any, Callable[[Any], None]]
 
 
 class Timers:
-    """One heap of moments.  An owner has at most one moment for each deed.
+    """A heap of timers.  An owner has at most one timer for each callback (`deed`).
 
-    A deed is a plain function that is called with its owner, such as `Queue.drop_expired`, so that no closure is made.  What
-    was cancelled or moved stays in the heap until it is due, or until such leftovers are the larger half.
+    A callback is a plain function that is called with its owner, such as `Queue.drop_expired`, so that no closure is
+    needed.  A cancelled or moved timer stays in the heap until it reaches the top, or until most entries are stale.
     """
 
     def __init__(self) -> None:
         self._heap: list[tuple[int, int, Key]] = []
-        self._tickets: dict[Key, tuple[int, int]] = {}  # the moment that counts, and its number in order of arrival
+        self._tickets: dict[Key, tuple[int, int]] = {}  # the valid time of each timer, and its sequence number
         self._last_ticket = 0
 
     def __len__(self) -> int:
@@ -37,7 +37,7 @@ class Timers:
         return heap[0][0] if heap else None
 
     def at(self, when_ms: int, owner: Owner, deed: Callable[[Owner], None]) -> None:
-        """Call `deed(owner)` at that time.  A moment that the same owner had for the same deed is forgotten."""
+        """Call `deed(owner)` at that time.  This replaces an earlier timer with the same owner and callback."""
         self._last_ticket += 1
         key = (owner, deed)
         self._tickets[key] = (when_ms, self._last_ticket)
@@ -47,16 +47,16 @@ class Timers:
             heapify(self._heap)
 
     def cancel(self, owner: Owner, deed: Callable[[Owner], None]) -> None:
-        """Forget the moment of that deed, if it has one."""
+        """Cancel the timer with this owner and callback, if there is one."""
         self._tickets.pop((owner, deed), None)
 
     def run_due(self, now_ms: int) -> None:
-        """Do everything whose time has come, in the order of time.  What is set for now meanwhile runs in the next call."""
+        """Run all timers that are due, in order of time.  A timer that they set runs in a later call, even if it is due."""
         due: list[tuple[int, int, Key]] = []
         while (when := self.next_at) is not None and when <= now_ms:
             due.append(heappop(self._heap))
         for *ticket, key in due:
-            if self._tickets.get(key) == tuple(ticket):  # an earlier deed may have cancelled or moved it
+            if self._tickets.get(key) == tuple(ticket):  # an earlier callback may have cancelled or moved it
                 del self._tickets[key]
                 owner, deed = key
                 deed(owner)

@@ -5,7 +5,7 @@
     [3 5]              [7 8 9 ... 4,000 more]        [4711 4712 4713 ... ten million more]
     came back          next in line                  read back by some hundreds when `near` is empty
 
-A message gets its place when it is delivered for the first time.  Messages leave in order, so whatever has a place stood
+A message gets its place when it is delivered for the first time.  Messages leave in order, so a message with a place comes
 before all that were never delivered.  A message that comes back therefore only has to find its place among the others that
 came back, and the long line behind them is never searched.
 
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 NEAR_MAX = 4096
 """Messages that a long queue keeps in memory as objects; the log holds the others."""
 NEAR_BYTES_MAX = 16 * 1024 * 1024
-"""The octets of bodies that they may have together."""
+"""The limit for the total size of the bodies that a long queue keeps in memory."""
 ASK_EVERY = 64
 """Messages that a queue takes into memory before it asks whether memory is short."""
 
@@ -64,7 +64,7 @@ class FarNumbers:
         self.count += len(numbers)
 
     def first(self, count: int) -> array[int]:
-        """Up to `count` numbers from the beginning; at least one, if there is one.  They stay."""
+        """Return up to `count` numbers from the beginning, and at least one, without removing them."""
         return self._blocks[0][self._start : self._start + count]
 
     def drop(self, count: int) -> None:
@@ -100,10 +100,10 @@ class Line:
         """Put a message at the end: as an object, or as a number if the line is long or memory is short."""
         near, far, queue = len(self.near), self.far, self._queue
         is_long = near >= NEAR_MAX or queue.ready_bytes - queue.far_bytes > NEAR_BYTES_MAX
-        # Whether memory is short changes slowly, so a short line asks once in so many messages.
+        # Memory use changes slowly, so a short line checks it only every ASK_EVERY messages.
         asks = is_long or near % ASK_EVERY == ASK_EVERY - 1
         if far.count or (asks and queue.host.memory_is_short):
-            # Behind numbers every message has to wait as a number: it must not overtake them.
+            # Once messages wait in `far`, every later one must go there too, or it would overtake them.
             if not entry.number:
                 queue.log(entry)
         elif not is_long:
@@ -124,7 +124,7 @@ class Line:
         self.far.extend(numbers)
 
     def first(self) -> Entry:
-        """The message that leaves next.  Somebody must be waiting."""
+        """Return the message that leaves next.  The line must not be empty."""
         if self.returned:
             return self.returned[0]
         if not self.near:
@@ -132,7 +132,7 @@ class Line:
         return self.near[0]
 
     def take(self) -> Entry:
-        """Remove the message that leaves next, and return it.  Somebody must be waiting."""
+        """Remove the message that leaves next, and return it.  The line must not be empty."""
         if self.returned:
             return heappop(self.returned)
         if not self.near:
@@ -154,7 +154,7 @@ class Line:
         return self.far.count
 
     def clear(self) -> array[int]:
-        """Forget everybody.  Returns the numbers of those that the log holds."""
+        """Remove all messages.  Return the numbers of those that the log holds."""
         numbers = array("Q", (entry.number for entry in self.returned if entry.number))
         numbers.extend(entry.number for entry in self.near if entry.number)
         self.far.move_into(numbers)
@@ -165,7 +165,7 @@ class Line:
 
 
 class PriorityLines:
-    """A line for each priority.  Whoever waits in the highest one that is not empty leaves next.
+    """A line for each priority.  The next message comes from the highest line that is not empty.
 
     filled   a bit for each priority that has messages, so that the highest is found without a look at the others
     """
@@ -198,11 +198,11 @@ class PriorityLines:
         self._line(priority).recover(numbers)
 
     def first(self) -> Entry:
-        """The message that leaves next.  Somebody must be waiting."""
+        """Return the message that leaves next.  At least one must be waiting."""
         return self.lines[self.filled.bit_length() - 1].first()
 
     def take(self) -> Entry:
-        """Remove the message that leaves next, and return it.  Somebody must be waiting."""
+        """Remove the message that leaves next, and return it.  At least one must be waiting."""
         highest = self.filled.bit_length() - 1
         line = self.lines[highest]
         entry = line.take()
@@ -215,7 +215,7 @@ class PriorityLines:
         return sum(line.far.count for line in self.lines.values())
 
     def clear(self) -> array[int]:
-        """Forget everybody.  Returns the numbers of those that the log holds."""
+        """Remove all messages.  Return the numbers of those that the log holds."""
         numbers = array("Q")
         for line in self.lines.values():
             numbers += line.clear()

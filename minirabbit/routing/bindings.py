@@ -50,7 +50,7 @@ class Binding(Generic[Q]):
 
 
 def identity(source: Exchange, key: str, arguments: Mapping[str, object]) -> Hashable:
-    """What tells a binding from the others of the same destination."""
+    """Return the key that distinguishes a binding from the others of the same destination."""
     return source.name, key, comparable(arguments) if arguments else None
 
 
@@ -67,7 +67,7 @@ def comparable(value: object) -> Hashable:
     if isinstance(value, bool | Decimal):  # Python says True == 1 == Decimal(1)
         return kind.__name__, str(value)
     if isinstance(value, float) and value != value:
-        return "float", "nan"  # not equal to itself, so that nobody could remove such a binding
+        return "float", "nan"  # NaN is not equal to itself, so the binding could never be removed
     if isinstance(value, Mapping):
         return "table", frozenset((key, comparable(inner)) for key, inner in value.items())
     if isinstance(value, list | tuple):

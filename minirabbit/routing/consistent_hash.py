@@ -6,9 +6,9 @@ The binding key is a weight.  Weights are shares of a row of numbered buckets, a
                                                                               a a   b   c c c
 
 A jump hash needs no table, shares out evenly, and moves only what it must: when buckets are added at the end, the keys
-that change go to the new ones.  It cannot lose a bucket in the middle.  So a binding that goes leaves a gap, and a key
+that change go to the new ones.  It cannot lose a bucket in the middle.  So a removed binding leaves a gap, and a key
 that meets a gap is hashed once more; only the keys of the lost destination move.  A new binding of the same weight
-fills the gap: a queue that is deleted and made again gets its keys back.  When gaps are more than half of the row, it
+fills the gap: a queue that is deleted and created again gets its keys back.  When gaps are more than half of the row, it
 is closed up, and many keys move.  (RabbitMQ closes up the row at each removal.)
 
 What is hashed is the routing key, or what the exchange's arguments name: `hash-header`, a header, or `hash-property`, one of
@@ -52,11 +52,11 @@ class HashMatcher(Generic[Q]):
         self._property = prop
         self.by_key = header is None and prop is None
         self._bindings: dict[Exchange | Q, list[Binding[Q]]] = {}
-        """By destination.  The oldest binding of a destination sets its weight; the others wait until it goes."""
+        """The bindings by destination.  The oldest one sets the weight; the next takes over when it is removed."""
         self._row: Row[Exchange | Q] = Row()
 
     def check(self, binding: Binding[Q]) -> None:
-        """Refuse a key that is no weight."""
+        """Refuse a binding key that is not a valid weight."""
         if not re.fullmatch(r"[+-]?[0-9]+", binding.key):
             raise PreconditionFailed(f"The binding key must be an integer: {term(binding.key)}")
         if int(binding.key) < 1:
@@ -90,7 +90,7 @@ class HashMatcher(Generic[Q]):
         return (self._row.find(self._hashed(keys, properties)),)
 
     def _hashed(self, keys: Sequence[str], properties: Asked) -> str:
-        """What decides: the first routing key, or a header or property as text."""
+        """Return the text to hash: the first routing key, a header or a property."""
         if isinstance(self._header, str):
             return str(properties.headers.get(self._header))
         if isinstance(self._property, str):
@@ -102,8 +102,8 @@ class Row(Generic[D]):
     """A row of buckets, each of which belongs to an owner or lies in a gap.  Neighbours with the same owner are one run.
 
     starts   the first bucket of each run, ascending
-    owners   who has the run; None for a gap
-    size     the number of buckets, with `gaps` those in gaps
+    owners   the owner of each run; None for a gap
+    size     the number of buckets; `gaps` counts those that have no owner
     """
 
     def __init__(self) -> None:
@@ -153,7 +153,7 @@ class Row(Generic[D]):
 
 
 def jump_hash(value: int, buckets: int) -> int:
-    """The bucket of a 64-bit value.  Where one more bucket would take the value over, it jumps there, and only there."""
+    """Return the bucket of a 64-bit value.  When a bucket is added, a value either stays or moves to the new one."""
     bucket, following = -1, 0
     while following < buckets:
         bucket = following

@@ -1,7 +1,7 @@
 """What an exchange is, and which exchanges every virtual host has from its beginning.
 
 An exchange keeps no message.  It has a kind (the protocol calls it `type`) that says how its bindings pick queues, and it may
-name an alternate exchange for what they pick nothing for.
+name an alternate exchange for messages that match no binding.
 """
 
 from __future__ import annotations
@@ -66,7 +66,7 @@ class Exchange:
 
 
 def check_new(exchange: Exchange, vhost: str) -> None:
-    """Raise PreconditionFailed, with RabbitMQ's text, if a new exchange names an alternate by something that is no text."""
+    """Raise PreconditionFailed, with RabbitMQ's text, if the argument `alternate-exchange` is not a string."""
     alternate = exchange.arguments.get("alternate-exchange", "")
     if not isinstance(alternate, str):
         where = f"exchange '{exchange.name}' in vhost '{vhost}'"
@@ -74,7 +74,7 @@ def check_new(exchange: Exchange, vhost: str) -> None:
 
 
 def check_same(exchange: Exchange, wanted: Exchange, vhost: str) -> None:
-    """Raise PreconditionFailed, with RabbitMQ's text, if `wanted` declares `exchange` a second time but otherwise.
+    """Raise PreconditionFailed, with RabbitMQ's text, if `wanted` declares `exchange` again with different properties.
 
     Of the arguments only `alternate-exchange` is compared.
     """

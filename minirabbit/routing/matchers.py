@@ -66,7 +66,7 @@ class Destinations(dict[D, int], Generic[D]):
         self[destination] = self.get(destination, 0) + 1
 
     def remove(self, destination: D) -> None:
-        """Count one binding less; the last one takes the destination with it."""
+        """Count one binding less, and remove the destination if that was its last one."""
         count = self[destination] - 1
         if count:
             self[destination] = count

@@ -1,4 +1,4 @@
-"""The exchanges and bindings of one virtual host, and the way of a message through them.
+"""The exchanges and bindings of one virtual host, and the path of a message through them.
 
     publish to "orders" with key eu.42
 
@@ -9,8 +9,8 @@
        v
     unrouted (fanout) ──────────> queue lost
 
-A route visits each exchange at most once, so a circle of exchanges does no harm, and a queue takes one copy however
-many ways lead to it.  An exchange whose binding leads to another exchange has matched: its alternate is not asked, even
+A route visits each exchange at most once, so a cycle of exchanges does no harm, and a queue takes one copy however
+many paths lead to it.  An exchange whose binding leads to another exchange has matched: its alternate is not asked, even
 if the other one finds no queue (then the other one's alternate is).
 
 Source: https://www.rabbitmq.com/docs/ae, https://www.rabbitmq.com/docs/e2e, https://www.rabbitmq.com/docs/sender-selected.
@@ -52,7 +52,7 @@ class Route(NamedTuple, Generic[Q]):
 
 
 class Removed(NamedTuple, Generic[Q]):
-    """What went: the exchange asked for, auto-delete exchanges that lost their last binding, and all bindings."""
+    """Everything that a removal deleted: bindings and exchanges, including auto-delete ones that lost their last binding."""
 
     exchanges: list[Exchange]
     bindings: list[Binding[Q]]
@@ -64,7 +64,7 @@ class Routing(Generic[Q]):
     exchanges   by name; RabbitMQ's predeclared ones are there from the beginning
     version     grows with every change that may alter a route
 
-    Whether something may be done (does it exist, is its name reserved, has the user the right) is asked by the caller before.
+    The caller checks first that an operation is allowed: the objects exist, no name is reserved, the user has the right.
     """
 
     def __init__(self) -> None:
@@ -87,7 +87,7 @@ class Routing(Generic[Q]):
         self._from[exchange] = {}
         self._to[exchange] = {}
         self.exchanges[exchange.name] = exchange
-        self.version += 1  # it may be somebody's alternate
+        self.version += 1  # it may be the alternate of another exchange
 
     def remove_exchange(self, name: str) -> Removed[Q]:
         """Remove an exchange with all bindings from it and to it."""
@@ -147,10 +147,10 @@ class Routing(Generic[Q]):
         self.version += 1
 
     def _remove(self, bindings: Iterable[Binding[Q]], exchange: Exchange | None = None) -> Removed[Q]:
-        """Remove bindings, and an exchange with all of its own.
+        """Remove these bindings, and the exchange (if one is given) with all its bindings.
 
-        An auto-delete exchange goes with its last binding as a source.  The bindings that led to it go too, which may
-        take the next exchange along.
+        An auto-delete exchange is removed with its last outgoing binding.  Its incoming bindings are then removed too,
+        which may remove the next exchange.
         """
         removed: Removed[Q] = Removed([], [])
         waiting = list(bindings)

@@ -1,7 +1,7 @@
 """The bindings of a topic exchange: a trie over the words of their patterns.
 
 A routing key is a list of words between dots.  In a pattern, `*` stands for exactly one word and `#` for any number of words,
-none included.  Patterns that begin alike share the beginning of their way through the trie:
+none included.  Patterns that begin alike share the beginning of their path through the trie:
 
     stock.eu.*      -> a              (root)
     stock.eu.bonds  -> b              ├── stock
@@ -13,7 +13,7 @@ none included.  Patterns that begin alike share the beginning of their way throu
                                           └── bonds        d
 
 A key walks down the trie and visits each node at most once.  It takes along a set of counts: how many of its words the
-pattern up to this node can stand for.  A pattern fits if it can stand for all words.  For the key `stock.eu.bonds`:
+pattern up to this node can match.  A pattern fits if it can match all words.  For the key `stock.eu.bonds`:
 
     (root)        {0}
     stock         {1}                 a word adds one to each count at which the key goes on with that word
@@ -22,7 +22,7 @@ pattern up to this node can stand for.  A pattern fits if it can stand for all w
     stock.#       {1, 2, 3}    fits   `#` gives all counts from the lowest on
 
 A set is an integer with one bit for each count, so a step costs about the same for a long key as for a short one.  RabbitMQ
-follows each way on its own instead.  Where `#.#.#.#` meets a key of 60 words there are some 40,000 ways to share the words
+follows each path on its own instead.  Where `#.#.#.#` meets a key of 60 words there are some 40,000 ways to share the words
 out, and it takes 2 seconds.
 
 Source: AMQP 0-9-1, section 3.1.3.3, "The Topic Exchange Type".
@@ -65,7 +65,7 @@ class Node(Generic[Q]):
         return self.one_word if word == "*" else self.any_words if word == "#" else self.children.get(word)
 
     def grow(self, word: str) -> Node[Q]:
-        """The child for the next word of a pattern, made if there is none."""
+        """Return the child for the next word of a pattern; create it if there is none."""
         if word == "*":
             self.one_word = self.one_word or Node()
             return self.one_word

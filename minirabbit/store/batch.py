@@ -1,4 +1,4 @@
-r"""The bytes of the message log, version 1: a file is a line of batches, and a batch is what happened in one turn.
+r"""The bytes of the message log, version 1: a file is a sequence of batches, and a batch is what happened in one turn.
 
     file      "minirabbit log 1\n"  batch  batch  batch ...
 
@@ -10,16 +10,16 @@ r"""The bytes of the message log, version 1: a file is a line of batches, and a 
     crc32c       of everything behind it, so the table of sizes (`rows`) and the data are whole together or not at all
     length       of the whole batch
     batch        its number; numbers grow, and some are left out
-    durable      the last batch that was known to be on the disk when this one was written.  This is how recovery tells a torn
-                 end from damage: whatever is broken before that number had been promised.
+    durable      the last batch that was known to be durable when this one was written.  This is how recovery tells a torn
+                 tail from damage: a crash cannot have broken a batch up to that number.
     first        the number that the next new message was to get before this batch
 
-A row says that a queue holds a message.  The data of the message stands once, for the first of its rows:
+A row says that a queue holds a message.  The data of the message is stored once, for the first of its rows:
 
     number u64 | queue u32 | head u32 | body u32 | expires_at_ms u64 | priority u8 | flags u8
 
     data         address, content header, body: `head` octets are the first two, `body` octets the third
-    SHARED       the body is that of an earlier message, and 8 octets with the number of that one stand in its place
+    SHARED       the body is that of an earlier message, and 8 octets with the number of that one replace it
     AGAIN        one more queue holds the message of an earlier row: no data
     queue 0      no queue holds the message, but others share its body
 
@@ -58,16 +58,16 @@ SHARED: Final = 4
 AGAIN: Final = 8
 
 SETTLED: Final = 1
-"""The queue holds these messages no more: number, number, ..."""
+"""The queue no longer holds these messages: number, number, ..."""
 RETURNED: Final = 2
 """Messages that came back to the queue: number, how often it was delivered by then, ..."""
 DOUBTFUL: Final = 3
-"""Messages below this number may have been delivered without a note.  Stands at the begin of a segment and of a run."""
+"""Messages below this number may have been delivered without a note.  Written when a segment or the server starts."""
 CLEAN: Final = 4
 """The server stops, and everything is durable.  Only true if no batch follows."""
 
 EMPTIED: Final = 5
-"""The queue holds no message with a number below this one: what a purge of millions says in 8 octets."""
+"""The queue holds no message with a number below this one.  So a purge of millions takes 8 octets."""
 
 KEPT: Final = 10
 """Table of contents: the queue got these persistent messages with this priority: number, octets of its body, ..."""
@@ -76,8 +76,9 @@ BODIES: Final = 11
 INDEX: Final = 12
 """Table of contents: where some batches begin: `first` of the batch, its place in the file, ..."""
 SPAN: Final = 13
-"""Table of contents: the first number of the segment, the first number behind it, how many messages stand in it, the crc32c
-of the file up to the table."""
+"""Table of contents: the segment's first message number, the first number after the segment, how many messages it
+contains, and the crc32c of the file up to the table.
+"""
 REPLACED: Final = 14
 """Table of contents: the numbers of segments whose messages were copied here.  If such a file is still there, it can go."""
 
@@ -152,9 +153,9 @@ def whole_batches(buffer: memoryview, place: int) -> Iterator[Batch]:
 
 
 def promised_behind(content: bytes, place: int, after: int) -> int:
-    """The last batch that was on the disk according to the whole batches somewhere behind a broken place; 0 if there is none.
+    """Search for intact batches after a broken place; return the last batch that they declare durable, or 0.
 
-    after  the number of the last batch before the broken place; what is found behind it must have a higher one
+    after  the number of the last batch before the broken place; the batches found must have higher numbers
     """
     promised = 0
     buffer = memoryview(content)

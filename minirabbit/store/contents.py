@@ -1,4 +1,4 @@
-"""What all batches of one segment say together, in a few long arrays.
+"""The summary of all batches of one segment, in a few long arrays.
 
 While a segment grows, every batch is added here.  When it is finished, the arrays are written behind its last batch as its
 table of contents, and a later start takes them from there: a segment of a hundred thousand messages is a dozen arrays, and no
@@ -44,7 +44,7 @@ class Contents:
     """The contents of one segment.
 
     first, end      the numbers of its messages lie between them, `end` excluded
-    messages        how many messages stand in it
+    messages        how many messages it contains
     kept            (queue, priority) -> number, octets of its body, ...; persistent messages only
     settled         queue -> numbers that it does not hold any more
     emptied         queue -> it does not hold any message with a lower number
@@ -78,13 +78,13 @@ class Contents:
     # -- batches come in --------------------------------------------------------------------------------------------
 
     def add_place(self, first: int, place: int) -> None:
-        """A batch begins at this place of the file, which is `indexed` or behind it."""
+        """Add an index entry for the batch that begins at `place`, which must be at least `indexed`."""
         self.index.append(first)
         self.index.append(place)
         self.indexed = place + INDEX_EVERY
 
     def add_kept(self, queue: int, priority: int, values: array[int]) -> None:
-        """The queue got these persistent messages: number, octets of its body, ..."""
+        """Record that the queue got these persistent messages: number, octets of its body, ..."""
         known = self.kept.get((queue, priority))
         if known is None:
             self.kept[queue, priority] = values
@@ -92,14 +92,14 @@ class Contents:
             known.extend(values)
 
     def add_settled(self, queue: int, numbers: array[int]) -> None:
-        """The queue does not hold these messages any more."""
+        """Record that the queue no longer holds these messages."""
         if queue in self.settled:
             self.settled[queue].extend(numbers)
         else:
             self.settled[queue] = numbers[:]
 
     def add_note(self, kind: int, queue: int, priority: int, values: array[int]) -> None:
-        """One note, of a batch or of a table of contents."""
+        """Apply one note of a batch or of a table of contents."""
         if kind == SETTLED:
             self.add_settled(queue, values)
         elif kind == EMPTIED:
@@ -122,7 +122,7 @@ class Contents:
             self.first, self.end, self.messages, _ = values
 
     def add_batch(self, batch: Batch, buffer: memoryview) -> None:
-        """A batch that was read from the file, whose first octet is the first of `buffer`."""
+        """Apply a batch that was read from the file.  `buffer` must begin at the start of the file."""
         self.clean = False
         if batch.place >= self.indexed:
             self.add_place(batch.first, batch.place)
@@ -158,9 +158,10 @@ class Contents:
     # -- the table of contents --------------------------------------------------------------------------------------
 
     def table(self, number: int, durable: int, checksum: int) -> bytes:
-        """The last batch of the segment, and the length of it.
+        """Encode the table of contents, followed by its length.
 
-        number    that of the last batch before it;  durable: the last batch that is on the disk
+        number    the number of the last batch before the table
+        durable   the last batch that is durable
         checksum  the crc32c of the file so far
         """
         notes = [encode_note(SPAN, array("Q", (self.first, self.end, self.messages, checksum)))]
@@ -181,7 +182,7 @@ class Contents:
 def read_table(content: bytes) -> tuple[Batch, Contents, int] | None:
     """The table of contents at the end of a finished segment, and the crc32c that the file before it should have.
 
-    Returns None if no whole table stands there.
+    Returns None if there is no complete table.
     """
     place = len(content) - TRAILER.size
     if place < len(FILE_HEADER):

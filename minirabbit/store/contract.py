@@ -56,13 +56,13 @@ class Store(Protocol):
 
     @property
     def durable_batch(self) -> int:
-        """All batches up to this one are on the disk."""
+        """All batches up to this one are durable."""
 
     def new_queue(self) -> int:
-        """A number for a queue: above 0, below 2**32, and of no queue that the log knows anything about."""
+        """Return a queue number that the log does not know yet: above 0 and below 2**32."""
 
     def keep(self, message: Message, queue: int, expires_at_ms: int = 0, priority: int = 0) -> None:
-        """The queue holds the message.  A store that can give it back gives it a `number` if it has none.
+        """Record that the queue holds the message.  A store that can read messages back sets `message.number`.
 
         A transient message may be kept too, to free the memory that it takes; it does not come back at a restart.
         Queues that get one message in the same turn share it in the log; in a later turn it is written again.  A dead letter
@@ -71,16 +71,16 @@ class Store(Protocol):
         """
 
     def settle(self, number: int, queue: int) -> None:
-        """The queue does not hold the message any more: it was acknowledged, dropped or expired."""
+        """Record that the queue no longer holds the message: it was acknowledged, dropped or expired."""
 
     def settle_many(self, numbers: array[int], queue: int) -> None:
-        """The same for many messages at once, as a purge does it."""
+        """Settle many messages at once, for a purge."""
 
     def note_delivery(self, number: int, queue: int, deliveries: int) -> None:
-        """The message was delivered, for the `deliveries`th time, and came back to the queue."""
+        """Record that the message was requeued after `deliveries` deliveries."""
 
     def drop_queue(self, queue: int) -> None:
-        """The queue was deleted, and all that it held is settled.  The cost does not depend on how many that were."""
+        """Settle all messages of a deleted queue.  The cost does not depend on their number."""
 
     def read(self, numbers: Sequence[int], queue: int, octets_max: int = READ_OCTETS_MAX) -> list[Read]:
         """The messages with these numbers, in this order.  Neighbours in the log are read together, so ask for hundreds.
@@ -92,10 +92,10 @@ class Store(Protocol):
         """End the turn: write the batch that was gathered."""
 
     def sync(self) -> None:
-        """Somebody waits for a confirm: make everything durable that is gathered now, as soon as it is written."""
+        """Make the current batch durable as soon as it is written, because a publisher waits for a confirm."""
 
     def recover(self, queues: Collection[int]) -> dict[int, Recovered]:
-        """What each of these queues holds, asked once at the start.  Messages of all other queues are dropped."""
+        """Return the messages of these queues, and drop those of all others.  Called once, at the start."""
 
     def close(self) -> None:
         """Stop cleanly: everything is durable, and the next start knows that nothing went missing."""

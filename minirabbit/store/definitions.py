@@ -5,8 +5,8 @@ Each declaration is one record of a `durable.Journal`, and replaces what was dec
     record     a field table, AMQP's own way to write such values down:  {"k": [kind, name, name, ...], "v": {...}}
                "v" is missing in the record that says that something is not declared any more
 
-The journal forgets from its front.  Declarations that still stand in the oldest of several segments are written again at the
-end, and the segment goes, so the files stay as small as what is declared.
+The journal can delete only its oldest segments.  So the valid declarations of the oldest segment are written again at the
+end, and that segment is deleted.  The files thus stay about as small as the current declarations.
 
 The message log calls a message durable only when all declarations that were written before it are durable.
 """
@@ -43,7 +43,7 @@ class Definitions:
         on_broken: Callable[[OSError], None] = lambda error: None,
         segment_bytes: int = SEGMENT_BYTES,
     ) -> None:
-        """Open the definitions in `folder`, which is made if it is not there.  Raises CorruptJournal, OSError.
+        """Open the definitions in `folder`, which is created if needed.  Raises CorruptJournal, OSError.
 
         on_broken  an fsync failed: nobody knows what is on the disk, and the server has to end
         """
@@ -70,12 +70,12 @@ class Definitions:
     # -- declaring ----------------------------------------------------------------------------------------------------
 
     def put(self, kind: str, key: Key, value: Value) -> None:
-        """Declare it, or replace what was declared with this key.  It is written by the next `flush` of the message log."""
+        """Add or replace a declaration.  It is written by the next `flush` of the message log."""
         name = (kind, *key)
         self.waiting.append((name, True, encode_table(cast(Table, {"k": list(name), "v": value}))))
 
     def drop(self, kind: str, key: Key) -> None:
-        """Forget it; nothing happens if it is not there."""
+        """Remove a declaration, if it exists."""
         name = (kind, *key)
         self.waiting.append((name, False, encode_table({"k": list(name)})))
 
@@ -97,7 +97,7 @@ class Definitions:
         return self._journal.durable
 
     def flush(self) -> None:
-        """Write what was declared since the last call.  Raises OSError: it will be written by the next call."""
+        """Write the queued declarations.  Raises OSError; the next call then tries again."""
         if not self.waiting:
             return
         self._append(self.waiting)
@@ -121,11 +121,11 @@ class Definitions:
             position += HEADER.size + len(record)
 
     def sync(self) -> None:
-        """Make everything durable that is written, in the background."""
+        """Make all written declarations durable, in the background."""
         self._journal.sync()
 
     def sync_now(self) -> None:
-        """The same, blocking.  Raises OSError."""
+        """Make all written declarations durable, and wait for that.  Raises OSError."""
         self._journal.sync_now()
 
     def close(self) -> None:

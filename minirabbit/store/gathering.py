@@ -1,4 +1,4 @@
-"""What the queues said in one turn, and how it becomes one batch.
+"""The changes of all queues in one turn, and how they become one batch.
 
 keep(m1, queue 3)   keep(m1, queue 5)   settle(9, queue 3)   keep(m2, queue 3)   settle(m2, queue 3)
 
@@ -28,14 +28,15 @@ from minirabbit.store.batch import (
 )
 
 SHARE_FROM = 4096
-"""Octets of a body from which on a dead letter shares it.  A smaller one is written again: that costs less than to keep the
-old message's segment alive, and to remember in memory why."""
+"""A dead letter shares a body of at least this size.  A smaller body is written again, which is cheaper than keeping the
+old message's segment alive and tracking that in memory.
+"""
 
 pack_row = ROW.pack
 
 
 class Gathering:
-    """One turn.  After `encode` it also knows, for the counts, what the batch brings.
+    """The changes of one turn.  `encode` also fills `groups`, `messages` and `letters` for the ledger.
 
     kept      (number, queue) -> the message, when it expires, its priority in that queue
     settled   queue -> numbers of messages in earlier batches that it does not hold any more
@@ -60,7 +61,7 @@ class Gathering:
         return bool(self.kept or self.settled or self.returned or self.emptied)
 
     def forget_queue(self, queue: int) -> None:
-        """Forget what the queue said in this turn, because it was deleted or emptied."""
+        """Forget the queue's changes of this turn, because it was deleted or emptied."""
         self.settled.pop(queue, None)
         self.emptied.pop(queue, None)
         self.returned.pop(queue, None)
@@ -79,12 +80,13 @@ class Gathering:
     def encode(
         self, number: int, promise: int, first: int, notes: list[bytes], let_go: Callable[[Gathering], set[int]]
     ) -> bytearray:
-        """The octets of the batch; batch.py says what the first arguments are.
+        """Return the encoded batch.  batch.py explains `number`, `promise` (there: durable) and `first`.
 
         notes   to be written before those of the queues
-        let_go  returns the messages whose bodies were needed until this turn.  Only these can be shared, for they are sure to
-                be in the log still
+        let_go  returns the messages whose bodies were needed until this turn.  Only these bodies can be shared, because
+                they are certainly still in the log
         """
+        # Notes record what was settled, purged or requeued.
         for queue, numbers in self.settled.items():
             notes.append(encode_note(SETTLED, numbers, queue))
         for queue, below in self.emptied.items():
@@ -95,6 +97,7 @@ class Gathering:
         if not self.kept:
             return encode_batch(number, promise, first, [], notes, ())
 
+        # Each pair of a message and a queue gets a row.
         rows: list[bytes] = []
         data: list[bytes] = []
         groups = self.groups = {}
@@ -107,6 +110,7 @@ class Gathering:
             flags = PERSISTENT if message.persistent else 0
             if message.dead_letter:
                 flags |= DEAD_LETTER
+            # Only a message's first row has data.  A large dead letter refers to the old body instead of copying it.
             body_of = written.get(message_number)
             if body_of is not None:
                 flags |= AGAIN
@@ -125,6 +129,7 @@ class Gathering:
             rows.append(
                 pack_row(message_number, queue, len(address) + len(header), size, expires_at_ms, priority, flags)
             )
+            # The ledger counts the messages by queue and priority.
             group = queue, priority if flags & PERSISTENT else -1
             if group in groups:
                 groups[group].extend((message_number, size))

@@ -5,12 +5,12 @@
                   which takes the place of the old one
     small         several neighbours that were copied before, or had little in them, become one file
 
-A copy keeps the numbers of its messages, so queues do not notice.  It also leaves out notes about messages that are gone.  So
-one old message in a queue that nobody reads holds up nothing but itself.
+A copy keeps the numbers of its messages, so queues do not notice.  It also leaves out notes about messages that are
+gone.  So one old message in a queue that nobody reads does not keep other messages on the disk.
 
-Why the order of steps matters.  What was settled may be forgotten only when the note of that is durable: the same batch may
-have brought the dead letter that took the message's place.  And a segment with notes goes only after the segments that they
-are about are gone from the disk for good, or their messages would rise again after a power failure:
+The order of steps matters.  A settled message may be deleted only when the batch that settled it is durable, because
+that batch may contain its dead letter.  A segment with notes may be deleted only after the segments that the notes
+refer to are durably deleted.  Otherwise their messages would reappear after a power failure:
 
     the settling batch is durable -> the segment is deleted -> the folder is synced -> segments with notes about it may go
 
@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 LOOK_EVERY_S = 10.0
 """How often to look for segments that are nearly dead.  One that changes between two looks may soon be dead altogether."""
 PAUSE_S = 0.005
-"""Between two pieces of a copy, each of which takes about a millisecond."""
+"""The pause between two pieces of a copy.  A piece takes about a millisecond."""
 
 
 class Housekeeping:
@@ -51,7 +51,7 @@ class Housekeeping:
         self._more_durable = asyncio.Event()
 
     def wake(self) -> None:
-        """More is durable than before: perhaps a segment can go now."""
+        """Start deleting unneeded segments, now that more batches are durable."""
         self._more_durable.set()
         if self._ledger.wanted and self._task is None:
             unneeded = self._unneeded()
@@ -60,13 +60,13 @@ class Housekeeping:
                 self._start(self._delete_unneeded(), "delete segments of the message log")
 
     def look(self) -> None:
-        """From time to time: copy what is left of segments that are nearly dead."""
+        """Start copying the live messages of nearly dead segments.  Called periodically."""
         group = self._group_to_copy()
         if group and self._task is None and self._log.refusing is None:
             self._start(self._copy(group), "copy segments of the message log")
 
     def stop(self) -> None:
-        """The server stops; a copy that is not finished is forgotten."""
+        """Cancel the running task; an unfinished copy is discarded."""
         if self._task is not None:
             self._task.cancel()
 
@@ -77,7 +77,7 @@ class Housekeeping:
     def _ended(self, task: asyncio.Task[None]) -> None:
         self._task = None
         if not task.cancelled():
-            task.result()  # a mistake of ours is reported by the loop
+            task.result()  # if the task failed, the event loop reports the bug
             self.wake()
 
     # -- segments without messages ------------------------------------------------------------------------------------
@@ -86,11 +86,11 @@ class Housekeeping:
         return [segment for segment in self._log.segments[:-1] if not segment.alive and not segment.about]
 
     def _may_go(self, segment: Segment) -> bool:
-        """Whether all that was settled in the segment is noted on the disk."""
+        """Whether every batch that settled a message of the segment is durable."""
         return segment.touched_by <= self._log.durable_batch
 
     async def _delete_unneeded(self) -> None:
-        """Delete them, then those whose notes were only about them, and so on."""
+        """Delete unneeded segments, then the segments whose notes referred only to those, and so on."""
         segments = self._log.segments
         while gone := [segment for segment in self._unneeded() if self._may_go(segment)]:
             for segment in gone:
@@ -118,7 +118,7 @@ class Housekeeping:
     # -- segments with few messages -----------------------------------------------------------------------------------
 
     def _group_to_copy(self) -> list[Segment]:
-        """The first neighbours that are worth a copy, or nothing."""
+        """Return the first group of neighbouring segments that is worth copying, or an empty list."""
         octets_max = self._log.segment_bytes // 2
         groups: list[list[Segment]] = [[]]
         octets = 0
@@ -145,6 +145,7 @@ class Housekeeping:
             copy = SegmentCopy(disk, log.segments, group, log.deliveries)
         except OSError:
             return  # no room: the next look tries again
+        # Write the copy.  It replaces the last file only when it and all batches up to `since` are durable.
         try:
             for _ in copy.pieces():
                 await asyncio.sleep(PAUSE_S)
@@ -159,6 +160,7 @@ class Housekeeping:
         except asyncio.CancelledError:
             copy.abandon()
             raise
+        # Point the bookkeeping at the new segment.
         kept = copy.install()
         log.reader.forget()
         for segment in group[:-1]:
@@ -168,10 +170,11 @@ class Housekeeping:
         for segment in noted:
             segment.about.difference_update(group)
             segment.about.add(kept)
+        # The other files may be deleted only when the rename is durable.
         if not await self._sync_names():
             return
         for segment in noted:
-            if segment.last_batch <= since:  # what its notes say about the group has been done
+            if segment.last_batch <= since:  # the copy already reflects this segment's notes
                 segment.about.discard(kept)
         for segment in group[:-1]:
             disk.unlink(segment.path)
@@ -185,7 +188,7 @@ def octets_alive(segment: Segment) -> int:
 
 
 def is_worth_a_copy(group: list[Segment]) -> bool:
-    """Whether a copy frees three quarters of the files, or makes one of at least four, the largest of which is no giant."""
+    """Whether a copy frees three quarters of the space, or merges four or more files of which none is over half the data."""
     if not group:
         return False
     alive = [octets_alive(segment) for segment in group]

@@ -1,7 +1,7 @@
 """The counts of what is alive in all segments, kept up to date batch by batch.
 
     a batch brings messages        its segment holds them, for each queue
-    a queue settles a message      the segment in which the message stands has one less that is alive
+    a queue settles a message      the segment that contains it has one live message less
     a dead letter shares a body    the segment with the body has one more, until the letter is settled
 
 A segment in which nothing is alive is work for housekeeping.py; `wanted` says that there may be one.
@@ -21,7 +21,7 @@ from minirabbit.store.segment import Segment, Segments
 class Ledger:
     """The segments, and the contents of the last one, which grows.
 
-    wanted  somewhere nothing may be alive any more
+    wanted  a segment may have no live messages left, so housekeeping should check
     """
 
     def __init__(self) -> None:
@@ -30,7 +30,7 @@ class Ledger:
         self.wanted = True
 
     def begin_segment(self, segment: Segment, doubtful_below: int) -> None:
-        """This segment grows from now on, and the one before it is finished."""
+        """Finish the last segment, and add this one as the segment that grows."""
         if self.segments:
             self.segments[-1].forget_settled()
         self.contents = Contents(segment.first)
@@ -41,7 +41,7 @@ class Ledger:
         self.wanted = True
 
     def forget_useless(self) -> None:
-        """The last segment is about to be finished: leave out of its table what nobody would miss."""
+        """Remove unneeded entries from the last segment's table of contents, before the table is written."""
         segment, contents = self.segments[-1], self.contents
         if not segment.alive:
             contents.kept.clear()
@@ -112,12 +112,12 @@ class Ledger:
             contents.bodies.extend((number, body_of))
 
     def drop_queue(self, queue: int, batch: int) -> None:
-        """The queue was deleted in this batch."""
+        """Release all messages of a queue that was deleted in this batch."""
         for segment in self._let_go_of_all(queue, batch):
             segment.drop(queue)
 
     def _let_go_of_all(self, queue: int, batch: int) -> Iterator[Segment]:
-        """The segments of which the queue holds something.  The caller counts that it does not any more."""
+        """Yield the segments with messages of the queue, and release their shared bodies.  The caller updates `held`."""
         for segment in self.segments:
             if queue in segment.held:
                 for number in segment.letters_of(queue) if segment.letters else ():
@@ -126,7 +126,7 @@ class Ledger:
                 self._touch(segment, batch)
 
     def _release_body(self, segment: Segment, number: int, queue: int, batch: int) -> None:
-        """The queue does not hold this message any more; if that shares a body, one less needs the body."""
+        """Release the body that a settled message shared, if it shared one."""
         body_of = segment.remove_letter(number, queue)
         if body_of:
             holder = self.segments.of(body_of)
@@ -134,7 +134,7 @@ class Ledger:
             self._touch(holder, batch)
 
     def _touch(self, segment: Segment, batch: int) -> None:
-        """This batch left less alive in the segment."""
+        """Record that this batch reduced the live messages of the segment."""
         segment.touched_by = batch
         if not segment.alive:
             self.wanted = True

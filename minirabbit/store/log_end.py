@@ -1,6 +1,6 @@
 """The end of the log: the file that grows, the file that comes next, and how far everything is durable.
 
-A full segment is left without waiting for the disk.  That takes two preparations:
+The log moves from a full segment to the next one without waiting for the disk.  That takes two preparations:
 
     the next file    is created when the current one is half full, and its name is durable before it is needed.  So a power
                      failure can shorten files and cannot make one vanish between others.
@@ -11,7 +11,7 @@ A full segment is left without waiting for the disk.  That takes two preparation
     segment 8                           |~~~~      not durable before segment 7 is, whatever its own fsync says
 
 The declarations of queues have a journal of their own (definitions.py).  A batch is durable only when the declarations that
-were written before it are durable too: no client hears that a message is safe whose queue could be gone.
+were written before it are durable too: a message must not be confirmed while its queue could still be lost.
 """
 
 from __future__ import annotations
@@ -37,9 +37,9 @@ class LogEnd:
 
     serial         the number of the segment that grows
     checksum       the crc32c of that file
-    durable_batch  all batches up to this one are on the disk
-    promise        the last of them that was written.  A batch in which nothing was left to write is never seen by recovery,
-                   and must not be vouched for.
+    durable_batch  all batches up to this one are durable
+    promise        the last of them that was written.  An empty batch is not written, so recovery never sees it,
+                   and later batches must not name it as durable.
     """
 
     def __init__(
@@ -54,7 +54,7 @@ class LogEnd:
         on_durable: Callable[[int], None],
         on_broken: Callable[[OSError], None],
     ) -> None:
-        """Go on with a segment that exists, and all of which is durable."""
+        """Continue an existing segment, which must be completely durable."""
         self._disk, self._folder = disk, folder
         self._definitions = definitions
         self._on_durable, self._on_broken = on_durable, on_broken
@@ -82,32 +82,32 @@ class LogEnd:
     # -- writing ----------------------------------------------------------------------------------------------------
 
     def append(self, batch: int, data: bytes | bytearray) -> None:
-        """Write a batch at the end.  Raises OSError, and then nothing of it stands there."""
+        """Write a batch at the end.  Raises OSError; the file then contains no part of the batch."""
         self._appender.append(data)
         self.checksum = crc32c(data, self.checksum)
         self._last_written = batch
 
     def mark(self, batch: int) -> None:
-        """The batch is durable as soon as everything is that is written now."""
+        """Record that the batch will be durable when everything written so far is durable."""
         self._last_marked = batch
         appender = self._appender
         self._marks.append((appender, appender.written, self._definitions.written, batch, self._last_written))
 
     def sync(self) -> None:
-        """Make everything durable that is written now, in the background."""
+        """Make everything written so far durable, in the background."""
         self._definitions.sync()
         self._appender.sync()
         self._advance()
 
     def sync_now(self) -> None:
-        """The same, blocking.  Raises OSError."""
+        """Make everything written so far durable, and wait for that.  Raises OSError."""
         self._definitions.sync_now()
         for appender in [*self._left, self._appender]:
             appender.sync_now()
         self._advance()
 
     def _advance(self, _: int = 0) -> None:
-        """Some file is durable a little further: tell up to which batch everything is."""
+        """Advance `durable_batch` as far as all files are durable, and report it."""
         reached = 0
         marks, defined = self._marks, self._definitions.durable
         while marks:
@@ -159,10 +159,10 @@ class LogEnd:
             self._next_is_named = True
 
     def turn_over(self, table: bytes) -> None:
-        """Finish this segment with its table of contents, and go on in the next.  Raises OSError: then this one goes on."""
+        """Write this segment's table of contents and switch to the next file.  Raises OSError, and then does not switch."""
         assert self._next is not None
         self._appender.append(table)
-        self.mark(self._last_marked)  # without its table the segment would look torn: nothing behind it counts before
+        self.mark(self._last_marked)  # later batches must wait for the table: without it the segment looks torn
         self._appender.sync()
         self._left.append(self._appender)
         self._appender = self._appender_of(self._next)

@@ -87,7 +87,7 @@ class LogReader:
     # -- batches ------------------------------------------------------------------------------------------------------
 
     def _find(self, number: int) -> None:
-        """Open the batch in which the message stands."""
+        """Open the batch that contains the message."""
         segment = self._segments.of(number)
         place = segment.place_before(number)
         if segment is not self._segment:

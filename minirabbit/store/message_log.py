@@ -1,6 +1,6 @@
-"""The message log: what durable queues hold, in one line of batches on the disk.
+"""The message log: what durable queues hold, in one sequence of batches on the disk.
 
-A turn of the event loop is one batch.  Its road:
+A turn of the event loop is one batch.  Its path:
 
     keep, settle, note_delivery     gathered in memory; what is kept and settled in the same turn is never written
     flush                           one write at the end of the last segment (batch.py draws the bytes)
@@ -52,9 +52,9 @@ from minirabbit.store.segment import Segment, segment_path
 
 SEGMENT_BYTES = 16 * 1024 * 1024
 SYNC_AFTER_S = 0.05
-"""Nobody waits for a confirm: so late does an fsync begin after a write."""
+"""The delay between a write and its fsync if nobody waits for a confirm."""
 MANY = 1000
-"""So many settled messages are worth a look at whether the queue holds any others."""
+"""When at least this many messages are settled at once, the log checks whether that empties the queue."""
 TRY_AGAIN_AFTER_S = 0.25
 """How long the log waits after a failed write."""
 
@@ -80,30 +80,34 @@ class MessageLog:
         segment_bytes: int = SEGMENT_BYTES,
         look_every_s: float = LOOK_EVERY_S,
     ) -> None:
-        """A log in `folder`, which is made if it is not there.  Ask `recover` before anything else.
+        """A log in `folder`, which is created if needed.  Call `recover` before anything else.
 
         definitions    no message is called durable before the declaration of its queue is
         later          `loop.call_later`
         on_broken      an fsync failed: nobody knows what is on the disk, and the server has to end
         progress       called with a sentence from time to time while a long recovery runs
-        segment_bytes  where a new file is begun, at the next moment when it is ready
+        segment_bytes  the size at which the log moves to the next file, as soon as that is ready
         look_every_s   how often to look for segments that are nearly dead
         """
         self._disk, self._folder, self._definitions = disk, folder, definitions
         self._later, self._on_broken, self._progress = later, on_broken, progress
         self.segment_bytes, self.look_every_s = segment_bytes, look_every_s
+        # The attributes that `Store` requires.
         self.on_durable: Callable[[int], None] = lambda batch: None
         self.refusing: OSError | None = None
         self.batch = 1
         self.doubtful_below = 0
+        # What the files hold.
         self._ledger = Ledger()
         self.segments = self._ledger.segments
         self.deliveries: dict[int, dict[int, int]] = {}  # queue -> number -> how often it was delivered and came back
+        # The current batch, and the numbers given out so far.
         self._gathered = Gathering()  # for the next batch
         self._first = self._next_number = 1  # of the first message of this batch, of the next message
         self._last_queue = 0
         self.last_written = 0  # the number of the last batch that was written
         self._somebody_waits = self._queue_dropped = False
+        # Disk failures and background work.
         self._is_broken = False
         self._reserve = Reserve(disk, folder, segment_bytes // 16)
         self._sync_timer: Timer | None = None
@@ -116,13 +120,16 @@ class MessageLog:
     # -- what queues say --------------------------------------------------------------------------------------------
 
     def new_queue(self) -> int:
-        """A number for a queue that the log knows nothing about."""
+        """Return a queue number that the log does not know yet."""
         self._last_queue += 1
         return self._last_queue
 
     def keep(self, message: Message, queue: int, expires_at_ms: int = 0, priority: int = 0) -> None:
-        """The queue holds the message, which gets a number.  One that was written in an earlier turn is written again, with a
-        new number, as nothing can be added to its old rows."""
+        """Record that the queue holds the message, and give the message a number.
+
+        A message that was written in an earlier turn is written again with a new number, because an old batch cannot
+        change.
+        """
         number = message.number
         if number < self._first:
             number = message.number = self._next_number
@@ -130,7 +137,7 @@ class MessageLog:
         self._gathered.kept[number, queue] = message, expires_at_ms, priority
 
     def settle(self, number: int, queue: int) -> None:
-        """The queue does not hold the message any more."""
+        """Record that the queue no longer holds the message."""
         if self.deliveries and (returned := self.deliveries.get(queue)):
             returned.pop(number, None)
         if number >= self._first:
@@ -143,7 +150,7 @@ class MessageLog:
             settled[queue] = array("Q", (number,))
 
     def settle_many(self, numbers: array[int], queue: int) -> None:
-        """The same for many messages at once.  If they are all that the queue holds, they are not even looked at."""
+        """Settle many messages at once.  If they are all that the queue holds, one short note replaces their numbers."""
         gathered = self._gathered
         recent = {number for number, holder in gathered.kept if holder == queue}
         if len(numbers) >= MANY:
@@ -169,12 +176,12 @@ class MessageLog:
             settled.extend(numbers)
 
     def note_delivery(self, number: int, queue: int, deliveries: int) -> None:
-        """The message came back to the queue."""
+        """Record that the message was requeued."""
         self.deliveries.setdefault(queue, {})[number] = deliveries
         self._gathered.returned.setdefault(queue, array("Q")).extend((number, deliveries))
 
     def drop_queue(self, queue: int) -> None:
-        """The queue was deleted.
+        """Settle all messages of a deleted queue.
 
         Nothing is written about it: a start drops the messages of queues that are not declared.
         """
@@ -202,7 +209,7 @@ class MessageLog:
     # -- the end of a turn ------------------------------------------------------------------------------------------
 
     def sync(self) -> None:
-        """Somebody waits for the batch that is being gathered."""
+        """Make the current batch durable as soon as it is written."""
         self._somebody_waits = True
 
     def flush(self) -> None:
@@ -213,8 +220,7 @@ class MessageLog:
             self._write()
 
     def _write(self) -> None:
-        """One batch.  If that fails, everything stays as it is and is tried again: at once in the place of the reserve, and
-        later."""
+        """Write one batch.  If that fails, keep it and try again: at once after freeing the reserve, otherwise later."""
         end = self._end
         try:
             if self._definitions.waiting:
@@ -245,7 +251,7 @@ class MessageLog:
             self._try_timer = self._later(TRY_AGAIN_AFTER_S, self._try_again)
 
     def _try_again(self) -> None:
-        """The disk refused a write.  What was settled since then may fit into the reserve, or there is room again."""
+        """Retry after a refused write.  The notes may now fit into the space of the reserve, or the disk has room again."""
         self._try_timer = None
         if self.refusing is None:
             return
@@ -286,7 +292,7 @@ class MessageLog:
     # -- segments ---------------------------------------------------------------------------------------------------
 
     def _turn_over(self) -> None:
-        """Finish the last segment, and begin a new one.  Raises OSError: then the last one goes on."""
+        """Finish the last segment, and begin a new one.  Raises OSError; the last segment then stays in use."""
         finished = self.segments[-1]
         self._ledger.forget_useless()
         table = self._ledger.contents.table(self.last_written, self._end.promise, self._end.checksum)
@@ -302,7 +308,7 @@ class MessageLog:
 
     @property
     def durable_batch(self) -> int:
-        """All batches up to this one are on the disk."""
+        """All batches up to this one are durable."""
         return self._end.durable_batch
 
     def _durable(self, batch: int) -> None:
@@ -310,7 +316,7 @@ class MessageLog:
         self.on_durable(batch)
 
     def break_off(self, error: OSError) -> None:
-        """An fsync failed.  Nothing is taken any more, and whoever owns the log has to end the server."""
+        """Mark the log as broken after a failed fsync.  It accepts nothing more, and its owner must stop the server."""
         if not self._is_broken:
             self._is_broken = True
             self.refusing = error
@@ -320,7 +326,7 @@ class MessageLog:
 
     def recover(self, queues: Collection[int]) -> dict[int, Recovered]:
         """Read the log.  Raises DamagedLog, OSError."""
-        self._reserve.spend()  # the start may have to write files anew
+        self._reserve.spend()  # recovery may need space to rewrite files
         found = Recovery(self._disk, self._folder, queues, self._progress)
         self.segments[:] = found.segments
         self.deliveries = found.deliveries
@@ -331,6 +337,7 @@ class MessageLog:
             self.last_written = last.last_batch
             self.batch = last.last_batch + 1
             self._first = self._next_number = last.contents.end
+        # Continue the last segment if it is unfinished; otherwise begin a new one.
         goes_on = last is not None and not last.finished
         serial = self.segments[-1].serial if self.segments else 0
         if not goes_on:
@@ -352,13 +359,13 @@ class MessageLog:
         else:
             self._begin_segment()
         self._reserve.make()
-        self._write_mark(DOUBTFUL, self.doubtful_below)  # from now on the stop was not clean
+        self._write_mark(DOUBTFUL, self.doubtful_below)  # after a crash, the log must not end with CLEAN
         self._end.sync_now()
         self._look_later()
         return found.recovered
 
     def _write_mark(self, kind: int, *values: int) -> None:
-        """A batch with nothing but a note about the log itself.  Raises OSError."""
+        """Write a batch that holds only a note about the log itself.  Raises OSError."""
         place = self._end.size
         note = encode_note(kind, array("Q", values))
         self._end.append(self.batch, encode_batch(self.batch, self._end.promise, self._first, [], [note], ()))

@@ -14,7 +14,7 @@ from minirabbit.store.contract import READ_OCTETS_MAX, Read, Recovered
 
 
 class NoLog:
-    """The contract of `Store`, with nothing behind it."""
+    """A `Store` that stores nothing."""
 
     def __init__(self) -> None:
         self.batch = 1
@@ -33,16 +33,16 @@ class NoLog:
         """The message gets no number: it stays in the memory of its queue."""
 
     def settle(self, number: int, queue: int) -> None:
-        """Nothing is held here, so nothing is let go."""
+        """Do nothing: no message is stored."""
 
     def settle_many(self, numbers: array[int], queue: int) -> None:
-        """Nothing is held here, so nothing is let go."""
+        """Do nothing: no message is stored."""
 
     def note_delivery(self, number: int, queue: int, deliveries: int) -> None:
-        """Nobody will ask for it: the queue's own count dies with the process."""
+        """Do nothing: the queue keeps its own count in memory."""
 
     def drop_queue(self, queue: int) -> None:
-        """Nothing is held here, so nothing is let go."""
+        """Do nothing: no message is stored."""
 
     def read(self, numbers: Sequence[int], queue: int, octets_max: int = READ_OCTETS_MAX) -> list[Read]:
         """No message has a number, so a queue has none to ask for."""

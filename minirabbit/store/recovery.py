@@ -1,24 +1,24 @@
 """Reading the log at the start: what do the queues hold, and is everything there that was promised?
 
-The segments are read from the last to the first.  Notes stand behind the messages that they speak about, so when a segment's
-turn comes, all that was settled in it is known already, and is forgotten when the segment is done.
+The segments are read from the last to the first.  A note always comes after the messages that it refers to.  So when a
+segment is read, we already know which of its messages were settled, and we can forget those notes afterwards.
 
     segment 9      batches, one by one: it has no table of contents yet         "14 settled"
     segment 8      its table: queue 3 got [12 13 14 15]                         12 13 15 are alive
     segment 7      its table: ...
 
-A file that is not whole may mean two things:
+An incomplete file can mean two things:
 
-    torn      The power failed before an fsync: what is missing had been promised to nobody.  The log ends there; what came
-              later, in this file or the next, goes too.
-    damaged   A later batch says that the missing one was on the disk.  A promise is broken, and the server does not start as
-              if nothing had happened: `DamagedLog` says which file, where, and what can be done.
+    torn      The power failed before an fsync, so the missing part was never confirmed.  The log is truncated there,
+              and everything later, in this file or the next, is dropped.
+    damaged   A later batch says that the missing one was durable.  Confirmed messages may be lost, so the server refuses
+              to start: `DamagedLog` says which file, where, and what can be done.
 
 A segment that is missing although the log did not delete it stops the start too (expected.py).
 
-What stands in a file need not be on the disk: a killed process leaves batches in the page cache that no fsync covered, and
-after a failed fsync the kernel does not write them any more.  So files with batches that no later batch vouches for are
-written anew.
+Data that can be read may still not be durable.  A killed process leaves unsynced batches in the page cache, and after a
+failed fsync the kernel never writes them to the disk.  So a file is rewritten unless a later batch says that it is
+durable.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ from minirabbit.store.segment import SUFFIX, Segment, Segments, segment_path
 
 ANY_VERSION = re.compile(rb"minirabbit log \d+\n")
 TELL_FROM = 256 * 1024 * 1024
-"""Octets of a log whose reading takes so long that somebody may wonder."""
+"""Recovery reports its progress for a log of at least this size."""
 
 
 class DamagedLog(Exception):
@@ -58,11 +58,11 @@ class DamagedLog(Exception):
 
 
 def damaged(path: str, position: int, what: str) -> DamagedLog:
-    """Octets that were promised to be durable are not what was written."""
+    """Return the error for durable data that differs from what was written."""
     return DamagedLog(
         path,
         position,
-        f"The message log is damaged: {path}, from byte {position} on: {what}.  This is no torn end, which would have been "
+        f"The message log is damaged: {path}, from byte {position} on: {what}.  This is not a torn tail, which would have been "
         "cut off: messages that were confirmed are missing.  Restore the folder from a backup, or move it away to start with "
         "empty queues",
     )
@@ -85,7 +85,7 @@ class Examined:
 
     contents    what its whole batches say
     last_batch  the number of the last of them; 0 if there is none.  `before_last`: of the one before it
-    promised    the last batch that was on the disk, as far as anything in this file says
+    promised    the last batch that was durable, according to this file
     end         where the whole batches end
     size        octets in the file;  finished: a table of contents ends it
     checksum    the crc32c of the file up to `end`
@@ -128,7 +128,7 @@ class Examined:
         self.checksum = crc32c(buffer[: self.end])
 
     def cut(self, content: bytes) -> None:
-        """The last batch was removed, and this is what is left."""
+        """Update the size and the checksum after the last batch was removed; `content` is what is left."""
         self.end = self.size = len(content)
         self.checksum = crc32c(content)
 
@@ -157,12 +157,12 @@ class Recovery:
         self._chunks: dict[tuple[int, int], list[array[int]]] = {}  # (queue, priority) -> numbers, the last ones first
         self._settled: dict[
             int, list[tuple[array[int], Segment]]
-        ] = {}  # queue -> numbers, ascending; where the note stands
-        self._emptied: dict[int, tuple[int, Segment]] = {}  # queue -> it holds nothing below; where the note stands
+        ] = {}  # queue -> numbers, ascending; the segment with the note
+        self._emptied: dict[int, tuple[int, Segment]] = {}  # queue -> it holds nothing below; the segment with the note
         self._returned: list[tuple[int, array[int], Segment]] = []
         self._pins: list[int] = []
         self._useless: list[str] = []  # files that hold nothing, or nothing that counts
-        self._undurable: list[tuple[str, int]] = []  # files to write anew, and how much of them
+        self._undurable: list[tuple[str, int]] = []  # files to rewrite, and how much of them
 
         self._read_segments()
         self.segments.reverse()
@@ -197,6 +197,7 @@ class Recovery:
                 continue
             examined = Examined(path, disk.read(path))
             promised = max(promised, examined.promised)
+            # An unfinished segment with unreadable bytes or later batches after it is torn or damaged.
             if not examined.finished and (examined.end < examined.size or self.segments):
                 self._check_promise(examined, promised, serials)
                 self._forget_later()
@@ -211,7 +212,7 @@ class Recovery:
                 self._progress(f"Read {told * 10}% of the message log: {done >> 20} of {total >> 20} MB")
 
     def _check_promise(self, examined: Examined, promised: int, earlier: list[int]) -> None:
-        """The log ends in this segment, although more was written.  Raises DamagedLog if what is missing was promised."""
+        """Raise DamagedLog if a batch that was durable is missing where this segment breaks off."""
         last = examined.last_batch
         for serial in reversed(earlier):
             if last:
@@ -224,7 +225,7 @@ class Recovery:
             )
 
     def _forget_later(self) -> None:
-        """The log ends before everything that was read so far."""
+        """Discard all segments read so far, because they come after a torn tail."""
         self._useless += [segment.path for segment in self.segments]
         for found in (self.segments, self._undurable, self._returned, self._pins):
             found.clear()
@@ -261,7 +262,7 @@ class Recovery:
         self._take_messages(segment, contents)
 
     def _take_messages(self, segment: Segment, contents: Contents) -> None:
-        """Put the messages of this segment that are alive before those that their queues got later."""
+        """Add the live messages of this segment to their queues, ahead of the messages of later segments."""
         gone = {queue: self._settled_in(segment, queue) for queue in self._settled}
         shared = dict(zip(contents.bodies[::2], contents.bodies[1::2], strict=True))
         for (queue, priority), values in contents.kept.items():
@@ -297,7 +298,7 @@ class Recovery:
             source.about.add(segment)
 
     def _settled_in(self, segment: Segment, queue: int) -> set[int]:
-        """What the queue settled of the messages in this segment: all notes about later ones have been used up already."""
+        """Return this segment's messages that the queue settled.  The notes about later segments are used up already."""
         found: set[int] = set()
         notes = self._settled[queue]
         for numbers, source in notes:
@@ -319,7 +320,7 @@ class Recovery:
                 numbers.extend(chunks.pop())
 
     def _count_returned(self) -> None:
-        """Which of the messages that came back are still there, and where the notes about them stand."""
+        """Restore the delivery counts of live messages, and record which segments hold the notes about them."""
         for queue, values, _ in self._returned:  # the latest notes come first, and count
             known = self.deliveries.setdefault(queue, {})
             for number, deliveries in dict(zip(values[::2], values[1::2], strict=True)).items():
@@ -333,7 +334,7 @@ class Recovery:
             source.about.update(about - {source})
 
     def _renew_markers(self) -> None:
-        """Expect exactly the segments that count, so that the others may be deleted."""
+        """Keep markers only for the segments that are needed, so that the others may be deleted."""
         marked, needed = self._expected.serials(), {segment.serial for segment in self.segments}
         for serial in sorted(marked - needed):
             self._expected.discard(serial)
@@ -342,7 +343,7 @@ class Recovery:
             self._expected.add(serial)
 
     def _make_durable(self) -> None:
-        """Remove what does not count, and write anew what may be in the page cache only."""
+        """Delete useless files, and rewrite those that may exist only in the page cache."""
         for path in self._useless:
             self._disk.unlink(path)
         self._disk.fsync_dir(self._folder)

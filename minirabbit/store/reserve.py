@@ -1,9 +1,8 @@
-"""Room for the notes that make room.
+"""Reserved disk space, so that the log can still record settled messages when the disk is full.
 
-On a full disk nothing can be written any more, not even that messages were settled.  Their segments would then stay for ever,
-and the disk would stay full.  So the log keeps a file of zeros beside its segments.  When a write fails, that file goes, and
-what the queues settle is written in its place, until a segment is free.  New messages are refused until there is room for the
-file again.
+Without those notes no segment could be deleted, and the disk would stay full forever.  So the log keeps a file of zeros
+beside its segments.  When a write fails, the log deletes that file and uses the space for notes until a segment is
+free.  New messages are refused until there is room for the file again.
 """
 
 from __future__ import annotations
@@ -15,7 +14,7 @@ from durable.disk import Disk
 
 
 class Reserve:
-    """The file of zeros.  `is_spent` tells that it is not there."""
+    """The file of zeros.  `is_spent` is true while the file does not exist."""
 
     def __init__(self, disk: Disk, folder: str, size: int) -> None:
         self.size = size
@@ -37,7 +36,7 @@ class Reserve:
         return not self.is_spent
 
     def spend(self) -> bool:
-        """Give its room to others; returns whether there was any."""
+        """Delete the file to free its space; return whether it existed."""
         if self.is_spent:
             return False
         self.is_spent = True

@@ -1,16 +1,16 @@
 """A segment: one file of the log, and the count of what is alive in it.
 
-A message is alive for each queue that holds it, and for each dead letter that shares its body.  A segment in which nothing is
-alive can be deleted, wherever it lies between others.  There is one more condition: notes that stand in it ("queue 3 does not
-hold message 17 any more") may speak about older segments.  If such a note went before the message, the message would rise
-again at the next start.  So each segment knows which others its notes are `about`.
+A message is alive for each queue that holds it, and for each dead letter that shares its body.  A segment in which
+nothing is alive can be deleted, even in the middle of the log.  There is one more condition: its notes ("queue 3 does
+not hold message 17 any more") may refer to older segments.  If such a note were deleted before the message, the message
+would reappear at the next start.  So each segment knows which others its notes are `about`.
 
     segment 4   m1 m2 m3 ...            one message alive      -> stays
     segment 7   "m1 and m3 settled"     nothing alive, about 4 -> stays, or is copied without its messages
     segment 8   ...                     nothing alive          -> goes
 
-What grows with messages here is only the list of settled ones, 8 octets each, as long as their queue still has others in the
-same segment; before that they took the same 8 octets in the queue.
+Only the list of settled messages grows with the number of messages, by 8 octets each.  Before they were settled, they
+took the same 8 octets in the queue.  The list is kept as long as the queue has other messages in this segment.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ class Segment:
     emptied         queue -> it does not hold any message with a lower number; the same as a long `settled`
     pinned          messages of this segment, once for each queue that holds a dead letter with their body
     released        the same, once for each time that such a dead letter was settled
-    about           other segments whose messages are mentioned in notes that stand here
+    about           other segments whose messages are mentioned in this segment's notes
     index           `first` of a batch, and its place in the file, one behind the other
     last_batch      the last batch in it;  touched_by: the last batch that changed what is alive in it
     fixed           octets that copying it again would not free
@@ -75,12 +75,12 @@ class Segment:
     # -- what is alive ----------------------------------------------------------------------------------------------
 
     def hold(self, queue: int, count: int) -> None:
-        """The queue got `count` messages that stand here."""
+        """Record that the queue got `count` messages of this segment."""
         self.held[queue] = self.held.get(queue, 0) + count
         self.alive += count
 
     def settle(self, queue: int, numbers: array[int]) -> None:
-        """The queue does not hold these messages any more."""
+        """Record that the queue no longer holds these messages."""
         held = self.held.get(queue)
         if held is None:
             return  # the queue was deleted, and all of its messages with it
@@ -97,19 +97,19 @@ class Segment:
             self.drop(queue)
 
     def drop(self, queue: int) -> None:
-        """The queue holds nothing of this segment any more."""
+        """Record that the queue no longer holds any message of this segment."""
         self.alive -= self.held.pop(queue, 0)
         if not self.remembers:
             self.settled.pop(queue, None)
 
     def empty(self, queue: int, below: int) -> None:
-        """The queue does not hold any message with a lower number, and so nothing of this segment so far."""
+        """Record that the queue holds no message below this number, which covers the whole segment so far."""
         self.drop(queue)
         if self.remembers:
             self.emptied[queue] = below
 
     def forget_settled(self) -> None:
-        """Forget what queues settled that hold nothing here, and will get nothing any more."""
+        """Drop the lists of settled messages for the queues that hold nothing here and will get nothing more."""
         self.remembers = False
         for queue in self.emptied.keys() - self.held.keys():
             del self.emptied[queue]
@@ -117,12 +117,12 @@ class Segment:
             del self.settled[queue]
 
     def pin(self, body: int, count: int = 1) -> None:
-        """A dead letter shares the body of this message, in `count` queues."""
+        """Keep this message alive for a dead letter that shares its body, once for each of `count` queues."""
         self.pinned.extend((body,) * count)
         self.alive += count
 
     def release(self, body: int) -> None:
-        """One queue less holds a dead letter with the body of this message."""
+        """Undo one `pin`, because a queue has settled the dead letter."""
         self.released.append(body)
         self.alive -= 1
         if len(self.released) == len(self.pinned):  # nothing is pinned any more
@@ -131,14 +131,14 @@ class Segment:
     # -- dead letters that share a body -------------------------------------------------------------------------------
 
     def add_letter(self, number: int, queue: int, body: int) -> None:
-        """The queue holds the dead letter `number`, which stands here and has the body of message `body`."""
+        """Record that the queue holds this segment's dead letter `number`, which shares the body of message `body`."""
         place = bisect_left(self.letters, number)
         self.letters.insert(place, number)
         self.letter_queues.insert(place, queue)
         self.bodies.insert(place, body)
 
     def remove_letter(self, number: int, queue: int) -> int:
-        """The queue does not hold this message any more.  Returns the message whose body it shared, or 0."""
+        """Forget a dead letter that the queue has settled.  Return the message whose body it shared, or 0."""
         letters = self.letters
         place = bisect_left(letters, number)
         while place < len(letters) and letters[place] == number:
@@ -160,7 +160,7 @@ class Segment:
     # -- where things are -------------------------------------------------------------------------------------------
 
     def place_before(self, number: int) -> int:
-        """The place of an indexed batch from which on this message is found."""
+        """Return the file position of the indexed batch at which the search for this message begins."""
         low, high = 0, len(self.index) // 2
         while low < high:
             middle = (low + high) // 2
@@ -175,20 +175,18 @@ class Segments(list[Segment]):
     """All segments, the oldest first.  The last one is written to."""
 
     def place_of(self, number: int) -> int:
-        """The place in this list of the segment in which a message stands, or stood if that segment is gone; -1 if none is
-        that old."""
+        """Return the index of the last segment that begins at or before this message number, or -1."""
         return bisect_right(self, number, key=_first) - 1
 
     def of(self, number: int) -> Segment:
-        """The segment in which a message stands.  Raises LookupError if that segment is gone."""
+        """Return the segment that contains a message.  Raises LookupError if that segment is gone."""
         place = self.place_of(number)
         if place < 0 or number >= self[place].end:
             raise LookupError(f"the message log does not have message {number} any more")
         return self[place]
 
     def shares(self, numbers: array[int]) -> Iterator[tuple[Segment, array[int]]]:
-        """The segments in which these messages stand, each with its share of the numbers.  Those of segments that are gone
-        are left out."""
+        """Yield each segment with its share of these message numbers.  Numbers of deleted segments are left out."""
         if not numbers:
             return
         low, high = min(numbers), max(numbers)

@@ -76,12 +76,14 @@ class SegmentCopy:
         """Copy; the caller may do something else after each piece.  Raises OSError."""
         contents = self.contents
         for place, segment in enumerate(self.group):
+            # Collect the messages that were already settled when the copy began.
             gone: dict[int, set[int]] = {}
             for queue, count in self._settled_before[place].items():
                 numbers, found = segment.settled[queue], gone.setdefault(queue, set())
                 for start in range(0, count, NUMBERS_AT_ONCE):
                     found.update(numbers[start : min(count, start + NUMBERS_AT_ONCE)])
                     yield
+            # Copy the notes that still matter, then the live messages.
             source = self._disk.open(segment.path)
             try:
                 table_place = self._copy_notes(segment, source)
@@ -97,6 +99,7 @@ class SegmentCopy:
                         yield
             finally:
                 source.close()
+        # The table of contents names the replaced segments, so that recovery can delete them after a crash.
         self._end_batch()
         last = self.group[-1]
         contents.end = last.end
@@ -138,7 +141,7 @@ class SegmentCopy:
         if not self._rows:
             self._first = batch.first
         place = batch.data_place
-        places: dict[int, int] = {}  # where the data of a message are that is not copied yet
+        places: dict[int, int] = {}  # message number -> where its data begins in `source`
         copied = set()
         for number, queue, head, body, expires_at_ms, priority, flags in batch.read_rows(memoryview(source)):
             if not flags & AGAIN:
@@ -149,6 +152,7 @@ class SegmentCopy:
                 if flags & AGAIN or number not in pinned:
                     continue
                 queue = 0  # only its body is needed
+            # The first row that is kept carries the data, even if it was not the first row before.
             if number in copied:
                 flags |= AGAIN
             else:
@@ -178,7 +182,7 @@ class SegmentCopy:
             self._rows, self._data, self._octets = [], [], 0
 
     def abandon(self) -> None:
-        """The copy is not wanted any more, or could not be made: the segments stay as they are."""
+        """Delete a cancelled or failed copy; the segments stay as they are."""
         self.file.close()
         with suppress(OSError):
             self._disk.unlink(self.path)
@@ -186,7 +190,7 @@ class SegmentCopy:
             segment.forget_settled()
 
     def install(self) -> Segment:
-        """The file has taken the place of the last of the group: let that count for all of them, and return it."""
+        """Merge the group's counts into its last segment, whose file the copy has replaced.  Return that segment."""
         self.file.close()
         last = self.group[-1]
         held: Counter[int] = Counter()

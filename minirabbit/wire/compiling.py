@@ -39,7 +39,7 @@ DECODED = {
     "LongString": "payload[start:end]",
     "Table": "decode_entries(payload[start:end])",
 }
-"""What becomes of the octets behind the length."""
+"""The expression that decodes each type that begins with its length."""
 KINDS = {*FIXED, *LENGTHS, "Bit"}
 
 
@@ -93,6 +93,7 @@ def _decoder_source(cls: type[Method]) -> str:
             offset += struct.calcsize(">" + letters)
             run, letters = [], ""
 
+    # Collect fields of fixed size into one `unpack`.  A bit or a field of variable size ends the run.
     bits = 0  # bits of the last octet that are read
     for name, kind in cls.FIELDS.items():
         if kind == "Bit":
@@ -115,6 +116,7 @@ def _decoder_source(cls: type[Method]) -> str:
             lines.append(f"        value.{name} = {DECODED[kind]}")
             base, offset = "end", 0
     read_run()
+    # Refuse a payload that is too short or too long.
     lines += ["    except Error:", "        refuse(cls, payload)"]
     lines += [f"    if {position()} != len(payload):", "        refuse(cls, payload)", "    return value"]
     return "\n".join(lines) + "\n"
@@ -140,6 +142,7 @@ def _encoder_source(cls: type[Method]) -> str:
             parts.append(f"pack_{letters}({', '.join(run)})")
             run, letters = [], ""
 
+    # Neighbouring bits share one octet, and neighbouring fields of fixed size share one `pack`.
     for name, kind in cls.FIELDS.items():
         if kind == "Bit":
             bits.append(f"value.{name}")
@@ -158,6 +161,7 @@ def _encoder_source(cls: type[Method]) -> str:
             letters += LENGTHS[kind]
             end_run()
             parts.append(name)
+    # Finish the last run, and put the function together.
     end_bits()
     end_run()
     joined = [f"        {part}," for part in parts]
@@ -165,7 +169,7 @@ def _encoder_source(cls: type[Method]) -> str:
 
 
 def _compiled(name: str, cls: type[Method], source: str, names: dict[str, Any]) -> Any:
-    """The function behind a source.  Names such as pack_HB and unpack_HB in it stand for functions of `struct`."""
+    """Compile the source and return its function.  Names such as pack_HB and unpack_HB are bound to `struct` functions."""
     code = compile(source, f"<{name} {cls.NAME}>", "exec")
     for used in code.co_consts[0].co_names:
         direction, _, letters = used.partition("_")
@@ -178,5 +182,5 @@ def _compiled(name: str, cls: type[Method], source: str, names: dict[str, Any]) 
 
 
 def _refuse(cls: type[Method], payload: bytes) -> None:
-    """The octets of the arguments do not fit the method; the text shows them as RabbitMQ does."""
+    """Raise FrameError for arguments that do not fit the method; the text shows them as RabbitMQ does."""
     raise FrameError(f"cannot decode <<{','.join(map(str, payload[4:104]))}>>")

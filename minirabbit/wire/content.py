@@ -1,4 +1,4 @@
-"""What leaves most often, as finished frames: deliveries, messages asked for, returned messages, and confirms.
+"""Fast encoders for the most frequent frames: deliveries, answers to Basic.Get, returned messages, and confirms.
 
 A message leaves in the slices in which it came, behind a new method frame:
 
@@ -94,7 +94,7 @@ def _until_body(channel: int, header: bytes, body_size: int, frame_max: int) -> 
 
 
 def _cut(channel: int, body: bytes, frame_max: int) -> bytes:
-    """A body with the octets between its frames, if it does not fit one."""
+    """Return the body with frame boundaries inserted, if it does not fit into one frame."""
     most = frame_max - OVERHEAD
     pieces = [body[:most]]
     for start in range(most, len(body), most):

@@ -30,11 +30,11 @@ LongString: TypeAlias = bytes
 """Up to 4 GiB that need not be text: passwords, lists of mechanisms."""
 Table: TypeAlias = types.Table
 EMPTY: Table = {}
-"""Stands for the default of tables; each method gets a new one."""
+"""Marks the default of a table argument; each instance gets a new empty table."""
 
 
 class Method:
-    """One method of the protocol: its arguments as attributes, and its way from and to octets."""
+    """One method of the protocol, with its arguments as attributes.  It can be encoded and decoded."""
 
     ID: ClassVar[bytes]
     """The class and the method number, two octets each: how every payload begins."""

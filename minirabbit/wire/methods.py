@@ -261,7 +261,7 @@ class ExchangeUnbind(Method):
 
 @method(40, 51)
 class ExchangeUnbindOk(Method):
-    """The number breaks the row of the others; RabbitMQ chose it so."""
+    """The answer to Exchange.Unbind.  RabbitMQ gave it the number 51, not the expected 41."""
 
 
 # ---------------------------------------------------------------------------------------------------------------- queue

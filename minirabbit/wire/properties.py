@@ -53,7 +53,7 @@ NOT_FILLED = "the properties of a message do not fill the {} octets of its conte
 CACHED_SIZE_MAX = 128
 """Larger headers are not cached: they hold what differs from message to message."""
 CACHED_MAX = 2048
-"""How many headers are cached before the cache begins anew."""
+"""How many headers are cached before the cache is emptied."""
 
 
 class Properties:
@@ -80,7 +80,7 @@ class Properties:
     """The table `headers` as it came."""
 
     plain: bool
-    """None of headers, expiration, priority, reply-to and user-id is there, so no rule of the broker needs a look."""
+    """True if the message has none of headers, expiration, priority, reply-to and user-id, which the broker acts on."""
     persistent: bool
     """Whether the message survives a restart, in a durable queue."""
 

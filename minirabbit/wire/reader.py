@@ -8,14 +8,14 @@ A method travels in one frame.  Some methods carry a content: a header frame wit
     +------+---------+----------+-----------------+------+
 
 Contents of several channels may mix frame by frame.  Nearly all messages are small, though, and arrive as three frames, one
-behind the other in one read.  So there are three roads, and each passes on to the next what is not simple enough for it:
+behind the other in one read.  So there are three paths, and each passes on to the next what is not simple enough for it:
 
     1. A publisher repeats itself: for the same routing key, properties and size, all octets in front of the body are equal.
        One comparison replaces the parsing.
-    2. The three frames lie side by side: they are read without a note of what is still missing.
-    3. Single frames (`_frame`): a content that is not complete waits in a `_Content`, and every mistake gets its name.
+    2. The three frames lie side by side: they are read together, without keeping any state.
+    3. Single frames (`_frame`): a content that is not complete waits in a `_Content`, and each error is reported exactly.
 
-Items from the first road share their payload and their header, which saves memory and makes caches keyed by them quick.
+Items from the first path share their payload and their header, which saves memory and makes caches keyed by them quick.
 
 Source: AMQP 0-9-1, section 4.2.3, "General Frame Format", and 4.2.6, "Content Framing".  Next: methods.py.
 """
@@ -41,7 +41,7 @@ BASIC = 60
 HEADER_MIN = 14
 """The least payload of a content header: class, weight, body size, and one set of property flags."""
 CONTENT_COST = 400
-"""What a content half received costs in memory beside its octets, about."""
+"""The approximate memory overhead of an incomplete content."""
 
 WITH_CONTENT = frozenset(name for name, method in METHODS.items() if method.CONTENT)
 ENDS_CHANNEL = frozenset((ChannelClose.ID, ChannelCloseOk.ID))
@@ -120,10 +120,10 @@ class Reader:
         return items
 
     def drop(self, channel: int) -> None:
-        """Gives nothing more of a channel that is being closed, not even half a content, until it is closed.
+        """Discard all frames of a closing channel, including an incomplete content.
 
-        The peer may have sent much before it hears of the error.  Its Channel.CloseOk, or its own Channel.Close, is the next
-        item of the channel, and ends this.
+        The peer may have sent many frames before it learns of the error.  The discarding ends with its Channel.CloseOk
+        or its own Channel.Close, which is the next item of the channel.
         """
         self._forget(channel)
         self._contents[channel] = DROPPED
@@ -139,7 +139,7 @@ class Reader:
         body_max = min(frame_max, self.body_max)  # of a body that fits one frame
         before_body, last_channel, last_payload, last_header, last_size = self._last
         while length - position >= OVERHEAD:
-            # First road.  The same octets stood in front of the last body, so only the body differs.
+            # First path.  The last body came after these same octets, so only the body differs.
             if data.startswith(before_body, position) and not contents:
                 start = position + len(before_body)
                 end = start + last_size
@@ -164,7 +164,7 @@ class Reader:
                 continue
             if payload[:4] not in WITH_CONTENT:
                 items.append((channel, payload, None, b""))
-                # Acknowledgements come in rows: frames of one size that begin alike.
+                # Acknowledgements come in runs: frames of the same size with the same beginning.
                 start_of_frame = data[position : position + 11]
                 position = end + 1
                 end += size + OVERHEAD
@@ -174,7 +174,7 @@ class Reader:
                     end += size + OVERHEAD
                 continue
 
-            # Second road.  A content header and one frame with the whole body lie behind the method.
+            # Second path.  A content header and one frame with the whole body follow the method.
             if end + 8 + HEADER_MIN < length:
                 next_kind, next_channel, next_size, class_id, _, body_size = header_start(data, end + 1)
                 header_end = end + 8 + next_size
@@ -199,7 +199,7 @@ class Reader:
             self._frame(kind, channel, payload, items)
             position = end + 1
 
-        # What is left is the begin of a frame, or nothing.
+        # What is left is the beginning of a frame, or nothing.
         self._last = before_body, last_channel, last_payload, last_header, last_size
         self._wanted = OVERHEAD
         if length - position >= OVERHEAD:
@@ -207,7 +207,7 @@ class Reader:
         return position
 
     def _frame(self, kind: int, channel: int, payload: bytes, items: list[Item]) -> None:
-        """Third road: takes one whole frame; appends the item that it completes.  Raises FrameError or UnexpectedFrame."""
+        """Handle one frame on the third path; append the item that it completes.  Raises FrameError or UnexpectedFrame."""
         if kind not in KINDS:
             raise FrameError(_refusal(kind, len(payload), self.frame_max))
         content = self._contents.get(channel)
@@ -274,7 +274,7 @@ class Reader:
         return UnexpectedFrame(text or content.expected())
 
     def _forget(self, channel: int) -> None:
-        """The content of this channel is complete, or will never be."""
+        """Forget the content of this channel, which is complete or was abandoned."""
         content = self._contents.pop(channel, DROPPED)
         if content is not DROPPED:
             self._contents_bytes -= len(content.method) + len(content.header) + len(content.body) + CONTENT_COST
@@ -302,11 +302,11 @@ class _Content:
 
 
 DROPPED = _Content(b"")
-"""Stands in the place of a content while a channel is dropped."""
+"""Marks a channel whose frames are being discarded."""
 
 
 def _refusal(kind: int, size: int, frame_max: int) -> str:
-    """Why a frame that begins so cannot be read."""
+    """Return the error text for a frame with an unknown kind or too large a size."""
     if kind not in KINDS:
         return f"there is no frame type {kind}"
     return f"a frame with {size} octets of payload, and frame-max {frame_max} allows {frame_max - OVERHEAD}"

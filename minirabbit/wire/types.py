@@ -12,7 +12,7 @@ text is an `S`.  Python values stand for them so that each value comes back as w
     bool t    int b B s u I i l L    float f d    str S    bytes x    Decimal D    Timestamp T    list A    dict F    None V
 
 Integers are written as `l`, as RabbitMQ does, and clients choose other widths: compare them by value.  Text is UTF-8 with
-`surrogateescape`, so that octets which are no text survive.  If a key occurs twice, the first entry counts.
+`surrogateescape`, so that octets that are not UTF-8 survive.  If a key occurs twice, the first entry counts.
 
 Source: https://www.rabbitmq.com/amqp-0-9-1-errata.html, section 3, "Field types".
 """
@@ -30,7 +30,7 @@ Table: TypeAlias = "dict[str, FieldValue]"
 
 
 DEPTH_MAX = 64
-"""How deep tables and arrays may lie in each other."""
+"""How deeply tables and arrays may be nested."""
 CUT_SHORT = "an entry of a field table is cut short"
 LENGTHS_DIFFER = "a field table and its length differ"
 
@@ -57,7 +57,7 @@ def decode_table(data: bytes) -> Table:
 
 
 def check_table(data: bytes) -> None:
-    """Raises SyntaxFault if `decode_table` would, for a quarter of its cost: no value is made."""
+    """Raise SyntaxFault if `decode_table` would.  This costs a quarter as much, because it creates no values."""
     if len(data) < 4 or len(data) != 4 + u32.unpack_from(data)[0]:
         raise SyntaxFault(LENGTHS_DIFFER)
     try:
@@ -114,7 +114,7 @@ SIZES = {
     DECIMAL: 5,
     VOID: 0,
 }
-"""The octets behind a tag; of what begins with its length, the length alone."""
+"""The size of the value after each tag.  For a value that begins with its length, the size of that length."""
 
 
 def _entries(data: bytes, position: int, end: int, depth: int) -> Table:
@@ -149,7 +149,7 @@ def _value(data: bytes, position: int, end: int, depth: int) -> tuple[FieldValue
         if tag == OCTETS:
             return data[start:position], position
         if depth == DEPTH_MAX:
-            raise SyntaxFault(f"more than {DEPTH_MAX} field tables lie in each other")
+            raise SyntaxFault(f"more than {DEPTH_MAX} field tables are nested")
         if tag == TABLE:
             return _entries(data, start, position, depth + 1), position
         return _array(data, start, position, depth + 1), position
@@ -217,7 +217,7 @@ def _tagged(value: FieldValue) -> bytes:
         return b"T" + value.to_bytes(8, "big")
     if isinstance(value, int):
         if not -(2**63) <= value < 2**63:
-            raise ValueError(f"an integer of a field table has 64 bits, and {value} more")
+            raise ValueError(f"an integer of a field table has 64 bits, and {value} needs more")
         return b"l" + value.to_bytes(8, "big", signed=True)
     if isinstance(value, float):
         return b"d" + struct.pack(">d", value)
