@@ -171,7 +171,7 @@ class Channel(Conversation):
         await self.ask(m.BasicQos(prefetch_count=prefetch), m.BasicQosOk)
         self._started += 1
         consumer = Consumer(self, f"mini-{self._started}")
-        self._consumers[consumer.tag] = consumer  # before the answer: deliveries may come right behind it
+        self._consumers[consumer.tag] = consumer  # before the answer: deliveries may come right after it
         method = m.BasicConsume(queue=queue, consumer_tag=consumer.tag, no_ack=no_ack, arguments=arguments or {})
         await self.ask(method, m.BasicConsumeOk)
         return consumer
@@ -281,7 +281,7 @@ def fail(waiting: asyncio.Future[Any], error: Exception) -> None:
 
 
 def error_of(code: int, text: str, family: type[AmqpError]) -> AmqpError:
-    """The error behind the reply code and the reply text of a close."""
+    """The error for the reply code and the reply text of a close."""
     for kind in family.__subclasses__():
         if kind.code == code:
             return kind(text.removeprefix(kind.name).removeprefix(" - "))

@@ -57,7 +57,7 @@ def with_reply_name(channel: Channel, header: bytes) -> bytes:
 
 
 def deliver_reply(vhost: VirtualHost, name: str, message: Message) -> None:
-    """Bring an answer to the channel behind this name, if it is still there."""
+    """Bring an answer to the channel with this name, if it is still there."""
     channel = vhost.reply_channels.get(name)
     if channel is not None and channel.reply_subscription is not None:
         channel.reply_subscription.deliver(message, False, None)

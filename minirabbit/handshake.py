@@ -188,7 +188,7 @@ class Handshake:
     def read_protocol_header(self, data: bytes) -> tuple[bool | None, bytes]:
         """Take the first eight octets.
 
-        Returns whether they are right, or None while they are not complete, and the octets behind them.
+        Returns whether they are right, or None while they are not complete, and the octets after them.
         """
         self._header += data
         if len(self._header) < len(PROTOCOL_HEADER):

@@ -127,7 +127,7 @@ SITES = [
           "Port of the metrics for Prometheus; 20 above the management port if that one is given.", minimum=0, maximum=65535),
     fixed("prometheus.tcp.ip", Text, "127.0.0.1", "Address of the metrics."),
     fixed("prometheus.path", Text, "/metrics", "Path of the metrics."),
-    fixed("prometheus.return_per_object_metrics", Boolean, False, "Whether each queue and connection is reported separately."),
+    fixed("prometheus.return_per_object_metrics", Boolean, False, "Whether to report each queue and connection."),
 ]
 
 LOGGING = [

@@ -153,7 +153,7 @@ def make_application(server: Server) -> web.Application:
     application = web.Application(client_max_size=BODY_MAX)
     rates = Rates(lambda: counted(server), lambda: server.broker.now_ms)
     for method, path, needs, answer in ROUTES:
-        for ending in ("", "/"):  # RabbitMQ takes a path with a slash behind it, too
+        for ending in ("", "/"):  # RabbitMQ takes a path with a slash after it, too
             application.router.add_route(method, f"/api{path}{ending}", handler(server, rates, needs, answer))
     application.router.add_route("GET", "/api/auth", open_answer)
     application.router.add_route("*", "/api/{rest:.*}", unknown)

@@ -7,7 +7,7 @@ r"""The bytes of the message log, version 1: a file is a sequence of batches, an
     | magic | crc32c | length | batch | durable | first | rows | notes_size | rows | notes | data |     little-endian
     +-------+--------+--------+-------+---------+-------+------+------------+------+-------+------+
 
-    crc32c       of everything behind it, so the table of sizes (`rows`) and the data are whole together or not at all
+    crc32c       of everything after it, so the table of sizes (`rows`) and the data are whole together or not at all
     length       of the whole batch
     batch        its number; numbers grow, and some are left out
     durable      the last batch that was known to be durable when this one was written.  This is how recovery tells a torn
@@ -28,7 +28,7 @@ A note is about messages that were written before, or about the segment itself:
     kind u8 | priority u8 | 0 u16 | queue u32 | count u32 | count values of u64
 
 The last batch of a finished segment is its table of contents: only notes, which repeat what all rows and notes before it
-say, in long arrays.  A start reads these and looks at no message.  Behind it, the last 8 octets of the file are its length.
+say, in long arrays.  A start reads these and looks at no message.  After it, the last 8 octets of the file are its length.
 
 A later version of the format gets a new first line, and reads this one.
 """

@@ -1,6 +1,6 @@
 """The summary of all batches of one segment, in a few long arrays.
 
-While a segment grows, every batch is added here.  When it is finished, the arrays are written behind its last batch as its
+While a segment grows, every batch is added here.  When it is finished, the arrays are written after its last batch as its
 table of contents, and a later start takes them from there: a segment of a hundred thousand messages is a dozen arrays, and no
 Python object for each message.  The last segment has no table yet; its batches are read one by one.
 

@@ -88,7 +88,7 @@ class Definitions:
 
     @property
     def written(self) -> int:
-        """The position in the journal behind everything that was written."""
+        """The position in the journal after everything that was written."""
         return self._journal.written
 
     @property

@@ -94,7 +94,7 @@ class LogReader:
             self.forget()
             self._segment, self._file = segment, self._disk.open(segment.path)
         elif number >= self._first:
-            place = max(place, self._next_place)  # not in the open batch, so behind it
+            place = max(place, self._next_place)  # not in the open batch, so after it
         while place < segment.size:
             _, _, size, _, _, first, rows, notes_size = HEADER.unpack(self._take(place, HEADER.size))
             if first > number:

@@ -62,7 +62,7 @@ def damaged(path: str, position: int, what: str) -> DamagedLog:
     return DamagedLog(
         path,
         position,
-        f"The message log is damaged: {path}, from byte {position} on: {what}.  This is not a torn tail, which would have been "
+        f"The message log is damaged: {path}, from byte {position} on: {what}.  This is not a torn tail, which would be "
         "cut off: messages that were confirmed are missing.  Restore the folder from a backup, or move it away to start with "
         "empty queues",
     )

@@ -44,7 +44,7 @@ class Segment:
     pinned          messages of this segment, once for each queue that holds a dead letter with their body
     released        the same, once for each time that such a dead letter was settled
     about           other segments whose messages are mentioned in this segment's notes
-    index           `first` of a batch, and its place in the file, one behind the other
+    index           `first` of a batch, and its place in the file, one after the other
     last_batch      the last batch in it;  touched_by: the last batch that changed what is alive in it
     fixed           octets that copying it again would not free
     remembers       `settled` keeps queues that hold nothing at the moment: the segment still grows, and they may get more, or

@@ -147,6 +147,7 @@ class SegmentCopy:
             if not flags & AGAIN:
                 places[number] = place
                 place += head + (BODY_OF.size if flags & SHARED else body)
+            # Skip a settled row, unless a dead letter still shares its body.
             alive = queue in held and number >= emptied.get(queue, 0) and number not in gone.get(queue, ())
             if not alive:
                 if flags & AGAIN or number not in pinned:
@@ -166,6 +167,7 @@ class SegmentCopy:
                 if flags & SHARED:
                     self.contents.bodies.extend((number, *BODY_OF.unpack_from(source, start + head)))
             self._rows.append(ROW.pack(number, queue, head, body, expires_at_ms, priority, flags))
+            # Only persistent messages enter the table of contents.
             if queue and flags & PERSISTENT:
                 self.contents.add_kept(queue, priority, array("Q", (number, body)))
                 if deliveries := self._deliveries.get(queue, {}).get(number):

@@ -15,7 +15,7 @@ use of a method writes the function that a patient person would write by hand, a
             ...
 
 Neighbours of fixed size, with the length of the string that follows them, share one call of `struct`.  A length that is too
-large leads beyond the end, so one check behind the last argument is enough.  `source_of` shows what was written.
+large leads beyond the end, so one check after the last argument is enough.  `source_of` shows what was written.
 """
 
 from __future__ import annotations

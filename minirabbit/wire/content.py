@@ -1,6 +1,6 @@
 """Fast encoders for the most frequent frames: deliveries, answers to Basic.Get, returned messages, and confirms.
 
-A message leaves in the slices in which it came, behind a new method frame:
+A message leaves in the slices in which it came, after a new method frame:
 
     1 | channel | size | Basic.Deliver, consumer tag | delivery tag, redelivered | exchange, routing key | 0xCE
     2 | channel | size | the content header as it came | 0xCE
@@ -20,7 +20,7 @@ from minirabbit.wire.reader import BODY, END, HEADER, METHOD, OVERHEAD
 HEARTBEAT = b"\x08\x00\x00\x00\x00\x00\x00\xce"
 
 frame_start = struct.Struct(">BHI").pack
-next_frame = struct.Struct(">BBHI").pack  # behind the end of the frame before it
+next_frame = struct.Struct(">BBHI").pack  # after the end of the frame before it
 method_start = struct.Struct(">BHI4s").pack
 delivery = struct.Struct(">Q?").pack
 settlement = struct.Struct(">BHI4sQBB").pack

@@ -57,7 +57,7 @@ CACHED_MAX = 2048
 
 
 class Properties:
-    """The properties behind one content header.  Nobody changes them: all messages with an equal header share them.
+    """The properties of one content header.  Nobody changes them: all messages with an equal header share them.
 
     A property that is not there is None, `priority` then 0, and `headers` an empty table.
     """

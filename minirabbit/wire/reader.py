@@ -8,7 +8,7 @@ A method travels in one frame.  Some methods carry a content: a header frame wit
     +------+---------+----------+-----------------+------+
 
 Contents of several channels may mix frame by frame.  Nearly all messages are small, though, and arrive as three frames, one
-behind the other in one read.  So there are three paths, and each passes on to the next what is not simple enough for it:
+after the other in one read.  So there are three paths, and each passes on to the next what is not simple enough for it:
 
     1. A publisher repeats itself: for the same routing key, properties and size, all octets in front of the body are equal.
        One comparison replaces the parsing.

@@ -207,7 +207,7 @@ def _entry(key: str, value: FieldValue) -> bytes:
 
 
 def _tagged(value: FieldValue) -> bytes:
-    """A value behind its tag."""
+    """A value after its tag."""
     if isinstance(value, str):
         octets = value.encode("utf-8", "surrogateescape")
         return b"S%b%b" % (u32.pack(len(octets)), octets)
@@ -236,10 +236,10 @@ def _tagged(value: FieldValue) -> bytes:
 
 
 def _decimal(value: Decimal) -> bytes:
-    """The number of digits behind the point, and all digits as one integer."""
+    """The number of digits after the point, and all digits as one integer."""
     sign, digits, exponent = value.as_tuple()
     if isinstance(exponent, int) and -255 <= exponent <= 255:
         whole = int("".join(map(str, digits))) * 10 ** max(exponent, 0) * (-1 if sign else 1)
         if -(2**31) <= whole < 2**31:
             return decimal.pack(max(-exponent, 0), whole)
-    raise ValueError(f"a decimal of a field table has 32 bits and at most 255 digits behind the point, unlike {value}")
+    raise ValueError(f"a decimal of a field table has 32 bits and at most 255 digits after the point, unlike {value}")

@@ -1,4 +1,4 @@
-"""A broker in memory for tests, with a clock that stands until it is turned."""
+"""A broker in memory for tests, with a clock that only the test advances."""
 
 from random import Random
 

@@ -1,4 +1,4 @@
-"""A certificate for localhost that vouches for itself, made by openssl."""
+"""A self-signed certificate for localhost, created by openssl."""
 
 import shutil
 import subprocess

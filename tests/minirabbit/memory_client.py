@@ -103,7 +103,7 @@ class Client:
     def received(self) -> list[Any]:
         """What the server sent since the last time: methods, and (method, body) for those with a content.
 
-        What came on another channel than 1 stands behind the number of its channel.
+        An item from a channel other than 1 is preceded by its channel number.
         """
         found: list[Any] = []
         for channel, payload, header, body in self.reader.receive(b"".join(self.session.take_output())):

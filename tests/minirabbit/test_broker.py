@@ -98,7 +98,7 @@ def test_what_was_deleted_does_not_come_back():
     host.declare_exchange("x", durable=True, auto_delete=True)
     host.declare_queue(None, "q", durable=True)
     host.bind_queue(None, "q", "x", "k")
-    host.delete_queue(None, "q")  # takes the binding along, and this takes the exchange along
+    host.delete_queue(None, "q")  # this deletes the binding, which deletes the exchange
     broker.add_virtual_host("shop").declare_queue(None, "q", durable=True)
     broker.put_user("ann", password="secret")
     broker.put_permission("ann", "shop", Permission("", "", ""))

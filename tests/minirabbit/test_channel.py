@@ -119,7 +119,7 @@ def test_a_prefetch_counts_for_each_consumer_that_starts_after_it(client):
 
 
 def test_a_prefetch_of_the_channel_is_shared_and_holds_for_running_consumers(client):
-    """Celery raises it by one for each task that it keeps for later, and lowers it again."""
+    """Celery raises the prefetch count by one for each task that it keeps for later, and lowers it again."""
     assert client.call(BasicQos(prefetch_count=2, global_=True), BasicConsume(queue="q", consumer_tag="c")) == [
         BasicQosOk(),
         BasicConsumeOk("c"),

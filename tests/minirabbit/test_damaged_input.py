@@ -1,4 +1,4 @@
-"""Whatever a client sends, in whatever state: the protocol's own answer, no fault of ours, and bounded memory."""
+"""Any input in any state gets the protocol's own answer, causes no internal error, and uses bounded memory."""
 
 import logging
 

@@ -1,4 +1,4 @@
-"""What RabbitMQ answered, our broker answers: every story of tests/golden/rabbit/stories, told to ours in this process."""
+"""Our broker must answer as RabbitMQ did in every story of tests/golden/rabbit/stories, replayed in this process."""
 
 from __future__ import annotations
 

@@ -313,7 +313,7 @@ async def test_a_server_that_never_started_can_be_stopped(tmp_path):
 
 
 async def test_clients_may_come_over_a_unix_socket(tmp_path):
-    """Whoever can open the file is on this machine, so the user guest may log in."""
+    """A client that can open the socket file is on this machine, so the user guest may log in."""
     path = str(tmp_path / "rabbit.sock")
     async with live_server([Unix(path)]) as live:
         reader, writer = await asyncio.open_unix_connection(path)

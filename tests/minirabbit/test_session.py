@@ -44,7 +44,7 @@ def test_a_mistake_closes_its_channel_and_no_other(broker):
 
 
 def test_what_follows_a_mistake_on_its_channel_is_dropped(broker):
-    """The client had sent it before it knew."""
+    """The client sent the later methods before it learned of the error."""
     client = Client(broker)
     client.send(BasicGet(queue="missing"), QueueDeclare(queue="never"))
     client.publish(b"lost")

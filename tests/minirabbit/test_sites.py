@@ -1,4 +1,4 @@
-"""The HTTP sites: ports that are taken at the start, and what is behind them only when somebody connects."""
+"""The HTTP sites: their ports are bound at the start, and they are built at the first connection."""
 
 import asyncio
 import ssl

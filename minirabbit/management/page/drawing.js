@@ -2,7 +2,7 @@
 //
 //   [orders  topic] ──── eu.* ───▶ [europe  3]
 //
-// An exchange that other exchanges feed stands one column further to the right.  Every text is set as text, never as HTML:
+// An exchange that other exchanges feed is drawn one column further to the right.  Every text is set as text, never as HTML:
 // names and keys come from anybody who may declare a queue.
 "use strict";
 
@@ -19,7 +19,7 @@ function shape(name, attributes = {}, text = "") {
 
 const shortened = (text, length) => (text.length > length ? text.slice(0, length - 1) + "…" : text);
 
-// The column of each exchange: one more than that of the exchanges that feed it.  Circles end at the number of exchanges.
+// The column of each exchange: one more than that of the exchanges that feed it.  Cycles end at the number of exchanges.
 function columnsOf(exchanges, bindings) {
   const column = new Map(exchanges.map((exchange) => [exchange.name, 0]));
   const feeding = bindings.filter((binding) => binding.destination_type === "exchange");

@@ -186,7 +186,7 @@ async function showQueues() {
   await showQueue(false);
 }
 
-// The panel of the chosen queue.  Its forms are made once, so that a refresh takes nothing that somebody is typing.
+// The panel of the chosen queue.  Its forms are built once, so that a refresh does not erase what the user is typing.
 async function showQueue(anew) {
   const panel = $("queue");
   const [vhost, name] = [$("vhost").value, queueList.chosen];

@@ -81,7 +81,7 @@ def test_a_chord_ends_with_the_sum(tasks):
 
 
 def test_tasks_for_later_do_not_stand_in_the_way(tasks):
-    """The worker holds more of them than its prefetch count, which it raises for each: RabbitMQ 4 has no such count."""
+    """The worker raises its global prefetch count for each delayed task that it holds.  RabbitMQ 4 has no such count."""
     later = [tasks.add.apply_async((number, 0), countdown=1.5) for number in range(6)]
     assert tasks.add.delay(1, 1).get(timeout=DEADLINE_S) == 2
     assert not any(result.ready() for result in later)

@@ -1,4 +1,4 @@
-"""kombu, on which Celery stands: py-amqp below it, its own ideas of exchanges above."""
+"""kombu, Celery's messaging library: it uses py-amqp and has its own model of exchanges."""
 
 import pytest
 from kombu import Connection, Consumer, Exchange, Queue

@@ -2,7 +2,7 @@
 
     python -m tests.minirabbit.management.story http://guest:guest@127.0.0.1:15672     ask a real one again
 
-Everything happens in the virtual host `judged`, which is made first and deleted last.
+Everything happens in the virtual host `judged`, which is created first and deleted last.
 """
 
 import json

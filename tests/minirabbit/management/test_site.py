@@ -45,7 +45,7 @@ def without_changing(value):
 
 
 def shared_fields(ours, theirs):
-    """What both answers tell: Erlang's fields are missing here, and some of ours there."""
+    """Keep the fields that both answers have: ours lacks Erlang's fields, and RabbitMQ's lacks some of ours."""
     if isinstance(ours, dict) and isinstance(theirs, dict):
         both = ours.keys() & theirs.keys()
         pairs = {name: shared_fields(ours[name], theirs[name]) for name in both}
@@ -171,7 +171,7 @@ async def test_a_pattern_that_is_no_text_is_refused(pattern):
 
 
 async def test_numbers_may_come_as_texts():
-    """`rabbitmqadmin get` sends its count so."""
+    """`rabbitmqadmin get` sends its count as a string."""
     async with site() as (_, ask, _):
         await ask("PUT", "/queues/%2F/q", {"durable": "true"})
         wanted = {"ackmode": "ack_requeue_true", "encoding": "auto"}

@@ -71,7 +71,7 @@ class MemoryLog(NoLog):
 
 
 class Host:
-    """A virtual host with one queue after another, whose dead letters are only written down."""
+    """A virtual host for test queues.  It records dead letters instead of routing them."""
 
     def __init__(self) -> None:
         self.name = "/"
@@ -98,7 +98,7 @@ class Host:
         queue.delete()
 
     def pass_time(self, milliseconds: int) -> None:
-        """Let the clock go on, and do on the way what is due."""
+        """Advance the clock, and run the timers that become due."""
         until = self.now_ms + milliseconds
         while (next_at := self.timers.next_at) is not None and next_at <= until:
             self.now_ms = max(self.now_ms, next_at)

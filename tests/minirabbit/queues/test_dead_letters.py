@@ -1,4 +1,4 @@
-"""The headers of a dead letter, as RabbitMQ writes them, and the rule that ends a circle."""
+"""The headers of a dead letter, as RabbitMQ writes them, and the rule that ends a cycle."""
 
 from minirabbit.message import Message, address_of
 from minirabbit.queues.dead_letters import dead_letter_of, is_circle
@@ -48,7 +48,7 @@ def test_the_first_death_writes_a_whole_history():
 
 
 def test_only_the_time_to_live_is_taken_from_the_properties():
-    """With it the letter would expire again in the dead-letter queue."""
+    """With its time to live, the dead letter would expire again in the dead-letter queue."""
     letter = die(a_message(expiration="500", priority=3, delivery_mode=2, message_id="m"), ("jobs", "expired"))
     rest = properties_of(letter.header).present()
     death = rest.pop("headers")["x-death"][0]

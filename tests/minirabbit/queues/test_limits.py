@@ -1,4 +1,4 @@
-"""What ends the stay of a message, or of a queue: time, number and size; and what policies change."""
+"""Limits of time, length and size for messages and queues, and how policies change them."""
 
 import pytest
 

@@ -126,7 +126,7 @@ class QueueMachine(RuleBasedStateMachine):
         return (-priority, self.count)
 
     def returns(self, body: str, lost: bool) -> None:
-        """A delivery goes back to the place where it stood."""
+        """A delivery goes back to its old place."""
         record = self.model.held.pop(body)
         record.redelivered = True
         self.model.waiting[body] = record
@@ -278,7 +278,7 @@ class QueueMachine(RuleBasedStateMachine):
 
 
 class RestartedQueueMachine(QueueMachine):
-    """The same with crashes: every persistent message is back in order, and marked as redelivered."""
+    """Random calls with crashes: every persistent message is back in order, and marked as redelivered."""
 
     @rule()
     def crash(self) -> None:

@@ -96,7 +96,7 @@ def test_every_message_is_written_whatever_its_delivery_mode(host):
 
 
 def test_a_common_limit_of_the_channel_is_refused(host):
-    """Measured text."""
+    """The error text was recorded from RabbitMQ."""
     text = "NOT_IMPLEMENTED - queue 'jobs' in vhost '/' does not support global qos"
     with pytest.raises(NotImplemented_) as caught:
         quorum(host).add_consumer(Client(budget=Budget(3)))

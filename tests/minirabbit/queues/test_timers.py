@@ -1,10 +1,10 @@
-"""Deeds that are done when their time has come, once, and in order."""
+"""Timers fire when they are due, once, and in order."""
 
 from minirabbit.queues.timers import Timers
 
 
 class Diary:
-    """Writes down which of its deeds were done."""
+    """Records which of its callbacks were called."""
 
     def __init__(self, timers: Timers) -> None:
         self.timers = timers

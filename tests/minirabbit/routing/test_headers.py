@@ -1,4 +1,4 @@
-"""Headers exchanges: the index beside the rules, asked one after the other."""
+"""Headers exchanges: the index is compared with a twin that tries every binding."""
 
 import pytest
 from hypothesis import given, settings

@@ -1,4 +1,4 @@
-"""Segments go when nobody needs them, wherever they lie."""
+"""Segments are deleted when they are no longer needed, even in the middle of the log."""
 
 import asyncio
 
@@ -60,7 +60,7 @@ async def test_a_deleted_queue_frees_its_segments(folder):
 
 
 async def test_old_messages_in_a_dead_letter_queue_keep_only_themselves(folder):
-    """A journal that forgets from the front only would keep everything that came after them."""
+    """A journal that deletes only its oldest segments would keep everything after the old messages."""
     log = folder.open(**SMALL)
     old = (await fill(folder, [2], 3))[2]
     for _ in range(20):

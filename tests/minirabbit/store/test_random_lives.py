@@ -1,4 +1,4 @@
-"""Whatever kills the process, and whenever: what was promised is there, and every turn as a whole or not at all."""
+"""After any crash, all durable batches are there, and each turn is there completely or not at all."""
 
 import asyncio
 from random import Random
@@ -84,7 +84,7 @@ def test_a_log_keeps_its_promises(disk):
 
 @pytest.mark.parametrize("ends", ["power_loss", "kill"])
 def test_the_end_may_come_before_any_write_or_fsync(ends):
-    """The same few turns, ended before the first change of the disk, the third, and so on."""
+    """Repeat a few turns, and end them before the first change of the disk, the third, and so on."""
     for change in range(1, 40, 2):
         world = World(change)
         model = Model()

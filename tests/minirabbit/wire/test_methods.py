@@ -67,7 +67,7 @@ def test_pamqp_writes_and_reads_the_same_octets(cls):
     @given(st.tuples(*(VALUES[kind] for kind in cls.FIELDS.values())))
     def compare(values: tuple[Any, ...]) -> None:
         ours = cls(*values)
-        texts = [value.decode() if isinstance(value, bytes) else value for value in values]  # pamqp wants them so
+        texts = [value.decode() if isinstance(value, bytes) else value for value in values]  # pamqp needs strings
         other = theirs()
         for name, value in zip(theirs.attributes(), texts, strict=True):
             setattr(other, name, value)

@@ -70,7 +70,7 @@ BODIES = st.binary(max_size=12) | st.sampled_from([b"same", message(1, b"same"),
     st.data(),
 )
 def test_whatever_is_published_is_received_in_any_pieces(messages, data):
-    """Bodies may hold frames themselves, or just what stands in front of the next body."""
+    """Bodies may hold frames themselves, or exactly the octets that precede the next body."""
     stream = b"".join(message(channel, body, payload, piece=piece) for channel, payload, body, piece in messages)
     cuts = data.draw(st.lists(st.integers(0, len(stream)), max_size=4))
     pieces = [stream[start:end] for start, end in pairwise([0, *sorted(cuts), len(stream)])]
