@@ -41,7 +41,7 @@ class Ring:
         self._node_count = len(set(self._nodes))
 
     def owners(self, key: bytes, count: int) -> list[str]:
-        """Return the first `count` distinct nodes behind `key`, or all nodes if the ring has fewer."""
+        """Return the first `count` distinct nodes after `key`, or all nodes if the ring has fewer."""
         return list(islice(self.walk(position_of(key)), count))
 
     def walk(self, position: int) -> Iterator[str]:

@@ -21,7 +21,7 @@ USAGE = """Usage: mini kv start [kv.toml] [--option value ...]
   mini kv start --name n2 --http 8099 --resp 7002 --peer 7102 --join 127.0.0.1:7101
 
 One node of a key-value store after Amazon's Dynamo.  `mini kv cluster` starts five.
-Every option can also stand in the file (n_val = 3) or in the environment (MINI_KV_N_VAL=3)."""
+Every option can also be set in the file (n_val = 3) or in the environment (MINI_KV_N_VAL=3)."""
 
 
 def build(process: Process) -> Server:
@@ -31,7 +31,7 @@ def build(process: Process) -> Server:
 
 
 def normalised(argv: Sequence[str]) -> list[str]:
-    """Return `argv` as `serving` reads it: the file first, no `--name=value`, and a value behind `--allow-mult`."""
+    """Return `argv` as `serving` reads it: the file first, no `--name=value`, and a value after `--allow-mult`."""
     words = [part for word in argv for part in (word.split("=", 1) if word.startswith("--") else [word])]
     if len(words) > 1 and words[-1].endswith(".toml") and (words[-2] == "--allow-mult" or words[-2][:2] != "--"):
         words.insert(0, words.pop())

@@ -25,7 +25,7 @@ ACTORS_MAX = 50
 """The entries that a vector keeps besides those of its siblings.  Riak has the same number."""
 UNSEEN = (0, 0)
 LIVE, DELETED = b"v", b"t"
-"""The first byte of an encoded copy.  It tells a deleted key without decoding."""
+"""The first byte of an encoded copy.  It identifies a deleted key without decoding."""
 
 
 class Sibling(NamedTuple):

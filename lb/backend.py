@@ -58,7 +58,7 @@ class Backend:
         return self.health.up and now >= self.ejection.until and self.admits(now)
 
     def state(self, now: float) -> str:
-        """Return one word for people: the weightiest opinion against the backend, or "up"."""
+        """Return the state to display: the most serious reason against the backend, or "up"."""
         if self.mode == "disabled":
             return "disabled"
         if self.mode == "draining" or not self.weight:
@@ -76,7 +76,7 @@ class Backend:
 
 
 def reason_of(error: Exception) -> str:
-    """Return a few words for people about a failed connection."""
+    """Return a short, readable reason for a failed connection."""
     if isinstance(error, OSError) and error.errno is not None and error.errno > 0:
         return os.strerror(error.errno).lower()
     if str(error).startswith("Multiple exceptions"):  # this text lists the addresses, which clients should not learn

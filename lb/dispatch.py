@@ -1,4 +1,4 @@
-"""One request or connection on its way to a backend.  HTTP, TCP and UDP all take this way.
+"""One request or connection on its way to a backend.  HTTP, TCP and UDP all take this path.
 
     seek ──▶ a backend is chosen ──▶ use ──▶ dial ──▶ connected ──▶ answered ──▶ release
      ▲ │                                       │
@@ -7,7 +7,7 @@
      └── a subclass may seek again after a later failure
 
 An attempt counts in `Backend.active` from `_take` to `release`.  Every way out must pass `release`: a count that is not taken
-back makes least connections avoid a good backend for ever.
+back makes least connections avoid a good backend forever.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ class Dispatch(ABC, Generic[Connection]):
 
     @abstractmethod
     def unavailable(self, reason: str) -> None:
-        """Give up, since no backend can be had."""
+        """Give up, since no backend is available."""
 
     # Finding a backend
 

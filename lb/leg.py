@@ -31,7 +31,7 @@ NOT_YET = "nobody takes the bytes yet"
 LAST_BYTES_SECONDS = 3600
 """The longest time that a peer gets to read the last bytes of a tunnel, even if `timeouts.idle` is "never"."""
 EARLY_BYTES_MAX = 64 * 1024
-"""So many bytes are read ahead while nobody takes them.  Reading on is how a leg notices that its peer has gone."""
+"""This many bytes are read ahead while nobody takes them.  Reading on is how a leg notices that its peer has gone."""
 
 
 class Leg(Connection):

@@ -46,7 +46,7 @@ class Listening:
         """Serve with `frontend` from now on.
 
         Open connections use it from their next request, unless they could not have been opened under it: a connection
-        without TLS must not go on where TLS is required now.  Those end behind their current request.
+        without TLS must not go on where TLS is required now.  Those end after their current request.
         """
         if _admission(frontend.settings) == _admission(self.port.frontend.settings):
             self.port.frontend = frontend

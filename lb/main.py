@@ -28,7 +28,7 @@ USAGE = """Usage: mini lb start lb.toml [--option value ...]
 A load balancer for HTTP, TCP and UDP.  `mini lb example` prints a file to start from, and
 `mini lb settings` lists its keys.  SIGHUP or `mini lb reload` reads the file again.
 
-The options below can also stand in the file's table [server] or in the environment
+The options below can also be set in the file's table [server] or in the environment
 (MINI_LB_ADMIN_PORT=9000)."""
 
 
@@ -52,7 +52,7 @@ def _loader(process: Process) -> Callable[[], Configuration]:
     for option in WITHOUT_A_FILE:
         if option.name in settings.where:
             raise StartError(
-                f"--{option.name} is for a start without a file; with one, it stands in listeners or pools"
+                f"--{option.name} is for a start without a file; with one, it belongs in listeners or pools"
             )
     at_start = tomllib.loads(text_of(path)).get("server", {})
 

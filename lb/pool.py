@@ -1,6 +1,6 @@
 """A pool: which of its backends may take a request, and what it learns from the outcome.
 
-The backends stand in tiers, and a request goes to the first tier that has a backend which it has not tried:
+The backends are sorted into tiers, and a request goes to the first tier that has a backend which it has not tried:
 
     1. healthy primaries
     2. healthy standbys          after a failover by the operator, they come first
@@ -185,9 +185,10 @@ class Pool:
         return backend
 
     def _warm_enough(self, tier: list[Backend], key: bytes, now: float) -> list[Backend]:
-        """Slow start: a backend that has just come is a candidate only for a growing share of the requests.
+        """Apply slow start: a new or recovered backend is a candidate only for a growing share of the requests.
 
-        This works with every algorithm.  If there is a key, it draws the lot, so a key that has moved does not move back.
+        This works with every algorithm.  A request's key replaces the random draw, so a key that has moved does not
+        move back.
         """
         lot = position_of(b"slow start" + key) / 2**64 if key else self.random.random()
         seconds = self.settings.slow_start or inf

@@ -8,7 +8,7 @@ from bisect import bisect_left
 from math import exp, inf
 
 MEAN_SECONDS, PEAK_SECONDS = 0.5, 10.0
-"""After so many seconds, the past has 1/e of its weight in each average."""
+"""After this many seconds, the past has 1/e of its weight in each average."""
 PENALTY_SECONDS = 1.0
 """A failure counts as at least this slow, or a backend that fails quickly would look like the best one."""
 BOUNDS = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, inf)

@@ -16,7 +16,7 @@ from .config.pools import Retry
 
 IDEMPOTENT = frozenset((b"GET", b"HEAD", b"OPTIONS", b"TRACE", b"PUT", b"DELETE"))
 KEPT_BYTES_MAX = 64 * 1024
-"""So much of a request's body is kept for another attempt.  A longer request is not repeated."""
+"""This much of a request's body is kept for another attempt.  A longer request is not repeated."""
 
 
 class RetryBudget:

@@ -45,7 +45,7 @@ if TYPE_CHECKING:
 logger = logging.getLogger("lb")
 
 POLITE_REFUSALS = 64
-"""So many connections beyond the limit are kept for long enough to tell them 503.  Further ones are closed at once."""
+"""This many connections beyond the limit are kept for long enough to tell them 503.  Further ones are closed at once."""
 
 
 @dataclass(frozen=True)

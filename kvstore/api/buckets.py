@@ -79,7 +79,7 @@ async def _streamed(call: Call, field: str, pages: AsyncIterator[list[bytes]]) -
         try:
             async with call.deadline():
                 async for page in pages:
-                    # Riak's Python client cuts the stream at every "}", so none may stand in a name.
+                    # Riak's Python client cuts the stream at every "}", so none may appear in a name.
                     names = json.dumps(list(map(_text, page))).replace("}", "\\u007d")
                     await response.write(f'{{"{field}":{names}}}'.encode())
         except KvError as error:

@@ -54,7 +54,7 @@ async def store(call: Call) -> web.Response:
 
 
 async def create(call: Call) -> web.Response:
-    """Write the body under a new random key, and tell it in Location."""
+    """Write the body under a new random key, and return the key in Location."""
     name = call.node.random.randbytes(16).hex()
     call.names["key"] = name.encode()
     response = await store(call)

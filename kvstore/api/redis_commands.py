@@ -67,7 +67,7 @@ class Session:
     def execute(self, request: list[bytes]) -> None:
         name = request[0].upper()
         try:
-            if self.in_multi or name == b"MULTI":  # the commands behind a refused MULTI must not run one by one
+            if self.in_multi or name == b"MULTI":  # the commands after a refused MULTI must not run one by one
                 self.in_multi = name not in (b"EXEC", b"DISCARD")
                 raise BadRequest("this store has no transactions: use a pipeline without MULTI")
             if (declared := COMMANDS.get(name)) is None:
@@ -162,7 +162,7 @@ def set_(session: Session, name: bytes, value: bytes, *options: bytes) -> None:
 
 @command("MGET key [key ...]")
 def mget(session: Session, *names: bytes) -> None:
-    """Answer as GET does for each key.  The reads are no snapshot."""
+    """Answer as GET does for each key.  The reads are not a snapshot."""
 
     async def value_of(key: bytes) -> bytes | None:
         return _newest(await session.read(key))

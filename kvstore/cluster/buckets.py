@@ -3,7 +3,7 @@
     the node's options  <  the bucket type  <  the bucket  <  the request        the later one wins
 
 The catalog of properties spreads by gossip.  Each property has a logical clock of its own, so two nodes that change
-different properties of one bucket both have their way.  Source: Riak KV 2.2, "Replication Properties".
+different properties of one bucket do not overwrite each other.  Source: Riak KV 2.2, "Replication Properties".
 """
 
 from __future__ import annotations

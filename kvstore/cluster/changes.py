@@ -130,7 +130,7 @@ class Changes:
     # The claimant
 
     async def _on_change(self, wish: str, names: Names, rumours: dict[str, Any]) -> Any:
-        """Begin a change if this node may, and return the news.  A node whose wish is not in it asks again."""
+        """Begin a change if this node may, and return the news.  If the news lacks the change, the sender asks again."""
         view, name = self._view, names[0]
         if wish == "remove":
             await self._gossip.spread([other for other in view.others if other not in names])

@@ -8,7 +8,7 @@
                  a b c d    a c d     a c d       b owns nothing, and hands over what it still holds
                  a c d      a c d     a c d       b is gone
 
-A partition is owned by the first N distinct nodes behind its end.  A node that is down stays in the ring: only an operator
+A partition is owned by the first N distinct nodes after its end.  A node that is down stays in the ring: only an operator
 changes it.  Sources: Dynamo §4.3, §4.8.1 and §6.2.  Next: changes.py decides when each step is taken.
 """
 
@@ -25,7 +25,7 @@ from ..keys import PARTITION_SHIFT
 Names = tuple[str, ...]
 
 REMOVAL_STEP = 1000
-"""A removal raises the version by this much, to outrank any step that the removed node took and could not tell."""
+"""A removal raises the version by this much, to outrank any ring that the removed node created but could not announce."""
 
 
 class Preference(NamedTuple):

@@ -34,7 +34,7 @@ async def ask_seeds(peers: Peers, settings: Settings) -> None:
     Raises Conflict if this node must not enter the cluster that it has found.
     """
     view = peers.view
-    if settings.dial and not view.is_unattached:  # a seed's address must not lead around a relay
+    if settings.dial and not view.is_unattached:  # connecting to a seed directly would bypass the relay
         return
 
     async def ask(address: Address) -> Greeting | None:

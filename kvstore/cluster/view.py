@@ -3,7 +3,7 @@
     news = (ring, rumours about the members, catalog of buckets)
     node.state = | CRC-32 u32 | msgpack map: format, name, since, ring, addresses, catalog, leaving, refilling |
 
-Each part of the news merges in any order and any number of times.  So nodes tell it at every opportunity: in a greeting,
+Each part of the news merges in any order and any number of times.  So nodes send it at every opportunity: in a greeting,
 in gossip, and ahead of the first request after a change.  Source: Dynamo §4.8.1.
 """
 

@@ -1,7 +1,7 @@
 """The two ends of a connection between nodes.  One end asks, and the other answers.
 
 TCP can deliver bytes very late: they wait in the kernel while a process is frozen or a cable is out.  A late copy could
-bring back a key whose tombstone is gone.  So the age of requests is limited.  Every reply tells the answering node's
+bring back a key whose tombstone is gone.  So the age of requests is limited.  Every reply carries the answering node's
 monotonic clock, and the asking node stamps its frames by that clock.  A frame that is too old ends the connection.
 The two clocks are never compared with each other.
 """
@@ -94,7 +94,8 @@ class Asking(Channel):
 
     def frame_received(self, time: float, content: Any) -> None:
         self.heard_at = now = self.loop.time()
-        self.clock_offset = time - now  # too small by the reply's way, so a request never seems younger than it is
+        # too small by the reply's travel time, so a request never seems younger than it is
+        self.clock_offset = time - now
         for number, error, result in content:
             if error:
                 if error == StaleRing.__name__:
@@ -130,7 +131,7 @@ class Answering(Channel):
             peers.counts["late_frames"] += 1
             self.abort("a frame is too old")
         elif peers.view.ring.gone and peers.objection_to(self._sender):
-            self.abort("a node is no member any more")
+            self.abort("a node is no longer a member")
         else:
             for number, message, version, arguments in content:
                 if self.is_crowded:
@@ -139,7 +140,7 @@ class Answering(Channel):
                     peers.dispatch(message, version, arguments, self._reply, number)
 
     def _greet(self, number: int, message: str, version: int, arguments: tuple[Any, ...]) -> None:
-        """Answer a greeting.  A node that is refused gets the answer too, since the ring in it tells the reason."""
+        """Answer a greeting.  A node that is refused gets the answer too, since the ring in it shows the reason."""
         if message != HELLO.name:
             raise ValueError("the first request must be a greeting")
         sender = Greeting(*arguments)

@@ -1,6 +1,6 @@
-"""Requests between nodes: `call` and `ask` send them, and `serve` says who answers them.
+"""Requests between nodes: `call` and `ask` send them, and `serve` registers their handlers.
 
-A request to this node itself takes the same way without a connection, so callers need not tell the two apart.  A request
+A request to this node itself takes the same path without a connection, so callers need not tell the two apart.  A request
 may name the version of the ring that it was planned with.  A node that knows a newer ring refuses it with StaleRing.
 """
 

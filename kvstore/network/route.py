@@ -1,4 +1,4 @@
-"""The way to one node on one lane: it connects when needed, and notices when the node stops answering.
+"""The route to one node on one lane: it connects when needed, and notices when the node stops answering.
 
     no connection ── a request ──▶ connecting ── greeted ──▶ open ── lost, or idle ──▶ no connection
                                        │ refused or silent      │ silent

@@ -1,15 +1,15 @@
 """Removing tombstones without bringing deleted values back.
 
-A tombstone is the only proof that a value was deleted.  If it goes while the value is still anywhere, repair takes the value
-for a write that the others have missed.  So the first owner of a deleted key does this:
+A tombstone is the only proof that a value was deleted.  If it is removed while any node still has the value, repair
+mistakes the value for a write that the others have missed.  So the first owner of a deleted key does this:
 
     1  It asks every member.  Each owner must hold exactly this tombstone, durably.  Each other member must hold nothing.
     2  It waits until no message from before can arrive any more.
     3  It asks again, since such a message may have left a hint somewhere.
     4  It tells all members to drop the tombstone.
 
-While a member is away, no tombstone goes.  Riak and Cassandra wait for a fixed time instead, and a node that is away for
-longer revives deleted keys.
+While a member is away, no tombstone is removed.  Riak and Cassandra wait for a fixed time instead, and a node that is away
+for longer revives deleted keys.
 """
 
 import asyncio
@@ -37,7 +37,7 @@ class Tombstones:
         peers.serve(REAP, self._on_reap)
 
     async def round(self) -> None:
-        """Remove the tombstones that are settled now and after the time of grace."""
+        """Remove the tombstones that are settled both now and after the grace period."""
         view, ring = self._view, self._view.ring
         if not ring.is_stable or len(view.up) < len(ring.members):
             return

@@ -70,7 +70,7 @@ class Operation:
     def conclude(self) -> None:
         """Do what is left when no more answers are expected."""
 
-    # The common course
+    # What a read and a write share
 
     def ask_holders(self) -> None:
         """Send the request to the old and new owners, and to a fallback for each that is known to be slow."""

@@ -7,7 +7,7 @@ A write is one append and a read is one pread.  A record is *written* when `put`
 *durable*, and survives a power failure, after the next fsync.  A file is durable before the next one begins, so only the
 active file can have a torn tail.
 
-Next: merge.py gives back the room of old records.
+Next: merge.py frees the space of old records.
 """
 
 import asyncio
@@ -140,7 +140,7 @@ class Bitcask:
     # Files
 
     def entries_in(self, number: int) -> Iterable[tuple[bytes, bytes]]:
-        """Return each key of a closed file with its entry.  A hint file that is missing or torn is made again."""
+        """Return each key of a closed file with its entry.  A hint file that is missing or torn is rebuilt."""
         size = self.files[number].size()
         with suppress(OSError):
             if columns := record.decode_hint_file(self._disk.read(self._path(number, "hint")), size):

@@ -1,4 +1,4 @@
-"""The merge: it gives back the room of records that newer ones have replaced.
+"""The merge: it frees the space of records that newer ones have replaced.
 
     oldest file  [a1 b1 c1]  ...  active file  [a2 c2] + b1       then fsync, and the oldest file is deleted
 

@@ -34,7 +34,7 @@ def digest_of(key: bytes, value: bytes) -> int:
 
 
 def encode(kind: int, key: bytes, value: bytes, digest: int, position: int) -> bytes:
-    """Return the record that is to stand at `position` of a data file."""
+    """Return the record to be written at `position` of a data file."""
     fields = FIELDS.pack(MAGIC, kind, len(key), len(value), digest)
     return b"".join((fields, crc32(fields, position).to_bytes(4), key, value))
 
@@ -43,7 +43,7 @@ def encode(kind: int, key: bytes, value: bytes, digest: int, position: int) -> b
 class Index:
     """The last record of each key in one data file.
 
-    end        the position behind the last whole record
+    end        the position after the last whole record
     damaged    the bytes before `end` that belong to no whole record
     """
 
@@ -53,7 +53,7 @@ class Index:
 
 
 def scan(data: bytes, file_number: int) -> Index:
-    """Return the index of a data file.  Behind a damaged record, the scan goes on at the next whole one."""
+    """Return the index of a data file.  After a damaged record, the scan goes on at the next whole one."""
     index, position = Index(), 0
     while 0 <= position <= len(data) - HEADER.size:
         magic, kind, key_size, value_size, digest, crc = HEADER.unpack_from(data, position)

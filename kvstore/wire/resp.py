@@ -20,7 +20,7 @@ Value = bytes | str | int | None | Sequence["Value"] | Mapping[bytes, "Value"]
 
 
 class ProtocolError(Exception):
-    """The bytes are not RESP.  Nothing behind them can be trusted."""
+    """The bytes are not RESP.  Nothing after them can be trusted."""
 
 
 def single_request(data: bytes) -> list[bytes] | None:

@@ -1,6 +1,6 @@
 """Mistakes that no single value shows: names that lead nowhere, keys that contradict each other, keys without effect.
 
-A key without effect is a mistake and not a warning.  Whoever writes a rate limit on a TCP listener believes that it protects.
+A key without effect is a mistake and not a warning.  A user who sets a rate limit on a TCP listener believes that it works.
 The settings that come here may lack a required value, which has been reported already.
 """
 
@@ -97,7 +97,7 @@ def _of_pool(name: str, pools: Pools, users: Sequence[ListenerSettings]) -> Mist
         yield place, f"give 1 to {BACKENDS_MAX} backends, or a backends_file"
     for address, count in Counter(backend.address for backend in pool.backends if backend.address).items():
         if count > 1:
-            yield (*place, "backends"), f"{address} stands here twice; give it a weight instead"
+            yield (*place, "backends"), f"{address} is listed twice; give it a weight instead"
         for own in (user.listen for user in users if user.listen and user.listen.port == address.port):
             if own.host == address.host or {own.host, address.host} <= THIS_MACHINE:
                 yield (*place, "backends"), f"{address} is the balancer itself, so traffic would go round in a circle"

@@ -32,7 +32,7 @@ class Key:
 
 
 def key(read: Any, default: Any, doc: str, modes: tuple[str, ...] = ANY_MODE) -> Any:
-    """Declare a key.  For a table, the default {} means that it holds with its own defaults, and [] that it is a list."""
+    """Declare a key.  For a table, the default {} means "present with its own defaults", and [] means a list of tables."""
     declared = Key(read, default, doc, modes, many=default == [])
     if default is None or default is REQUIRED:
         value: Any = default

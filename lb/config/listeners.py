@@ -50,7 +50,7 @@ class Split:
     """A share of the users that goes to another pool."""
 
     pool: str = key(text, REQUIRED, "The other pool.")
-    percent: float = key(real(0, 100), REQUIRED, "Its share.  If it is raised, nobody moves back.")
+    percent: float = key(real(0, 100), REQUIRED, "The other pool's share.  If it is raised, nobody moves back.")
     by: KeySource = key(REQUEST_PART, "source", "What identifies a user, as in hash_by.")
 
 
@@ -120,7 +120,7 @@ class ListenerSettings(Handling):
     listen: Address = key(listen_address, REQUIRED, 'A port on loopback, "host:port", or "*:port" for every address.')
     mode: str = key(choice(*ANY_MODE), "http", "http, tcp or udp.")
     accept_proxy: tuple[Network, ...] = key(NETWORKS, [], "Only these may connect, with a PROXY header.", STREAMS)
-    trusted_proxies: tuple[Network, ...] = key(NETWORKS, [], "The forwarding fields of these are believed.", HTTP)
+    trusted_proxies: tuple[Network, ...] = key(NETWORKS, [], "Peers whose forwarding fields are trusted.", HTTP)
     client_authorities: str | None = key(text, None, "Clients need a certificate from a CA in this file.", STREAMS)
     limit: tuple[str, ...] = key(one_or_more(rate), [], 'Rate limits for each client address, such as "100/s".', HTTP)
     limit_rules: str | None = key(text, None, "In place of limit, a file of rules for `mini ratelimit`.", HTTP)

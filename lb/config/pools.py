@@ -31,11 +31,11 @@ SECRET = matching(r".{16,}", "16 characters or more")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BackendSettings:
-    """One backend.  Its address alone may stand in place of the table."""
+    """One backend.  Its address alone may be given in place of the table."""
 
     address: Address = key(backend_address, REQUIRED, "Where the backend listens.")
-    weight: int = key(number(0, 256), 1, "Its share beside the others; 0 drains it.")
-    standby: bool = key(truth, False, "It gets traffic only if no primary can.")
+    weight: int = key(number(0, 256), 1, "The backend's relative share; 0 drains it.")
+    standby: bool = key(truth, False, "A standby gets traffic only if no primary can.")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -49,8 +49,8 @@ class Check:
     body: bytes = key(utf8, "", "A text that must occur in the first 64 KB of the answer.")
     interval: float = key(duration, "2s", "The time from the start of one check to the start of the next.")
     timeout: float = key(duration, "1s", "The time for one whole check.")
-    rise: int = key(COUNT, 2, "So many passes in a row bring a backend up.")
-    fall: int = key(COUNT, 3, "So many failures in a row bring it down.")
+    rise: int = key(COUNT, 2, "This many passes in a row bring a backend up.")
+    fall: int = key(COUNT, 3, "This many failures in a row bring it down.")
     jitter: float = key(real(0, 0.9), 0.1, "An interval is shorter by up to this share, at random.")
 
 
@@ -58,7 +58,7 @@ class Check:
 class EjectionSettings:
     """Passive health checks: health/ejection.py."""
 
-    failures: int = key(number(0, 1000), 1, "So many failed connections in a row eject a backend; 0 never does.")
+    failures: int = key(number(0, 1000), 1, "This many failed connections in a row eject a backend; 0 never does.")
     time: float = key(duration, "10s", "The length of the first ejection.  Each repetition adds as much.")
     max_time: float = key(duration, "1m", "Repetitions do not lengthen an ejection beyond this.")
 
@@ -67,11 +67,11 @@ class EjectionSettings:
 class Breaker:
     """A circuit breaker for each backend."""
 
-    failures: int = key(COUNT, 5, "So many failures in a row open the circuit.")
+    failures: int = key(COUNT, 5, "This many failures in a row open the circuit.")
     status: frozenset[int] = key(statuses, "5xx", "These answers count as failures too.", HTTP)
     time: float = key(duration, "5s", "How long the circuit stays open.  Each failed probe doubles it.")
     max_time: float = key(duration, "1m", "Doubling ends here.")
-    probes: int = key(COUNT, 1, "So many requests must succeed to close the circuit.")
+    probes: int = key(COUNT, 1, "This many requests must succeed to close the circuit.")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -129,9 +129,9 @@ class PoolSettings:
     panic_below: float = key(real(0, 100), 0, "If a lower percentage of backends is healthy, health is ignored.")
     max_requests: int = key(LIMIT, 0, "Requests in flight for each backend; 0 for no limit.", HTTP)
     max_connections: int = key(LIMIT, 0, "Connections to each backend, unused ones too; 0 for no limit.")
-    queue: int = key(number(0, 10_000), 100, "So many requests may wait for room; further ones get 503.")
+    queue: int = key(number(0, 10_000), 100, "This many requests may wait for room; further ones get 503.")
     send_proxy: str | None = key(choice("v1", "v2"), None, "The PROXY header for backends: v1 or v2.", STREAMS)
-    fallback_pool: str | None = key(text, None, "The pool that is asked if no backend of this one can be.")
+    fallback_pool: str | None = key(text, None, "The pool to use if no backend of this one is available.")
     fallback_answer: FixedAnswer | None = key(FixedAnswer, None, "The answer in place of 503.", HTTP)
     check: Check | None = key(Check, None, "Active health checks; none without this table.")
     ejection: EjectionSettings = key(EjectionSettings, {}, "Passive health checks.")

@@ -126,7 +126,7 @@ def host_pattern(value: Any) -> str:
 
 
 def host_matches(patterns: tuple[str, ...], host: str) -> bool:
-    """Return whether one of the `patterns` that `host_pattern` has read stands for `host`, which is in lower case."""
+    """Return whether one of the `patterns` that `host_pattern` has read matches `host`, which is in lower case."""
     host = host.removesuffix(".")
     return any(host.endswith(pattern[1:]) if pattern[0] == "*" else host == pattern for pattern in patterns)
 
@@ -142,7 +142,7 @@ def utf8(value: Any) -> bytes:
 
 
 def field_value(value: Any) -> bytes:
-    """Read a text that may stand in a header field."""
+    """Read a text that may appear in a header field."""
     return utf8(matching(r"[^\x00-\x1f\x7f]*", "a text without control characters")(value))
 
 

@@ -1,6 +1,6 @@
 """The TCP proxy: a backend is chosen when a client connects, and the two connections become a tunnel (leg.py).
 
-The bytes are not understood, so any protocol passes.  For the same reason nothing can be repeated once the tunnel stands:
+The bytes are not understood, so any protocol passes.  For the same reason nothing can be repeated once the tunnel is open:
 only a failed connect is tried again on another backend.
 """
 

@@ -4,7 +4,7 @@
     client b:6000 ──▶ │ listener │ ── session of b:6000, a socket of its own ──▶ backend 2
                       └──────────┘
 
-A reply arrives at the socket of its session, and so the balancer knows whose it is.  Nothing tells that a client is done,
+A reply arrives at the socket of its session, and so the balancer knows whose it is.  Nothing signals that a client is done,
 so a session ends after `timeouts.idle` of silence.  There is no back pressure: what cannot be sent is dropped, as a router
 does.
 """
@@ -22,7 +22,7 @@ from ..dispatch import Dispatch
 from ..frontend import Port
 
 EARLY_BYTES_MAX, EARLY_DATAGRAMS_MAX = 64 * 1024, 128
-"""So much is kept while a session has no backend yet."""
+"""The most that is kept while a session has no backend yet."""
 UNSENT_BYTES_MAX = 256 * 1024
 RECEIVE_BUFFER_BYTES = 4 * 1024 * 1024
 """The kernel's default holds some 256 datagrams, which is less than one burst."""

@@ -1,1 +1,1 @@
-"""Balancing at the application layer: a backend is chosen for each HTTP request.  sides.py draws the way."""
+"""Balancing at the application layer: a backend is chosen for each HTTP request.  sides.py draws the path."""

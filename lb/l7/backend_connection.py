@@ -197,7 +197,7 @@ class BackendConnection(Leg):
     def _ended(self, reason: str) -> None:
         if self._may_be_stale:
             self._fail(502, reason, Fault.STALE_CONNECTION)
-        else:  # a backend may hang up on an upload that is too long or too slow, and no client must eject it that way
+        else:  # a backend may hang up on a long or slow upload; that must not let a client get it ejected
             self._fail(502, reason, Fault.UNKNOWN if self._sending or self.held else Fault.BACKEND)
 
     def timed_out(self) -> None:
@@ -206,7 +206,7 @@ class BackendConnection(Leg):
         elif self._sending and not self.is_crowded:
             self._fail(408, "the request came too slowly", Fault.NOT_THE_BACKEND)
         elif self._forward is not None and self.deadline >= self._forward.deadline:
-            # The time may have gone on the queue, on other backends or on a long body.  If it has not, this backend is slow.
+            # The queue, other backends or a long body may have used up the time.  Otherwise this backend is slow.
             silent = not self._sending and self._reader.trailers is not None
             slow = silent and self.now() - self._forward.began > self._forward.settings.timeouts.total / 2
             self._fail(504, "the total timeout has passed", Fault.BACKEND if slow else Fault.NOT_THE_BACKEND)

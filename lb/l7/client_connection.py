@@ -46,8 +46,8 @@ class ClientConnection(ClientLeg):
         self._reader = request_reader()
         self._exchange: Exchange | None = None
         self._head = UNREADABLE  # of the current request
-        self._head_begun = True  # the deadline is that of a head already
-        self._last = False  # the connection ends behind the current answer
+        self._head_begun = True  # the deadline for a head is already set
+        self._last = False  # the connection ends after the current answer
         self._paused = False  # the exchange takes nothing of the request's body now
         self._progress = 0  # bytes of the body since the deadline was last moved
         self._chunked = self._unframed = False  # how the end of the current answer is shown, if not by its length
@@ -57,7 +57,7 @@ class ClientConnection(ClientLeg):
         self._caller = Caller(self.endpoints, secure=self.tls is not None)
 
     def overflowed(self) -> None:
-        if self.port.frontend.settings.tls:  # a handshake would cost the most just when there is nothing to spare
+        if self.port.frontend.settings.tls:  # a TLS handshake is too expensive during an overload
             super().overflowed()
             return
         self.port.frontend.shared.refusals["too many connections"] += 1
@@ -73,7 +73,7 @@ class ClientConnection(ClientLeg):
 
     def _work(self) -> None:
         """Hand on as much of the input as is wanted now."""
-        if self._working:  # a call below has come back here; the loop sees what it has changed
+        if self._working:  # a re-entrant call: the running loop will see the changes
             return
         self._working, reader = True, self._reader
         try:
@@ -250,7 +250,7 @@ class ClientConnection(ClientLeg):
             self._close_in_order()
 
     def drain(self) -> None:
-        """End the connection behind the current request, or now if there is none."""
+        """End the connection after the current request, or now if there is none."""
         self._last = True
         if self._exchange is None and not self._reader.buffer:
             self._close_in_order()

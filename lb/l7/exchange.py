@@ -31,9 +31,9 @@ CLIENT_LEFT = 499
 
 
 class Exchange:
-    """The Answerer of a client's face, and the Asker of the step behind it.
+    """The Answerer of a client's face, and the Asker of the next step.
 
-    client    the client's address, with trusted proxies seen through
+    client    the client's address, as reported by trusted proxies if there are any
     fields    the fields that the backend gets
     added     fields that the answer gets
     waiting   a task, while the request waits for a rate limit
@@ -148,7 +148,7 @@ class Exchange:
     # The way back
 
     def answer(self, head: AnswerHead, body: bytes, trouble: str = "") -> None:
-        """Send a whole answer that no backend has given just now."""
+        """Send a complete answer that does not come directly from a backend."""
         if self.head.method == b"HEAD":
             body = b""
         self._status, self._sent = head.status, len(body)

@@ -28,7 +28,7 @@ class Failure(NamedTuple):
 
 
 class Answerer(Protocol):
-    """A step as the client's side sees it.  It has got the head of the request when it was made."""
+    """A step as the client's side sees it.  It gets the head of the request when it is created."""
 
     def request_data(self, data: bytes) -> None:
         """Take the next piece of the request's body, which is not empty."""

@@ -45,7 +45,7 @@ def _name_in(hello: bytes) -> str:
 
 
 def _vector(data: bytes, position: int, length_bytes: int) -> tuple[bytes, int]:
-    """Return the bytes behind the length that stands at `position`, and the position behind them."""
+    """Return the length-prefixed bytes at `position`, and the position after them."""
     start = position + length_bytes
     end = start + int.from_bytes(data[position:start])
     return data[start:end], end

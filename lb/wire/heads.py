@@ -2,7 +2,7 @@
 
 A head holds the end-to-end fields as they were received: in their order and their spelling.  Fields that describe one
 connection (Connection, Transfer-Encoding, Upgrade) are not among them, since a proxy must not pass them on; what they said
-stands in attributes.  Heads are shared between requests, so nobody changes one.
+is kept in attributes.  Heads are shared between requests, so nobody changes one.
 
 Source: RFC 9110 §6 (message abstraction) and §7.6.1 (hop-by-hop fields).
 """

@@ -1,4 +1,4 @@
-"""The heads of HTTP/1: parsed strictly, and written anew.
+"""The heads of HTTP/1: parsed strictly, and encoded again.
 
 Request smuggling works if a proxy and a backend disagree about where a request ends.  The defence has two parts.  Whatever
 can be read in two ways is refused: httptools does most of that, and this file checks what httptools lets pass.  And no head
@@ -66,11 +66,11 @@ class _Section:
         self.values = {key: value for key, value in self.values.items() if key not in named}
 
     def keeps_alive(self, version: bytes) -> bool:
-        """Return whether the connection stays open behind this message."""
+        """Return whether the connection stays open after this message."""
         return b"close" not in self.options and (version == b"1.1" or b"keep-alive" in self.options)
 
     def length(self, version: bytes, default: int | None) -> int | None:
-        """Return the length of the body: None for chunks, and `default` if no field tells.  Raises BadMessage."""
+        """Return the length of the body: None for chunks, and `default` if no field gives it.  Raises BadMessage."""
         digits = self.values.get(b"content-length")
         if b"transfer-encoding" in self.apart:
             codings = _tokens(self.apart[b"transfer-encoding"])

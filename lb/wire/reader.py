@@ -41,7 +41,7 @@ class Reader(Generic[Head]):
         self._cached: Callable[[bytes], Head] = cached
         self.buffer = b""
         self.trailers: Fields | None = ()  # None while a body is being read; then its trailers, which are mostly empty
-        self._searched = 0  # so many bytes of the buffer are known to hold no empty line
+        self._searched = 0  # this many bytes of the buffer are known to hold no empty line
         self._head_bytes = 0  # the last head stays in the buffer until `begin_body`
         self._missing: int | None = 0
         self._chunks: ChunkedBody | None = None
@@ -62,7 +62,7 @@ class Reader(Generic[Head]):
         return None
 
     def begin_body(self, length: int | None, chunked: bool) -> Body | None:
-        """Take the body behind a head if all of it is here.  Otherwise return None; `next_piece` then reads it."""
+        """Take the body after a head if all of it is here.  Otherwise return None; `next_piece` then reads it."""
         buffer, start = self.buffer, self._head_bytes
         if length is not None and len(buffer) >= (end := start + length):
             self.buffer = buffer[end:]
@@ -143,7 +143,7 @@ class ChunkedBody:
 def _possible_ends(data: bytes) -> Iterator[int]:
     """Yield each offset at which a chunked body may end, since httptools does not say where it has ended.
 
-    A chunked body ends behind an empty line.  That line may have begun in the bytes before `data`.
+    A chunked body ends after an empty line.  That line may have begun in the bytes before `data`.
     """
     yield from (index + 1 for index, byte in enumerate(data[:3]) if byte == ord("\n"))
     end = 0

@@ -46,7 +46,7 @@ class Tls:
         return self.outgoing.read()
 
     def close_notify(self) -> bytes:
-        """Return the alert that ends our direction.  By it a client tells the end of the stream from a truncation."""
+        """Return the alert that ends our direction.  It lets a client distinguish the end of the stream from a truncation."""
         with suppress(ssl.SSLError):  # `unwrap` would like to wait for the client's own alert
             self._session.unwrap()
         return self.outgoing.read()

@@ -43,7 +43,7 @@ server {{ listen 127.0.0.1:{proxied} proxy_protocol; return 200 "$proxy_protocol
 
 @contextmanager
 def running_site(folder):
-    """The balancer before nginx and uvicorn."""
+    """The balancer in front of nginx and uvicorn."""
     ports = dict(
         zip(("http", "https", "inner", "admin", "nginx", "proxied", "uvicorn"), distinct_ports(7), strict=True)
     )

@@ -183,7 +183,7 @@ async def test_failed_handshakes_are_closed_and_counted(rig):
 
 
 class Datagrams(asyncio.DatagramProtocol):
-    """A UDP socket that echoes behind its name, or collects what comes if it has no name."""
+    """A UDP socket that echoes with its name as a prefix, or collects datagrams if it has no name."""
 
     @classmethod
     async def open(cls, name=b""):
