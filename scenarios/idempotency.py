@@ -1,26 +1,27 @@
 """Requests that are sent again and again, to workers that die: how often was each executed, and what was answered?
 
-    Arena ──┬─ shoppers   each sends one order, under one key, to several workers at once; and again, until it is
-            │             answered; and sometimes once more after that
-            ├─ nemesis    kills, pauses and cuts off workers, and the store they share; starts it after the workers
+    Arena ──┬─ shoppers   each sends one order, under one key, to several workers at once.  It retries until it is
+            │             answered, and sometimes once more after that
+            ├─ nemesis    kills, pauses and cuts off workers and their shared store; may start the store after the workers
             └─ checker    reads the shop's ledger, which no fault touches, and what every shopper was told
 
-What is promised depends on who may execute when a worker has not come back, and on whether the shop looks at its ledger:
+A deed is one execution of an order.  The promises depend on whether a worker may take over from one that has not come
+back, and on whether the shop checks its ledger (fenced):
 
     takeover   shop         deeds for a key             answers to a key
     off        any          at most one                 all the same, or "nobody knows"
     on         fenced       at most one                 all the same
-    on         plain        at most one an attempt,     each is a deed's
-                            fences growing
+    on         plain        at most one per attempt,    each is the result of a deed
+                            with growing fences
 
-and in each case: what was replayed once is what is replayed ever after; without faults, exactly one deed; when the
-faults have ended, everybody gets an answer; and what was answered was done.
+In every case, all replays of a key are the same, and every order that was answered was executed.  Without faults, each
+key has exactly one deed.  After the last fault, every shopper gets an answer.
 
-An order is an upload, and like every client a shopper draws a new boundary for its parts whenever it sends it: the bytes
-differ, the order does not.
+An order is a multipart upload.  Like a real client, a shopper draws a new boundary for every attempt, so the bytes
+differ although the order is the same.
 
-The shop speaks HTTP: POST /orders with an Idempotency-Key is answered 201 and the number of the order, 5xx when nothing
-was done.  Source: draft-ietf-httpapi-idempotency-key-header-07 §2.6.
+The shop speaks HTTP.  It answers POST /orders with an Idempotency-Key with 201 and the number of the order, or with 5xx
+if nothing was done.  Source: draft-ietf-httpapi-idempotency-key-header-07 §2.6.
 """
 
 import asyncio
@@ -66,10 +67,10 @@ class Stage(Protocol):
     """What the nemesis can do, and what the checker may see.
 
     ledger           every deed, in order
-    connect          to a worker, as a client
-    start, kill      a worker, or the store: None
-    power_failure    the same, and what was not fsynced is gone
-    pause, resume    it stands still, its connections open
+    connect          connect to a worker, as a client
+    start, kill      start or kill a worker; None means the store
+    power_failure    like kill, and data that was not durable is lost
+    pause, resume    the process is frozen, and its connections stay open
     cut, heal        a worker neither hears nor reaches the store
     """
 
@@ -87,10 +88,10 @@ class Stage(Protocol):
 
 @dataclass(frozen=True)
 class Plan:
-    """How hard to push.  Times in seconds, ranges are drawn from evenly.
+    """How hard to push.  Times are in seconds, and values are drawn uniformly from the ranges.
 
-    takeover, fenced   what the workers were started with
-    lease_s            likewise; calm at the end lasts several of them
+    takeover, fenced   the settings that the workers were started with
+    lease_s            the lease of the workers; the calm at the end lasts for several leases
     """
 
     takeover: bool = True
@@ -104,8 +105,8 @@ class Plan:
     rounds: int = 10
     calm_s: tuple[float, float] = (0.1, 1.5)
     fault_s: tuple[float, float] = (0.1, 6.0)
-    request_s: float = 5.0  # a client's patience
-    store_after_s: float = 0.0  # how much later than the workers the store is started; 0: it has been started
+    request_s: float = 5.0  # the timeout of one request
+    store_after_s: float = 0.0  # how long after the workers the store is started; 0 if it is already running
     patience_s: float = 300.0  # from the end of the last fault until all must have been answered
 
     @property
@@ -124,7 +125,7 @@ class Answer(NamedTuple):
 
     @property
     def final(self) -> bool:
-        """A conflict that does not say "again" is a key that was given up: nobody knows its outcome."""
+        """Whether retrying is pointless.  A 409 without Retry-After means that the outcome of the key is unknown."""
         return self.status == 201 or (self.status == 409 and not self.again)
 
 
@@ -142,7 +143,7 @@ class Report:
     violations: list[str] = field(default_factory=list)
 
     def verify(self) -> "Report":
-        """Itself.  Raises Violated when a promise was broken."""
+        """Return the report itself.  Raises Violated if a promise was broken."""
         if self.violations:
             raise Violated("\n".join(self.violations))
         return self
@@ -163,7 +164,7 @@ class Arena:
         self._open = 0  # requests whose shopper still waits
 
     async def run(self) -> Report:
-        """The whole scenario, on workers and a store that have been started."""
+        """Run the whole scenario on workers and a store that have been started."""
         shoppers = [
             asyncio.create_task(self._shopper(number, Random(self._random.getrandbits(64))))
             for number in range(self.plan.shoppers)
@@ -226,7 +227,7 @@ class Arena:
 
     async def _until_answered(self, key: str, number: int, random: Random) -> None:
         self._open += 1
-        while not await self._answered(key, number, random):  # noqa: ASYNC110 (each turn asks)
+        while not await self._answered(key, number, random):  # noqa: ASYNC110 (each iteration sends a request)
             await asyncio.sleep(random.uniform(*AGAIN_S))
         self._open -= 1
 
@@ -264,7 +265,7 @@ class Arena:
 
 
 def violations(plan: Plan, key: str, deeds: list[Deed], answers: list[Answer]) -> list[str]:
-    """Which promises were broken for one key."""
+    """Return the promises that were broken for one key."""
     broken = []
     orders = {answer.body for answer in answers if answer.status == 201}
     replayed = {answer.body for answer in answers if answer.replayed}
@@ -290,7 +291,7 @@ def violations(plan: Plan, key: str, deeds: list[Deed], answers: list[Answer]) -
 
 
 async def ask(streams: Streams, key: str, who: bytes, order: bytes, boundary: bytes = b"-") -> Answer:
-    """One POST on a connection of its own.  Raises OSError and EOFError when it is lost."""
+    """Send one POST, return its answer, and close the connection.  Raises OSError or EOFError if the connection is lost."""
     reader, writer = streams
     try:
         body = BODY % (boundary, order, boundary)

@@ -1,13 +1,13 @@
-"""Kafka under fire: producers and consumers of a replicated topic, a nemesis, and everything read back at the end.
+"""Kafka under faults: clients use a replicated topic while a nemesis strikes, and everything is read back at the end.
 
-    producers   acks=all, half of them idempotent, several to a partition          kafka_clients.py
+    producers   use acks=all; half are idempotent, and several share a partition         kafka_clients.py
     consumers   read below the high watermark, ask where partitions end, commit, and resume from there
-    a group     shares the partitions among members that come and go                    kafka_group.py
-    nemesis     breaks brokers, links, disks and clocks, then mends them all       kafka_nemesis.py
+    a group     shares the partitions among members that come and go                     kafka_group.py
+    nemesis     breaks brokers, links, disks and clocks, then mends them all             kafka_nemesis.py
     calm        within `calm_s` every producer is answered again; all replicas copy what they lack and are in sync
-    drained     what was sent is acknowledged, to the last record
-    read back   the logs of all replicas, against what the clients were told       kafka_checker.py
-                and the group has read all of them                                      kafka_group_checker.py
+    drained     every record that was sent is acknowledged
+    read back   the logs of all replicas are compared with what the clients were told    kafka_checker.py
+                and the group must have read every record                                kafka_group_checker.py
 
 Source: Kafka's documentation, "Replication" and "Message Delivery Semantics".  Next: testbeds/simulate_kafka.py has the
 brokers.
@@ -36,22 +36,22 @@ GROUP = "g"
 
 
 class Cluster(Breakable, Protocol):
-    """Brokers to be broken and to be asked."""
+    """Brokers that the nemesis can break, and that clients and the checker can read."""
 
     async def connect(self, node: int) -> wire.Streams: ...
     def logs(self, topic: str, partition: int) -> dict[int, bytes]:
-        """The bytes of a partition's segments, one after the other, on every broker."""
+        """Return for each broker the concatenated segments of a partition."""
 
     def records_held(self) -> int:
-        """In all logs of all brokers that run."""
+        """Return the number of records in all logs of all running brokers."""
 
 
 @dataclass(frozen=True)
 class Plan:
-    """One run."""
+    """The settings of one run."""
 
     partitions: int = 2
-    producers: int = 4  # every other one idempotent
+    producers: int = 4  # every second one is idempotent
     consumers: int = 2
     topic_settings: tuple[tuple[str, str], ...] = (("min.insync.replicas", "2"),)
     group: Ways = field(default_factory=Ways)
@@ -68,14 +68,14 @@ class Report:
     retried: int = 0
     read: int = 0
     resumed: int = 0
-    shares: int = 0  # that members of the group were given
+    shares: int = 0  # how many assignments the members of the group were given
     calm_after_s: float = 0.0
     faults: dict[str, int] = field(default_factory=dict)
     errors: dict[str, int] = field(default_factory=dict)
 
 
 class Arena:
-    """One run; what clients call their place."""
+    """One run.  It is also the `Place` through which clients reach the cluster."""
 
     def __init__(self, cluster: Cluster, plan: Plan, random: Random) -> None:
         self.cluster, self.plan = cluster, plan
@@ -95,7 +95,8 @@ class Arena:
         return Random(self._random.getrandbits(64))
 
     async def run(self) -> Report:
-        """The whole scenario, against brokers that are being started.  Raises Violated."""
+        """Run the whole scenario against brokers that are being started.  Raises Violated."""
+        # Create the topic, the clients and the nemesis.
         plan = self.plan
         await self._create_topic(Client("admin", self, plan.pace, self._fork()))
         producers = [
@@ -111,6 +112,7 @@ class Arena:
         nemesis = Nemesis(self.cluster, plan.weather, self._fork())
         crew = Crew(self, plan.pace, self._fork(), plan.group, self.history, self.group)
         report = Report(faults=nemesis.counts)
+        # Run them together.  A client that sees a violation ends the run at once.
         clients = [asyncio.create_task(each.run()) for each in producers]
         clients += [asyncio.create_task(each.run()) for each in consumers]
         if plan.group.members:
@@ -127,6 +129,7 @@ class Arena:
             for task in (course, *clients):
                 task.cancel()
             await asyncio.gather(course, *clients, return_exceptions=True)
+        # Add up the figures of the clients.
         for producer in producers:
             report.acknowledged += producer.acknowledged
             report.retried += producer.retried
@@ -153,9 +156,9 @@ class Arena:
     async def _course(
         self, nemesis: Nemesis, producers: list[Producer], consumers: list[Consumer], report: Report
     ) -> None:
-        """From the first fault to the verdict."""
+        """Run the nemesis, wait until the cluster has recovered, and check the logs."""
         if self.plan.group.members:
-            await self._until(self.plan.calm_s, "the group to share", lambda: self.group.generation > 0)
+            await self._until(self.plan.calm_s, "the group's first assignment", lambda: self.group.generation > 0)
         await nemesis.run()
         began = self._now()
         before = [producer.acknowledged for producer in producers]
@@ -171,7 +174,7 @@ class Arena:
         try:
             await self._until(self.plan.calm_s, "the replicas to become the same", self._same)
         except Violated:
-            self._verify()  # which says where they differ
+            self._verify()  # its error says where the replicas differ
             raise
         ends = {partition: self._end(partition) for partition in range(self.plan.partitions)}
         await self._until(
@@ -196,17 +199,18 @@ class Arena:
         return all(len({*self.cluster.logs(TOPIC, each).values()}) == 1 for each in range(self.plan.partitions))
 
     def _records(self, partition: int) -> list[wire.Stored]:
-        """The logs are the same by now."""
+        """Return the records of a partition.  All its replicas are equal by now."""
         return list(wire.records_of(next(iter(self.cluster.logs(TOPIC, partition).values()))))
 
     def _end(self, partition: int) -> int:
-        """Behind the last record."""
+        """Return the offset after the last record."""
         return max((record.offset + 1 for record in self._records(partition)), default=0)
 
     async def _caught_up(self) -> None:
-        """As long as it takes: with small fetches and a flush each, thousands of records are more than `calm_s`.
+        """Wait until all replicas are in sync, for as long as they make progress.  Raises Violated.
 
-        What counts as progress is only more than there ever was: who cuts off and fetches the same for ever makes none.
+        With small fetches and a sync after each, thousands of records take longer than `calm_s`.  Only a new maximum
+        counts as progress: a replica that keeps truncating and fetching the same records makes none.
         """
         most = -1
         while not self.cluster.all_in_sync() and (held := self.cluster.records_held()) > most:
@@ -217,14 +221,14 @@ class Arena:
             raise Violated(f"not every replica is in sync again, and nothing was copied for {self.plan.calm_s:g} s")
 
     async def _until(self, seconds: float, what: str, reached: Callable[[], bool]) -> None:
-        """Raises Violated when it takes longer."""
+        """Wait until `reached()` is true.  Raises Violated after `seconds`."""
         until = self._now() + seconds
         while not reached():
             if self._now() > until:
-                raise Violated(f"waited {seconds:g} s for {what}, in vain")
+                raise Violated(f"timed out after {seconds:g} s of waiting for {what}")
             await asyncio.sleep(LOOK_S)
 
 
 async def run(cluster: Cluster, plan: Plan, random: Random) -> Report:
-    """The whole scenario.  Raises Violated."""
+    """Run the whole scenario.  Raises Violated."""
     return await Arena(cluster, plan, random).run()

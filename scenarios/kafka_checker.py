@@ -1,15 +1,15 @@
-"""What clients were promised, and whether the logs keep it.
+"""What clients were promised, and whether the logs keep those promises.
 
-    acknowledged   each record that was answered with an offset stands at that offset, in every replica
-    order          of one producer's records in a partition, the first copies come in the order they were sent
-    once           of an idempotent producer's records there is exactly one copy, and no gap in its sequence numbers
-    nothing else   a record that nobody sent is in no log
-    read           what a consumer was given at an offset stands there at the end: it was committed, so it cannot go
-    watermark      within one leader epoch, and from one to the next, the end that consumers are told never goes back
-    groups         an offset that was committed is the one that is found, by whoever coordinates then
+    acknowledged   each record that was answered with an offset is at that offset, in every replica
+    order          the first copies of one producer's records in a partition are in the order in which they were sent
+    once           each record of an idempotent producer has exactly one copy, and its sequence numbers have no gap
+    nothing else   no log holds a record that nobody sent
+    read           a record that a consumer read is still at its offset at the end, because it was committed
+    watermark      the end that consumers are told never goes back, within a leader epoch or from one to the next
+    groups         a committed offset is found again, even if the coordinator has changed
     identical      the logs of all replicas are the same, byte for byte
 
-Some of it is known the moment it happens and is told at once; the rest when the logs are read at the end.
+Some violations are raised the moment they happen.  The others are found when the logs are read at the end.
 
 Source: Kafka's documentation, "Message Delivery Semantics"; KIP-98; KIP-101; KIP-207.
 """
@@ -30,31 +30,31 @@ class Violated(AssertionError):
 class Commits:
     """What one consumer has committed for a partition, one commit at a time.
 
-    known      the last that was answered; -1 before
-    uncertain  those without an answer: a broker that stood still may carry one out much later
+    known      the last acknowledged offset, or -1
+    uncertain  the offsets of commits without an answer; a broker that was paused may carry one out much later
     """
 
     known: int = -1
     uncertain: set[int] = field(default_factory=set)
 
     def verify(self, who: str, found: int) -> None:
-        """A group goes on from what it has committed.  Raises Violated."""
+        """Raise Violated unless `found` is an offset that the group may resume from."""
         if found != self.known and found not in self.uncertain:
             raise Violated(f"{who} had committed {self.known}, and is told {found}: the commit is lost")
 
 
 @dataclass
 class Sent:
-    """All that one producer has sent to its partition: value of each record, and the offset that it was told."""
+    """All that one producer has sent to its partition: the value of each record, and its acknowledged offset."""
 
     name: str
     partition: int
     idempotent: bool
     ordered: bool = True
-    """Whether its client sends again, in order, before it sends what is new; only then the order is the brokers' to keep."""
+    """Whether the client retries in order before it sends anything new.  Only then must the brokers keep the order."""
     values: list[bytes] = field(default_factory=list)
     offsets: dict[int, int] = field(default_factory=dict)
-    """Of each acknowledged record, by its number; -1 where the broker only said that it has it already."""
+    """The offset of each acknowledged record, by its number; -1 if the broker only said that it is a duplicate."""
 
 
 class History:
@@ -63,7 +63,7 @@ class History:
     def __init__(self) -> None:
         self.producers: list[Sent] = []
         self.read: dict[int, dict[int, bytes]] = {}  # partition -> offset -> value
-        self.ends: dict[int, tuple[int, int]] = {}  # partition -> leader epoch, the end it told
+        self.ends: dict[int, tuple[int, int]] = {}  # partition -> (leader epoch, the end reported in it)
 
     def producer(self, name: str, partition: int, idempotent: bool) -> Sent:
         sent = Sent(name, partition, idempotent)
@@ -71,7 +71,7 @@ class History:
         return sent
 
     def was_read(self, partition: int, record: Stored) -> None:
-        """A consumer was given it.  Raises Violated when one was given another there before."""
+        """Note that a consumer has read `record`.  Raises Violated if another record was read at that offset before."""
         before = self.read.setdefault(partition, {}).setdefault(record.offset, record.value)
         if before != record.value:
             raise Violated(
@@ -80,22 +80,24 @@ class History:
             )
 
     def was_told_end(self, partition: int, epoch: int, end: int, by: int, before: tuple[int, int]) -> None:
-        """Broker `by`, leading in `epoch`, says that consumers may read up to `end`; `before` is what was known of it
-        when it was asked.  Raises Violated when it says less."""
+        """Note that broker `by`, the leader in `epoch`, lets consumers read up to `end`.
+
+        `before` is what `known_end` returned when the request was sent.  Raises Violated if the end has gone back.
+        """
         known_epoch, known_end = before
         if end < known_end and epoch >= known_epoch:
             raise Violated(
                 f"broker {by}, leader of partition {partition} in epoch {epoch}, says that it ends at {end}, "
-                f"after {known_end} had been told in epoch {known_epoch}: the watermark went back"
+                f"after {known_end} had been reported in epoch {known_epoch}: the watermark went back"
             )
         self.ends[partition] = max(self.known_end(partition), (epoch, end))
 
     def known_end(self, partition: int) -> tuple[int, int]:
-        """The newest leader epoch in which an end was told, and that end."""
+        """Return the newest leader epoch in which an end was reported, and that end."""
         return self.ends.get(partition, (-1, -1))
 
     def verify(self, logs: dict[int, dict[int, bytes]]) -> None:
-        """`logs` is partition -> broker -> the bytes of its log.  Raises Violated."""
+        """Check the final logs: partition -> broker -> the bytes of its log.  Raises Violated."""
         for partition, replicas in logs.items():
             brokers = sorted(replicas)
             stored = {broker: _contents(partition, broker, replicas[broker]) for broker in brokers}
@@ -148,10 +150,11 @@ def _verify_producer(sent: Sent, at: dict[int, Stored], places: dict[bytes, list
             if told is not None:
                 raise Violated(f"{where}: {value!r}, acknowledged at offset {told}, is lost")
             continue
-        if told is not None and told >= 0 and at[told].value != value if told in at else (told or -1) >= 0:
-            raise Violated(f"{where}: {value!r}, acknowledged at offset {told}, stands at {found}")
+        has_moved = told is not None and told >= 0 and (told not in at or at[told].value != value)
+        if has_moved:
+            raise Violated(f"{where}: {value!r}, acknowledged at offset {told}, is found at {found}")
         if sent.idempotent and len(found) > 1:
-            raise Violated(f"{where} is idempotent, yet {value!r} stands at {found}: duplicated")
+            raise Violated(f"{where} is idempotent, yet {value!r} is found at {found}: duplicated")
         if sent.ordered and found[0] < last_first:
             raise Violated(f"{where}: {value!r} at {found[0]} comes before what was sent earlier: reordered")
         last_first = found[0]

@@ -1,13 +1,14 @@
-"""Clients of a Kafka cluster, as books describe them: they ask who leads, believe it until it proves wrong, try again.
+"""Textbook clients of a Kafka cluster: they look up the leader, use it until that fails, and try again.
 
-    Producer   acks=all; plain: one batch on its way at a time, sent until it is answered, so a copy too many may stand
-               in the log; idempotent: up to five on their way, each with a sequence number, repeated in their order
-               until all are answered, so that each record stands there once.  Its very first goes alone: a broker that
-               has never heard of a producer takes whatever number comes first, so a second that overtakes the first (its
-               leader changed between the two) would make it out of order for ever
-    Consumer   reads by Fetch from where it is, asks where the partition ends, commits where it has come to
+    Producer   uses acks=all.  A plain one has one batch in flight and repeats it until it is acknowledged, so the log may
+               hold duplicates.  An idempotent one has up to five in flight, each with a sequence number, and repeats
+               them in order, so the log holds each record once.
+    Consumer   fetches from its position, asks where the partition ends, and commits its position.
 
-None gives up: what cannot be had now is asked for again until the run is over.
+An idempotent producer sends its very first batch alone, because a broker accepts any sequence number from an unknown
+producer.  If the leader changed and the second batch arrived first, the first batch would be out of order forever.
+
+No client gives up: each retries until the run is over.
 
 Source: Kafka's `Sender`, `RecordAccumulator`, `TransactionManager`; KIP-98, KIP-207, KIP-320.
 """
@@ -36,15 +37,15 @@ MAY_BE_REPEATED = {
     16: "NOT_COORDINATOR", 19: "NOT_ENOUGH_REPLICAS", 20: "NOT_ENOUGH_REPLICAS_AFTER_APPEND", 41: "NOT_CONTROLLER",
     56: "KAFKA_STORAGE_ERROR", 74: "FENCED_LEADER_EPOCH", 75: "UNKNOWN_LEADER_EPOCH", 78: "OFFSET_NOT_AVAILABLE",
 }  # fmt: skip
-"""Errors that a client repeats its request after, as Kafka's own do; any other ends it, and the run."""
+"""The errors after which a client retries, as Kafka's own clients do.  Any other error ends the run."""
 
 
 class Place(Protocol):
-    """Where clients live: the cluster as they reach it, and what their run wants of them."""
+    """What clients know of their run: how to reach the cluster, and when to stop."""
 
     over: bool
     draining: bool
-    """Nothing new is to be sent; what is on its way must still arrive."""
+    """If true, clients send nothing new, but what is in flight must still arrive."""
 
     async def connect(self, node: int) -> wire.Streams: ...
     def nodes(self) -> list[int]: ...
@@ -63,11 +64,11 @@ class Pace:
     fetch_wait_ms: int = 200
     fetch_bytes: int = 4000
     group_chance: float = 0.2
-    """That a consumer commits, or begins again where it has committed, instead of reading on."""
+    """The probability that a consumer commits, or resumes from its committed offset, instead of fetching."""
 
 
 class Client:
-    """What all clients do: find the leader, keep a connection to it, lose it."""
+    """What all clients do: find the leader, keep a connection to it, and drop connections that fail."""
 
     def __init__(self, name: str, place: Place, pace: Pace, random: Random) -> None:
         self.name, self.place, self.pace, self.random = name, place, pace, random
@@ -75,7 +76,7 @@ class Client:
         self._connections: dict[int, Connection] = {}
 
     async def connection(self, node: int) -> Connection:
-        """Raises OSError, TimeoutError."""
+        """Return the connection to a broker, and open it if necessary.  Raises OSError, TimeoutError."""
         found = self._connections.get(node)
         if found is None:
             async with asyncio.timeout(self.pace.answer_s):
@@ -93,7 +94,7 @@ class Client:
             self.drop(node)
 
     async def ask(self, node: int, key: int, body: bytes, answer_s: float | None = None) -> wire.Reader | None:
-        """One answer, or None: the connection is dropped then."""
+        """Send a request and return its answer.  If none comes, drop the connection and return None."""
         try:
             return await (await self.connection(node)).ask(key, body, answer_s or self.pace.answer_s)
         except LOST:
@@ -104,7 +105,7 @@ class Client:
         return await self.ask(self.random.choice(self.place.nodes()), key, body)
 
     async def refresh(self) -> None:
-        """Who leads, as any one broker knows; older news than ours is not believed (KIP-320)."""
+        """Ask a random broker for the leaders.  Ignore leader epochs older than those we know (KIP-320)."""
         answer = await self.ask_anyone(wire.METADATA, wire.metadata_request(TOPIC))
         if answer is None:
             return
@@ -114,21 +115,21 @@ class Client:
                 self.leaders[partition] = led
 
     async def leader_of(self, partition: int) -> Led:
-        """Asks until somebody leads."""
+        """Return the leader of a partition, asking until there is one."""
         while (led := self.leaders.get(partition)) is None or led.leader < 0:
             await self.pause()
             await self.refresh()
         return led
 
     async def find_coordinator(self, group: str) -> int | None:
-        """Of a group, as any one broker knows; None: nobody now, or no answer.  Raises Violated."""
+        """Ask a random broker for a group's coordinator.  Return None if it names none or is silent.  Raises Violated."""
         answer = await self.ask_anyone(wire.FIND_COORDINATOR, wire.find_coordinator_request(group))
         error, node = wire.find_coordinator(answer) if answer is not None else (0, -1)
         self.check(error, f"looks for the coordinator of {group}")
         return None if error or node < 0 else node
 
     def check(self, error: int, what: str) -> None:
-        """Raises Violated for one that no client would repeat its request after."""
+        """Raise Violated if `error` is not retriable."""
         if error and error not in MAY_BE_REPEATED:
             raise Violated(f"{self.name} {what}: error {error}")
 
@@ -138,7 +139,7 @@ class Client:
 
 @dataclass
 class Batch:
-    """Some records on their way; `first` is the number of the first, and its sequence number."""
+    """Records in flight.  `first` is the number of the first record, which is also its sequence number."""
 
     first: int
     values: list[bytes]
@@ -147,7 +148,7 @@ class Batch:
 
 
 class Producer(Client):
-    """Sends to one partition, until told to drain; then all that it sent must be answered."""
+    """Sends to one partition until the run drains.  Then everything that it has sent must be acknowledged."""
 
     def __init__(
         self, name: str, place: Place, pace: Pace, random: Random, partition: int, idempotent: bool, history: History
@@ -191,7 +192,7 @@ class Producer(Client):
         self.errors[name] = self.errors.get(name, 0) + 1
 
     async def _round(self) -> None:
-        """Send along one connection until something goes wrong; what is not answered then goes first in the next."""
+        """Send on one connection until something goes wrong.  The next round begins with the unacknowledged batches."""
         led = await self.leader_of(self.partition)
         try:
             connection = await self.connection(led.leader)
@@ -206,12 +207,13 @@ class Producer(Client):
             await self.refresh()
 
     async def _stream(self, connection: Connection) -> bool:
-        """Batches out, answers in, up to the limit of both; False when the leader is to be looked for again."""
+        """Send batches and read their answers.  Return False if the leader must be looked up again."""
         self.broken = False
         waiting = [batch for batch in self.window if not batch.done]
         flying: list[Batch] = []
         well = True
         while well or flying:
+            # Send up to the limit.  After an error, only the outstanding answers are read.
             limit = IN_FLIGHT_MAX if self.idempotent and self.acknowledged else 1
             while well and len(flying) < limit and (batch := self._next(waiting, limit)) is not None:
                 self._send(connection, batch)
@@ -224,6 +226,7 @@ class Producer(Client):
                     return True
                 await asyncio.sleep(self.random.uniform(*self.pace.think_s))
                 continue
+            # Read the answer to the oldest batch.
             try:
                 async with asyncio.timeout(self.pace.answer_s):
                     error, offset = wire.produce(await connection.receive())
@@ -236,7 +239,7 @@ class Producer(Client):
         return False
 
     def _next(self, waiting: list[Batch], limit: int) -> Batch | None:
-        """What goes out next: what was not answered, then something new while the window has room."""
+        """Return the next batch to send: a retry if one waits, or else a new batch if the window has room."""
         if waiting:
             return waiting.pop(0)
         if self.place.draining or len(self.window) >= limit:
@@ -256,9 +259,9 @@ class Producer(Client):
         connection.send(wire.PRODUCE, wire.produce_request(TOPIC, self.partition, data, self.pace.produce_timeout_ms))
 
     def _answered(self, batch: Batch, error: int, offset: int) -> bool:
-        """Whether to go on along this connection."""
+        """Handle the answer to a batch.  Return whether to go on sending on this connection."""
         if error == OUT_OF_ORDER_SEQUENCE and self.window[0] is not batch:
-            return False  # one before it has not arrived yet
+            return False  # an earlier batch has not arrived yet
         if error not in (0, DUPLICATE_SEQUENCE):
             self._may_repeat(error)
             return False
@@ -273,7 +276,7 @@ class Producer(Client):
 
 
 class Reading(Client):
-    """Whoever reads records: where it is in each partition, and the step from there to the next."""
+    """A client that reads records, and keeps its position in each partition."""
 
     def __init__(self, name: str, place: Place, pace: Pace, random: Random, partitions: int, history: History) -> None:
         super().__init__(name, place, pace, random)
@@ -282,13 +285,13 @@ class Reading(Client):
         self.read = self.resumed = 0
 
     def took(self, partition: int, record: wire.Stored) -> None:
-        """It is read, and the one behind it is next.  Raises Violated."""
+        """Note that a record was read, and move the position past it.  Raises Violated."""
         self.history.was_read(partition, record)
         self.positions[partition] = record.offset + 1
         self.read += 1
 
     async def fetch(self, partition: int, led: Led) -> bool:
-        """Read on from where it is; False when the leader is to be looked for again.  Raises Violated."""
+        """Fetch from the current position.  Return False if the leader must be looked up again.  Raises Violated."""
         offset, before = self.positions[partition], self.history.known_end(partition)
         body = wire.fetch_request(TOPIC, partition, led.epoch, offset, self.pace.fetch_wait_ms, self.pace.fetch_bytes)
         answer = await self.ask(led.leader, wire.FETCH, body)
@@ -299,7 +302,7 @@ class Reading(Client):
             if fetched.error not in MAY_BE_REPEATED:
                 raise Violated(f"consumer {self.name} meets error {fetched.error} at offset {offset} of {partition}")
             return False
-        if before[0] == led.epoch:  # a new leader may still be behind, in what it gives, not in what it says of its end
+        if before[0] == led.epoch:  # a new leader's high watermark may lag in Fetch, though not in ListOffsets
             self.history.was_told_end(partition, led.epoch, fetched.high_watermark, led.leader, before)
         for record in wire.records_of(fetched.records):
             if record.offset >= fetched.high_watermark:
@@ -310,7 +313,7 @@ class Reading(Client):
 
 
 class Consumer(Reading):
-    """Reads every partition, asks where they end, commits where it is, and now and then begins anew from there."""
+    """Reads every partition, asks where it ends, commits its position, and now and then resumes from the commit."""
 
     def __init__(self, name: str, place: Place, pace: Pace, random: Random, partitions: int, history: History) -> None:
         super().__init__(name, place, pace, random, partitions, history)
@@ -353,7 +356,7 @@ class Consumer(Reading):
     # -- its group ----------------------------------------------------------------------------------------------------
 
     async def _in_group(self, partition: int) -> None:
-        """Commit, or resume, if there is a coordinator to be had."""
+        """Commit or resume, if a coordinator can be found."""
         if self.coordinator is None:
             self.coordinator = await self.find_coordinator(self.name)
             if self.coordinator is None:
@@ -381,7 +384,7 @@ class Consumer(Reading):
         return True
 
     async def _resume(self, partition: int, coordinator: int) -> bool:
-        """As a consumer that has just been started; what it reads again must be what it has read before."""
+        """Go back to the committed offset, as after a restart.  Records that are read again must be the same as before."""
         answer = await self.ask(coordinator, wire.OFFSET_FETCH, wire.offset_fetch_request(self.name, TOPIC, partition))
         if answer is None:
             return False

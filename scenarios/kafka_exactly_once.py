@@ -1,4 +1,4 @@
-"""Exactly once under fire: transactional workers, a log cleaner at work, a nemesis, and every replica read back.
+"""Exactly once under faults: transactional workers, a log cleaner at work, a nemesis, and every replica read back.
 
     once       the output holds each input exactly once and in order, and a reader never sees an aborted record
     table      the compacted table holds the last value of each key, and its tombstone until the delete horizon
@@ -55,7 +55,7 @@ class Cluster(kafka.Cluster, Protocol):
     def wall_ms(self) -> int: ...
     def jump_clocks(self, ahead_ms: int) -> None: ...
     def strike_swap(self, node: int, steps: int, strike: Callable[[], None]) -> None:
-        """Call `strike` before the broker's change number `steps` to a file of a swap, counted from now."""
+        """Call `strike` just before the broker changes a file of a segment swap for the `steps`-th time from now."""
 
 
 @dataclass
@@ -65,7 +65,7 @@ class SwapNemesis(Nemesis):
     cluster: Cluster
 
     async def crash_in_swap(self) -> None:
-        """End a broker between two renames of its cleaner."""
+        """Crash a broker between two renames of its cleaner."""
         if self.fragile:
             return
         node = self._victim()
@@ -85,7 +85,7 @@ async def in_time(what: str) -> AsyncIterator[None]:
         async with asyncio.timeout(CALM_S):
             yield
     except TimeoutError:
-        raise Violated(f"waited {CALM_S:g} s for {what}, in vain") from None
+        raise Violated(f"timed out after {CALM_S:g} s of waiting for {what}") from None
 
 
 async def until(what: str, reached: Callable[[], bool]) -> None:
@@ -253,7 +253,7 @@ class Run:
 
 
 def end_of(log: bytes) -> int:
-    """Return the offset behind the last batch of a log."""
+    """Return the offset after the last batch of a log."""
     position = end = 0
     while position < len(log):
         base, length, _, _, _, _, delta, *_ = wire.BATCH.unpack_from(log, position)

@@ -1,19 +1,21 @@
-"""What people do to the folders of a Kafka, and what must be there afterwards.
+"""What operators do to the data folders of Kafka, and what must be there afterwards.
 
-    without_folder   a broker starts without the disk on which its replica lies, and later with it; others run, or start then
-    made_again       a topic is deleted and made again while groups commit; then an old copy of its folder is put back
-    compacted        the segments of a compacted log, which have gaps between them, are put in the place of an empty one
+    without_folder   a broker starts without the disk that holds its replica, and later with it; the other brokers are
+                     running, or start after it
+    made_again       a topic is deleted and created again while groups commit; then an old copy of its folder is put back
+    compacted        the segments of a compacted log, which have gaps between them, replace an empty log
     outgrown         more is written to a topic than it may keep
 
-Between these, records are produced and groups commit.  The rules, each looked at after every incident:
+Between these incidents, records are produced and groups commit.  The first rule is checked after every incident, the
+others in the incident that they concern:
 
     kept        every acknowledged record is at its offset, in every replica
     set aside   the bytes that were put back are still on the disk of that broker
-    committed   a group that has committed in the topic as it is now has that offset
+    committed   a group that has committed an offset in the new topic still has that offset
     whole       every record of a compacted log is there
     bounded     no replica holds much more than `retention.bytes`
 
-Brokers are only stopped or killed here: what is lost with the power is the matter of kafka.py.
+Brokers are only stopped or killed here.  kafka.py covers power failures.
 
 Source: Kafka's `LogManager` on strays, `LogLoader` on recovery; KIP-858.  Next: testbeds/kafka_folders.py has the brokers.
 """
@@ -35,7 +37,7 @@ TOPIC, SHORT = "kept", "short"
 GROUPS = 40
 RETENTION_BYTES = 2000
 SEGMENT_BYTES_MAX = 1200
-"""More than a segment holds whose index is full after two batches."""
+"""An upper bound for the size of a segment whose index is full after two batches."""
 SMALL_SEGMENTS = {"segment.index.bytes": "36", "index.interval.bytes": "0"}
 TOPIC_EXISTS, UNKNOWN_TOPIC = 36, 3
 PATIENCE_S, LOOK_S, ANSWER_S = 60.0, 0.05, 3.0
@@ -45,36 +47,36 @@ Files = dict[str, bytes]
 
 
 class Cluster(Breakable, Protocol):
-    """Brokers with several data folders, and somebody at their disks."""
+    """Brokers with several data folders, whose files the operator can change."""
 
     async def connect(self, node: int) -> wire.Streams: ...
     def logs(self, topic: str, partition: int) -> dict[int, bytes]: ...
     def folder_of(self, node: int, topic: str) -> str:
-        """The data folder in which the replica of partition 0 lies."""
+        """Return the data folder that holds the replica of partition 0."""
 
     def other_folder(self, node: int, folder: str) -> str: ...
     def take_out(self, node: int, folder: str, listed: bool) -> None:
         """Take a folder away until it is put back.
 
-        listed   log.dirs names it still, and it is empty, as if the disk were not mounted
+        If `listed`, log.dirs still names the folder, but it is empty, as if the disk were not mounted.
         """
 
     def put_back(self, node: int, folder: str) -> None: ...
     def read(self, node: int, folder: str, topic: str) -> Files:
-        """All files of partition 0, by name."""
+        """Return all files of partition 0, by name."""
 
     def write(self, node: int, folder: str, topic: str, files: Files) -> None:
-        """Exactly these are the files of partition 0 then."""
+        """Replace all files of partition 0 with `files`."""
 
     def holds(self, node: int, content: bytes) -> bool:
-        """Whether a file on the disks of the node has this content, and is not on its way out."""
+        """Return whether the node has a file with this content that is not marked for deletion."""
 
     def forget_clean_stop(self, node: int) -> None: ...
 
 
 @dataclass
 class Life:
-    """A topic from its making to its deletion: what clients were told of it."""
+    """What clients were told about a topic between its creation and its deletion."""
 
     acknowledged: dict[int, bytes] = field(default_factory=dict)  # by offset
     committed: dict[str, int] = field(default_factory=dict)  # by group
@@ -98,7 +100,7 @@ class Operator:
         self._numbers = 0
 
     async def run(self, count: int) -> Report:
-        """`count` incidents, one after the other.  Raises Violated."""
+        """Run `count` incidents, one after the other.  Raises Violated."""
         await self.in_sync()
         await self.create(TOPIC, SMALL_SEGMENTS)
         await self.create(SHORT, {**SMALL_SEGMENTS, "retention.bytes": str(RETENTION_BYTES)})
@@ -171,7 +173,7 @@ class Operator:
         self._numbers += 1
         topic = f"compacted-{self._numbers}"
         await self.create(topic, {"cleanup.policy": "compact"})
-        await self.until("every broker to make its folder", lambda: self.has_folders(topic))
+        await self.until("every broker to create its folder", lambda: self.has_folders(topic))
         files, records = self.compacted_segments()
         clean = self.random.random() < 0.5
         for node in self.cluster.nodes():
@@ -195,14 +197,14 @@ class Operator:
         await self.delete(topic)
 
     def has_folders(self, topic: str) -> bool:
-        """Whether each broker has a folder for the topic; followers make theirs a moment after the topic is there."""
+        """Return whether each broker has a folder for the topic.  Followers create theirs a moment after the topic."""
         return all(
             "partition.metadata" in self.cluster.read(node, self.cluster.folder_of(node, topic), topic)
             for node in self.cluster.nodes()
         )
 
     def compacted_segments(self) -> tuple[Files, bytes]:
-        """Segments with gaps inside and at their ends, and all their batches, one after the other."""
+        """Return segments with gaps inside and at their ends, and the concatenation of all their batches."""
         files, everything, offset = {}, b"", 0
         for _ in range(self.random.randint(2, 4)):
             base, content = offset, b""
@@ -216,7 +218,7 @@ class Operator:
         return files, everything
 
     async def outgrown(self) -> None:
-        """Every replica forgets what is too much, whether it leads or follows."""
+        """Write more than the topic may keep.  Both the leader and its followers must delete the excess."""
         for _ in range(12):
             await self.produce(SHORT, 1, bytes(300))
 
@@ -229,7 +231,7 @@ class Operator:
     # -- rules --------------------------------------------------------------------------------------------------------
 
     async def verify(self) -> None:
-        """What was acknowledged is in every replica.  Raises Violated."""
+        """Check that every replica holds every acknowledged record.  Raises Violated."""
         await self.in_sync()
         await self.until("the replicas to become the same", lambda: len({*self.cluster.logs(TOPIC, 0).values()}) == 1)
         stored = {
@@ -245,19 +247,19 @@ class Operator:
         await asyncio.sleep(self.random.uniform(least_s, most_s))
 
     async def until(self, what: str, reached: Callable[[], bool]) -> None:
-        """Raises Violated when it takes too long."""
+        """Wait until `reached()` is true.  Raises Violated after PATIENCE_S."""
         loop = asyncio.get_running_loop()
         end = loop.time() + PATIENCE_S
         while not reached():
             if loop.time() > end:
-                raise Violated(f"waited {PATIENCE_S:g} s for {what}, in vain")
+                raise Violated(f"timed out after {PATIENCE_S:g} s of waiting for {what}")
             await asyncio.sleep(LOOK_S)
 
     async def in_sync(self) -> None:
         await self.until("every replica to be in sync", self.cluster.all_in_sync)
 
     async def stop(self, node: int) -> None:
-        """In good order, most of the time."""
+        """Stop a broker: usually cleanly, sometimes by killing it."""
         if self.random.random() < 0.8:
             self.cluster.terminate(node)
             await self.until(f"broker {node} to stop", lambda: not self.cluster.running(node))
@@ -265,7 +267,7 @@ class Operator:
             self.cluster.kill(node)
 
     async def ask(self, node: int, key: int, body: bytes) -> wire.Reader | None:
-        """The answer, or None when there is none."""
+        """Send a request on a new connection.  Return the answer, or None if there is none."""
         try:
             connection = wire.Connection(await self.cluster.connect(node), "operator")
         except wire.LOST:
@@ -283,7 +285,7 @@ class Operator:
         end = loop.time() + PATIENCE_S
         while not await attempt():
             if loop.time() > end:
-                raise Violated(f"tried for {PATIENCE_S:g} s to {what}, in vain")
+                raise Violated(f"timed out after {PATIENCE_S:g} s of trying to {what}")
             await asyncio.sleep(LOOK_S)
 
     def anyone(self) -> int:
@@ -308,7 +310,7 @@ class Operator:
         await self.done(f"delete {topic}", attempt)
 
     async def produce(self, topic: str, count: int, value: bytes = b"") -> None:
-        """Batches of one record each; every one is acknowledged by all that are in sync."""
+        """Produce `count` batches of one record each, with acks=all."""
         for _ in range(count):
             self._numbers += 1
             record = value or f"record {self._numbers}".encode()
@@ -329,7 +331,7 @@ class Operator:
             await self.done(f"produce to {topic}", attempt)
 
     async def coordinator(self, group: str) -> int:
-        """A broker to be asked about the group; -1: nobody coordinates now."""
+        """Return the coordinator of a group, or -1 if there is none now."""
         answer = await self.ask(self.anyone(), wire.FIND_COORDINATOR, wire.find_coordinator_request(group))
         error, node = wire.find_coordinator(answer) if answer is not None else (-1, -1)
         return -1 if error else node

@@ -1,13 +1,13 @@
-"""A consumer group that really is one: members join, share, read, commit; and they die, leave, and are added.
+"""A consumer group whose members join, share the partitions, read and commit.  They also die, leave, and are added.
 
-    Member   join -> sync (the leader shares) -> resume where the group was -> read, commit, heartbeat -> join again
-             It goes on reading while its coordinator cannot be reached, as Kafka's own do: so some members speak for
-             partitions that they have lost without knowing it, and their commits must be refused
-    Crew     starts members, kills some (no farewell), lets some leave, adds some, until the run drains
+    Member   join -> sync (the leader assigns) -> resume from the group's offsets -> read, commit, heartbeat -> join again
+             Like Kafka's own consumers, it goes on reading while its coordinator cannot be reached.  So some members
+             commit for partitions that they have lost without knowing it, and those commits must be refused.
+    Crew     starts members, kills some (without LeaveGroup), lets some leave, and adds some, until the run drains.
 
-Now and then a member sends a commit of the generation before, as a thread does that slept through a rebalance.
+Now and then a member sends a commit of the previous generation, like a thread that has slept through a rebalance.
 
-A static member has an instance id, is started again under the same when it was killed, and gets what it had.
+A static member has an instance id.  If it is killed, it is restarted with the same id and gets its partitions back.
 
 Source: Kafka's `ConsumerCoordinator`, `AbstractCoordinator`; KIP-62, KIP-345, KIP-394.
 """
@@ -28,12 +28,12 @@ from scenarios.kafka_wire import Membership
 ILLEGAL_GENERATION, UNKNOWN_MEMBER, REBALANCE = 22, 25, 27
 MEMBER_ID_REQUIRED, FENCED_INSTANCE = 79, 82
 OUT_OF_STEP = (ILLEGAL_GENERATION, UNKNOWN_MEMBER, REBALANCE, FENCED_INSTANCE)
-"""The group has gone on without us, or is about to."""
+"""The errors which say that the group has gone on without this member, or is about to."""
 
 
 @dataclass(frozen=True)
 class Ways:
-    """How the members of a group behave.  Times in seconds, ranges are drawn from evenly."""
+    """How the members of a group behave.  Times are in seconds, and values are drawn uniformly from the ranges."""
 
     members: int = 0
     static: bool = False
@@ -41,11 +41,11 @@ class Ways:
     rebalance_s: float = 1.0
     heartbeat_s: float = 0.2
     between_s: tuple[float, float] = (0.5, 2.0)
-    """From one death, farewell or arrival to the next."""
+    """The time until the next member dies, leaves or arrives."""
     commit_chance: float = 0.4
-    """That a member commits, instead of reading on."""
+    """The probability that a member commits instead of fetching."""
     late_chance: float = 0.2
-    """That a commit comes after one of the generation before."""
+    """The probability that a member sends a commit of the previous generation before its real commit."""
 
     @property
     def timeouts(self) -> group_wire.Timeouts:
@@ -53,7 +53,7 @@ class Ways:
 
 
 class Member(Reading):
-    """One member, for one life."""
+    """One member, from its start until it dies or leaves."""
 
     def __init__(
         self, name: str, place: Place, pace: Pace, random: Random, ways: Ways, history: History, group: GroupHistory
@@ -61,8 +61,8 @@ class Member(Reading):
         super().__init__(name, place, pace, random, len(group.consumed), history)
         self.ways, self.group = ways, group
         self.me = Membership(instance=name if ways.static else None)
-        self.held_as = self.me  # who had this share: a member that was put out is none any more
-        self.before: list[tuple[Membership, int, int]] = []  # who we were, partitions and offsets: one generation ago
+        self.held_as = self.me  # the membership that got `owned`; `me` is reset when the member is evicted
+        self.before: list[tuple[Membership, int, int]] = []  # (membership, partition, offset) one generation ago
         self.owned: list[int] = []
         self.coordinator: int | None = None
         self.leaving = False
@@ -83,7 +83,7 @@ class Member(Reading):
     # -- asking the coordinator ---------------------------------------------------------------------------------------
 
     async def _ask(self, key: int, body: bytes, answer_s: float | None = None) -> tuple[int, wire.Reader] | None:
-        """Who answered, and what; None: nobody, and the coordinator is to be looked for again."""
+        """Ask the coordinator; return its node and its answer.  If none comes, forget the coordinator and return None."""
         if self.coordinator is None:
             self.coordinator = await self.find_coordinator(self.group.name)
         node = self.coordinator
@@ -96,7 +96,7 @@ class Member(Reading):
         return node, answer
 
     def _in_step(self, error: int, what: str) -> bool:
-        """Whether to go on as before.  Raises Violated for what no member may be told."""
+        """Handle an error code, and return whether to go on as before.  Raises Violated for a fatal error."""
         if error in OUT_OF_STEP:
             if error in (UNKNOWN_MEMBER, FENCED_INSTANCE):
                 self.me = Membership(instance=self.me.instance)
@@ -109,7 +109,7 @@ class Member(Reading):
     # -- a generation begins ------------------------------------------------------------------------------------------
 
     async def _join(self) -> bool:
-        """Until there is a share for us."""
+        """Send JoinGroup and SyncGroup.  Return whether the member got its share."""
         if self.owned:
             self.before = [(self.held_as, partition, self.positions[partition]) for partition in self.owned]
         self.owned = []
@@ -141,7 +141,7 @@ class Member(Reading):
         return True
 
     def _shared(self, members: tuple[str, ...]) -> dict[str, bytes]:
-        """As the leader of a generation: every partition to somebody, not always to the same."""
+        """Assign every partition to a member, as the leader of a generation does.  The result varies at random."""
         first = self.random.randrange(len(members))
         given: dict[str, list[int]] = {member: [] for member in members}
         for partition in self.positions:
@@ -149,7 +149,7 @@ class Member(Reading):
         return {member: group_wire.share(TOPIC, partitions) for member, partitions in given.items()}
 
     async def _resume(self) -> bool:
-        """Where the group was, in each partition that is ours now."""
+        """Move to the group's committed offset in each owned partition.  Return whether that succeeded."""
         for partition in self.owned:
             answered = await self._ask(wire.OFFSET_FETCH, wire.offset_fetch_request(self.group.name, TOPIC, partition))
             if answered is None:
@@ -163,20 +163,20 @@ class Member(Reading):
             self.resumed += 1
         return True
 
-    # -- while it lasts -----------------------------------------------------------------------------------------------
+    # -- during a generation ------------------------------------------------------------------------------------------
 
     async def _consume(self) -> None:
-        """Until the group begins another generation, or we leave."""
+        """Read and commit until the group begins another generation, or the member leaves."""
         while not self.leaving and not self.place.over and await self._heartbeat():
             if self.owned and not await self._step(self.random.choice(self.owned)):
                 return
             await asyncio.sleep(self.random.uniform(*self.pace.think_s))
-        if self.random.random() < 0.5:  # what is taken from us is committed first, if there is time
+        if self.random.random() < 0.5:  # sometimes there is time to commit before the partitions are taken away
             for partition in self.owned:
                 await self._commit(partition)
 
     async def _step(self, partition: int) -> bool:
-        """Read on, or commit; False: join again."""
+        """Fetch or commit.  Return False if the member must join again."""
         if self.random.random() < self.ways.commit_chance:
             return await self._commit(partition)
         if not await self.fetch(partition, await self.leader_of(partition)):
@@ -185,8 +185,10 @@ class Member(Reading):
         return True
 
     async def _heartbeat(self) -> bool:
-        """When it is time for one.  False: join again.  A coordinator that is silent, or elsewhere, does not stop us from
-        reading."""
+        """Send a heartbeat if one is due.  Return False if the member must join again.
+
+        The member goes on reading if its coordinator is silent or has moved.
+        """
         now = asyncio.get_running_loop().time()
         if now < self._heartbeat_at:
             return True
@@ -198,7 +200,10 @@ class Member(Reading):
         return self._in_step(error, "sends a heartbeat") or error in MAY_BE_REPEATED
 
     async def _commit(self, partition: int) -> bool:
-        """False: join again.  Who is no member keeps silent: without one in the group anybody's commit would be taken."""
+        """Commit the position in a partition.  Return False if the member must join again.
+
+        An evicted member sends nothing, because an empty group would accept a commit from anybody.
+        """
         if self.me.generation < 0:
             return False
         if self.before and self.random.random() < self.ways.late_chance:
@@ -226,7 +231,7 @@ class Member(Reading):
         self.group.consumed[partition].add(record.offset)
 
     async def _leave(self) -> None:
-        """A static member goes without a word: it is expected back."""
+        """Send LeaveGroup.  A static member sends none, because it is expected back."""
         if self.me.member and self.me.instance is None:
             body = group_wire.leave_group_request(self.group.name, self.me)
             answered = await self._ask(wire.LEAVE_GROUP, body)
@@ -247,7 +252,7 @@ class Crew:
         self.counts: dict[str, int] = {}
 
     async def run(self) -> None:
-        """For ever.  Raises Violated."""
+        """Start and end members until the run is over.  Raises Violated."""
         try:
             for _ in range(self.ways.members):
                 self._start()
@@ -290,7 +295,7 @@ class Crew:
         self.resumed += member.resumed
 
     async def _deed(self) -> None:
-        """Something happens to the group."""
+        """Kill and replace a member, let one leave, or add one."""
         deeds = ["kill", "leave"] if len(self.members) > self.ways.members else ["kill", "leave", "add"]
         deed = self.random.choice(deeds)
         self.counts[deed] = self.counts.get(deed, 0) + 1

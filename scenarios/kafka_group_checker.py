@@ -1,15 +1,15 @@
 """What a consumer group was promised, over all its members, generations and coordinators.
 
     shares      in one generation a partition belongs to one member
-    fenced      once a generation has begun, no commit of an earlier one is taken
-    resumed     a member goes on from what was committed last, or from a commit that nobody was answered about
-    consumed    nothing below what the group has committed was passed over: at the end somebody has read every record
+    fenced      once a generation has begun, no commit of an earlier one is accepted
+    resumed     a member resumes from the last commit, or from a commit that got no answer
+    consumed    no record below the group's committed offset was skipped: at the end, every record has been read
 
-What was committed *last* needs care.  A coordinator that was cut off does not know that it is none any more, and goes on
-telling what it knew: Kafka's OffsetFetch asks nobody else.  What it says may be old; but never older than the last time
-that it proved itself by an answer that rests on the log (a commit, the shares of a new generation).  So with each proof
-of a broker it is noted how many commits had been answered by the time it was asked, and it must know these for ever,
-and those that it has answered itself.
+The *last* commit needs care.  A coordinator that was cut off does not know that it has been replaced.  It goes on
+answering OffsetFetch from its memory, as in Kafka, so its answer may be stale.  But a broker proves that it is still
+the coordinator whenever its answer needs a write to the log: a commit, or the shares of a new generation.  With each
+proof, the checker notes how many commits had been acknowledged when the request was sent.  From then on, the broker
+must know those commits, and all that it has acknowledged itself.
 
 Source: Kafka's documentation, "Consumer Position"; KIP-62.  Next: kafka_group.py has the members.
 """
@@ -26,10 +26,10 @@ from scenarios.kafka_wire import Stored
 
 @dataclass(eq=False)
 class Commit:
-    """One that a member has sent.
+    """A commit that a member has sent.
 
-    answered   how many had been before, and this one: their order; -1: not yet
-    by         the broker that has answered
+    answered   its position in the order of all acknowledged commits, counted from 1; -1 if it is not acknowledged
+    by         the broker that has acknowledged it
     """
 
     generation: int
@@ -62,33 +62,33 @@ class GroupHistory:
         self._proven: dict[int, int] = {}
 
     def mark(self) -> Mark:
-        """To be taken before a question is sent, and given with its answer."""
+        """Return what is known now.  Take the mark before sending a request, and pass it in with the answer."""
         return Mark(self._answers, self.generation)
 
     def _proved(self, broker: int, asked: Mark) -> None:
         self._proven[broker] = max(self._proven.get(broker, 0), asked.answers)
 
     def was_given(self, broker: int, asked: Mark, generation: int, member: str, partitions: Iterable[int]) -> None:
-        """Broker `broker` has given `member` its share of a generation.  Raises Violated."""
+        """Note that `broker` has given `member` its share of a generation.  Raises Violated."""
         for partition in partitions:
             owner = self._owners.setdefault((generation, partition), member)
             if owner != member:
                 raise Violated(
                     f"group {self.name}: partition {partition} belongs to {owner} and to {member} in generation {generation}"
                 )
-        if generation > self.generation:  # else it may be told again, by one that has been replaced
+        if generation > self.generation:  # a known generation is no proof: a replaced coordinator can repeat it
             self.generation = generation
             self._proved(broker, asked)
 
     def commits(self, partition: int, generation: int, offset: int) -> Commit:
-        """A member sends this."""
+        """Note that a member sends a commit, and return that commit."""
         commit = Commit(generation, offset)
-        if generation >= self.generation:  # an earlier one is not to be taken, whatever the answer
+        if generation >= self.generation:  # a commit of an earlier generation must never take effect
             self._commits[partition].append(commit)
         return commit
 
     def was_committed(self, broker: int, asked: Mark, partition: int, commit: Commit) -> None:
-        """Broker `broker` has taken it.  Raises Violated."""
+        """Note that `broker` has acknowledged a commit.  Raises Violated."""
         if commit.generation < asked.generation:
             raise Violated(
                 f"group {self.name}: broker {broker} has taken a commit of generation {commit.generation} of partition "
@@ -99,12 +99,12 @@ class GroupHistory:
         self._proved(broker, asked)
 
     def was_refused(self, partition: int, commit: Commit) -> None:
-        """It will never be carried out."""
+        """Note that a commit was refused, so it must never take effect."""
         if commit in (sent := self._commits[partition]):
             sent.remove(commit)
 
     def resumes(self, broker: int, partition: int, member: str, offset: int) -> None:
-        """Broker `broker` tells `member` where the group was.  Raises Violated."""
+        """Check the committed offset that `broker` has returned to `member`.  Raises Violated."""
         known = self._known(partition, self._proven.get(broker, 0), broker)
         possible = [known, *self._later(partition, known)]
         if offset not in [commit.offset for commit in possible]:
@@ -114,7 +114,7 @@ class GroupHistory:
             )
 
     def _known(self, partition: int, answers: int, broker: int = -1) -> Commit:
-        """The last commit among the first `answers` that were answered, and those that `broker` has answered itself."""
+        """Return the newest among the first `answers` acknowledged commits and those that `broker` has acknowledged."""
         known = (
             commit
             for commit in self._commits[partition]
@@ -123,7 +123,10 @@ class GroupHistory:
         return max(known, key=lambda commit: (commit.generation, commit.answered))
 
     def _later(self, partition: int, known: Commit) -> list[Commit]:
-        """Those that may have replaced it: answered later, or not at all and not of an earlier generation."""
+        """Return the commits that may have replaced `known`.
+
+        They are of its generation or a later one, and were acknowledged after it or not at all.
+        """
         return [
             commit
             for commit in self._commits[partition]
@@ -131,11 +134,11 @@ class GroupHistory:
         ]
 
     def committed(self, partition: int) -> int:
-        """What the last answered commit says."""
+        """Return the offset of the last acknowledged commit."""
         return self._known(partition, self._answers).offset
 
     def verify(self, logs: dict[int, list[Stored]]) -> None:
-        """`logs` is partition -> its records.  Raises Violated."""
+        """Check that the group has read all of `logs`: partition -> its records.  Raises Violated."""
         for partition, log in logs.items():
             missed = [record for record in log if record.offset not in self.consumed[partition]]
             if missed:

@@ -20,7 +20,7 @@ from dataclasses import dataclass
 from scenarios.kafka_wire import Membership, Reader, string
 
 CONSUMER, PROTOCOL = "consumer", "any"
-"""The type of group, and the one way to share that its members know."""
+"""The type of the group, and the only assignment protocol that its members know."""
 
 
 def sized(data: bytes) -> bytes:
@@ -40,7 +40,7 @@ def share(topic: str, partitions: list[int]) -> bytes:
 
 
 def partitions_of(data: bytes) -> list[int]:
-    """Of a share; there is none for whom the leader did not know."""
+    """Return the partitions of a share.  A member that the leader did not know gets an empty share."""
     if not data:
         return []
     reader = Reader(data)
@@ -91,7 +91,7 @@ def sync_group_request(group: str, by: Membership, shares: dict[str, bytes]) -> 
 
 
 def sync_group(answer: Reader) -> tuple[int, bytes]:
-    """Error, share."""
+    """Return the error and the share."""
     answer.take("i")
     return answer.take("h"), answer.records()
 
@@ -105,6 +105,6 @@ def leave_group_request(group: str, by: Membership) -> bytes:
 
 
 def error_of(answer: Reader) -> int:
-    """Of a heartbeat, and of leaving."""
+    """Return the error of a Heartbeat or LeaveGroup answer."""
     answer.take("i")
     return int(answer.take("h"))

@@ -1,12 +1,11 @@
-"""What befalls a cluster: one fault after the other, some of them at once, and all of them mended in the end.
+"""The faults of a Kafka cluster.  They come one after the other, some overlap, and all are mended in the end.
 
-What a broker promises to survive depends on when it writes to the platter, and the nemesis keeps to it:
+What a broker promises to survive depends on when it syncs, and the nemesis stays within that promise:
 
-    page cache   (Kafka's default: no fsync for each write) kills, pauses, cuts at will.  Power is lost by one machine at
-                 a time, when all replicas are in sync, and until it is in sync again nobody is killed: a broker that was
-                 killed comes back without a sign of good order, as one does that lost power, and the controller cannot
-                 trust either
-    flushed      (log.flush.interval.messages=1) whatever: all may lose power in one moment
+    page cache   (Kafka's default: no fsync for each write)  Any kills, pauses and cuts are allowed.  Only one machine at a
+                 time loses power, and only when all replicas are in sync.  No broker is killed until it is in sync again.
+                 The reason: both would come back without the mark of a clean stop, so the controller could trust neither.
+    flushed      (log.flush.interval.messages=1)  Anything is allowed; all machines may lose power at once.
 
 Source: Kafka's documentation, "Application vs. OS flush management"; KIP-966; Jepsen's nemeses.
 """
@@ -26,18 +25,17 @@ FLUSHED_FAULTS = ("power_loss_of_all", "strike")
 
 
 class Cluster(Protocol):
-    """What a nemesis can do to brokers, which are numbers."""
+    """What a nemesis can do to brokers.  A broker is named by its node id."""
 
     def nodes(self) -> list[int]: ...
     def start(self, node: int) -> None: ...
     def kill(self, node: int) -> None: ...
     def strike(self, node: int, steps: int) -> None:
-        """It loses its power in the middle of its next writes: before that many more steps of them (1 is the next); 0
-        takes that back."""
+        """Cut the broker's power just before step number `steps` of its coming writes.  1 is the next step; 0 cancels."""
 
     def power_loss(self, node: int) -> None: ...
     def terminate(self, node: int) -> None:
-        """Ask it to stop in good order."""
+        """Ask a broker to stop cleanly."""
 
     def running(self, node: int) -> bool: ...
     def pause(self, node: int) -> None: ...
@@ -47,18 +45,18 @@ class Cluster(Protocol):
     def slow_disk(self, node: int, factor: float) -> None: ...
     def clock_rate(self, node: int, rate: float) -> None: ...
     def controller(self) -> int | None:
-        """The active controller, as the simulation knows."""
+        """Return the active controller, if the stage knows one."""
 
     def leader(self) -> int | None:
-        """A broker that leads some partition."""
+        """Return a broker that leads some partition."""
 
     def all_in_sync(self) -> bool:
-        """Whether every broker runs, and is in the in-sync set of every partition."""
+        """Return whether every broker runs, and is in the ISR of every partition."""
 
 
 @dataclass(frozen=True)
 class Weather:
-    """How hard it strikes.  Times in seconds, ranges are drawn from evenly."""
+    """How hard the nemesis strikes.  Times are in seconds, and values are drawn uniformly from the ranges."""
 
     faults: tuple[str, ...] = ("kill",)
     flushed: bool = False
@@ -66,20 +64,20 @@ class Weather:
     between_s: tuple[float, float] = (0.1, 1.0)
     lasts_s: tuple[float, float] = (0.1, 2.0)
     overlap: float = 0.3  # chance that the next fault does not wait for the end of this one
-    in_sync_s: float = 15.0  # how long to wait for it
+    in_sync_s: float = 15.0  # how long to wait for all replicas to be in sync
     most_s: float = float("inf")  # no fault begins later than this
 
 
 @dataclass
 class Nemesis:
-    """One run of it."""
+    """The nemesis of one run.  Each fault is a method."""
 
     cluster: Cluster
     weather: Weather
     random: Random
     counts: dict[str, int] = field(default_factory=dict)
     fragile: bool = False
-    """A machine that lost its power is not in sync again."""
+    """Whether a machine has lost its power and is not yet in sync again."""
 
     async def run(self) -> None:
         under_way: list[asyncio.Task[None]] = []
@@ -100,7 +98,7 @@ class Nemesis:
         self.mend()
 
     def mend(self) -> None:
-        """Everything works from now on."""
+        """End all faults."""
         self.cluster.heal()
         for node in self.cluster.nodes():
             self.cluster.slow_disk(node, 1.0)
@@ -112,7 +110,7 @@ class Nemesis:
         await asyncio.sleep(self.random.uniform(*self.weather.lasts_s))
 
     def _victim(self) -> int:
-        """One that leads, half of the time."""
+        """Choose a broker: half of the time a leader, and otherwise any."""
         leader = self.cluster.leader()
         if leader is not None and self.random.random() < 0.5:
             return leader
@@ -123,7 +121,7 @@ class Nemesis:
             self.cluster.start(node)
 
     async def _down(self, node: int) -> None:
-        """It is killed, and started again later."""
+        """Kill a broker, and start it again later."""
         if not self.fragile:
             self.cluster.kill(node)
             await self._lasting()
@@ -200,7 +198,7 @@ class Nemesis:
         self._start(node)
 
     async def stop(self) -> None:
-        """In good order."""
+        """Stop a broker cleanly, and start it again later."""
         node = self._victim()
         if self.cluster.running(node) and not self.fragile:
             self.cluster.terminate(node)
@@ -217,7 +215,7 @@ class Nemesis:
                 await asyncio.sleep(self.random.uniform(0.1, 1.0))
 
     async def _until_ended(self, node: int) -> None:
-        """It may be paused, or cut off, and then its end may take too long: kill -9, as those who roll clusters do."""
+        """Wait until a broker has stopped.  If it takes too long (paused or cut off), kill it, as operators do."""
         for _ in range(60):
             if not self.cluster.running(node):
                 return
@@ -234,7 +232,7 @@ class Nemesis:
     # -- links --------------------------------------------------------------------------------------------------------
 
     async def cut_off(self) -> None:
-        """One broker from the others, both ways; clients reach it still."""
+        """Cut one broker off from the others, in both directions.  Clients still reach it."""
         await self._isolate(self._victim())
 
     async def isolate_controller(self) -> None:
@@ -250,7 +248,7 @@ class Nemesis:
         self.cluster.heal()
 
     async def cut_one_way(self) -> None:
-        """A broker that hears and is not heard, or the other way round."""
+        """Cut either the outgoing or the incoming links of one broker."""
         node = self._victim()
         heard = self.random.random() < 0.5
         for other in self.cluster.nodes():
@@ -260,7 +258,7 @@ class Nemesis:
         self.cluster.heal()
 
     async def cut_pair(self) -> None:
-        """Two that do not hear each other, while both hear the third."""
+        """Cut the link between two brokers.  Both still reach the third."""
         one, other = self.random.sample(self.cluster.nodes(), 2)
         self.cluster.cut(one, other)
         self.cluster.cut(other, one)
@@ -276,6 +274,6 @@ class Nemesis:
         self.cluster.slow_disk(node, 1.0)
 
     async def clock_rate(self) -> None:
-        """For the rest of the run, or until it is changed again."""
+        """Change the speed of a broker's clock, until the faults end or it is changed again."""
         self.cluster.clock_rate(self._victim(), self.random.choice((0.5, 0.9, 0.99, 1.01, 1.1, 2.0)))
         await self._lasting()

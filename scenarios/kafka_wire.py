@@ -1,7 +1,7 @@
-"""The few Kafka requests that a client under fire needs, read from the protocol guide and written out by hand.
+"""The few Kafka requests that the scenario's clients need, written out by hand from the protocol guide.
 
-Nothing here is shared with the broker, so that a mistake in its declarations cannot hide behind the same mistake in ours.
-Old versions are spoken, from before the compact layout: four-byte counts, two-byte lengths.
+Nothing here is shared with the broker, so that a mistake in its declarations cannot hide behind the same mistake in
+ours.  The versions are old ones, from before the compact layout: counts have four bytes, and lengths two.
 
     request    size i32, key i16, version i16, correlation i32, client id string, body
     response   size i32, correlation i32, body
@@ -10,8 +10,8 @@ Old versions are spoken, from before the compact layout: four-byte counts, two-b
       0  7         Produce: one partition, one batch
       1  11        Fetch: one partition, sessionless
       2  5         ListOffsets: where a partition ends
-      3  7         Metadata: who leads
-      8  7         OffsetCommit, of one partition, by a member of a group or by nobody in particular
+      3  7         Metadata: the leaders
+      8  7         OffsetCommit, of one partition, with or without being a member of the group
       9  5         OffsetFetch
      10  2         FindCoordinator
      11  5         JoinGroup                      11 to 14 are in kafka_group_wire.py
@@ -19,6 +19,7 @@ Old versions are spoken, from before the compact layout: four-byte counts, two-b
      13  3         LeaveGroup
      14  3         SyncGroup
      19  4         CreateTopics
+     20  3         DeleteTopics
      22  1         InitProducerId
 
 Source: kafka.apache.org/protocol; KIP-98 for the batch.  Next: kafka_clients.py decides what to ask and what an answer means.
@@ -45,8 +46,8 @@ VERSIONS = {
 }  # fmt: skip
 LATEST = -1
 BATCH = struct.Struct(">qiibIhiqqqhii")
-BATCH_HEAD = 12  # base offset and length: what the length does not count
-CRC_END = 21  # what lies behind the checksum is what it covers
+BATCH_HEAD = 12  # the base offset and the length, which the length does not count
+CRC_END = 21  # the checksum covers everything from here on
 
 
 class Closed(EOFError):
@@ -60,7 +61,7 @@ class Reader:
         self.data, self.position = data, 0
 
     def take(self, form: str) -> Any:
-        """One number: b h i q, signed."""
+        """Read one signed number.  `form` is its struct format: b, h, i or q."""
         (value,) = struct.unpack_from(">" + form, self.data, self.position)
         self.position += struct.calcsize(">" + form)
         return value
@@ -77,7 +78,7 @@ class Reader:
         return self.raw(max(0, self.take("i")))
 
     def times(self) -> range:
-        """As many as the count says; a null array is empty."""
+        """Read the count of an array, and return a range of that length.  A null array is empty."""
         return range(max(0, self.take("i")))
 
     def numbers(self) -> list[int]:
@@ -89,7 +90,7 @@ def string(text: str | None) -> bytes:
 
 
 class Connection:
-    """One connection; answers come in the order of the questions, which may be several."""
+    """One connection.  Several requests may be in flight, and their answers come in order."""
 
     def __init__(self, streams: Streams, client: str) -> None:
         self.reader, self.writer = streams
@@ -104,14 +105,14 @@ class Connection:
         self.writer.write(struct.pack(">i", len(header) + len(body)) + header + body)
 
     async def receive(self) -> Reader:
-        """The answer to the oldest question that has none.  Raises OSError, EOFError."""
+        """Return the answer to the oldest request in flight.  Raises OSError, EOFError."""
         size = int.from_bytes(await self.reader.readexactly(4), "big")
         answer = Reader(await self.reader.readexactly(size))
         answer.take("i")
         return answer
 
     async def ask(self, key: int, body: bytes, answer_s: float) -> Reader:
-        """Raises OSError, EOFError, TimeoutError."""
+        """Send a request and return its answer.  Raises OSError, EOFError, TimeoutError."""
         async with asyncio.timeout(answer_s):
             self.send(key, body)
             return await self.receive()
@@ -125,7 +126,7 @@ class Connection:
 
 @dataclass(frozen=True)
 class Led:
-    """Who leads a partition."""
+    """The leader of a partition, with its leader epoch and ISR."""
 
     leader: int
     epoch: int
@@ -137,7 +138,7 @@ def metadata_request(topic: str) -> bytes:
 
 
 def metadata(answer: Reader) -> tuple[dict[int, str], dict[int, Led]]:
-    """Brokers that live, with the hosts they advertise; and the leaders of the topic's partitions."""
+    """Return the live brokers with their advertised hosts, and the leaders of the topic's partitions."""
     answer.take("i")
     brokers = {}
     for _ in answer.times():
@@ -176,7 +177,7 @@ def delete_topics_request(topic: str, timeout_ms: int) -> bytes:
 
 
 def delete_topics(answer: Reader) -> int:
-    """Error."""
+    """Return the error."""
     answer.take("i"), answer.take("i"), answer.string()
     return int(answer.take("h"))
 
@@ -189,7 +190,7 @@ def init_producer_id_request() -> bytes:
 
 
 def init_producer_id(answer: Reader) -> tuple[int, int, int]:
-    """Error, id, epoch."""
+    """Return the error, the producer id and the producer epoch."""
     answer.take("i")
     return answer.take("h"), answer.take("q"), answer.take("h")
 
@@ -200,13 +201,13 @@ def produce_request(topic: str, partition: int, batch: bytes, timeout_ms: int) -
 
 
 def produce(answer: Reader) -> tuple[int, int]:
-    """Error, base offset."""
+    """Return the error and the base offset."""
     answer.take("i"), answer.string(), answer.take("i"), answer.take("i")
     return answer.take("h"), answer.take("q")
 
 
 def batch_of(values: list[bytes], timestamp_ms: int, producer: tuple[int, int, int] = (-1, -1, -1)) -> bytes:
-    """A batch of records without keys; `producer` is id, epoch, first sequence number."""
+    """Return a batch of records without keys.  `producer` is (id, epoch, first sequence number)."""
     records = b""
     for offset, value in enumerate(values):
         body = b"\0\0" + varint(offset) + varint(-1) + varint(len(value)) + value + varint(0)
@@ -217,13 +218,13 @@ def batch_of(values: list[bytes], timestamp_ms: int, producer: tuple[int, int, i
 
 
 def batch_at(offset: int, values: list[bytes], timestamp_ms: int) -> bytes:
-    """A batch as it lies in a log, written by the leader of epoch 0: neither field is covered by the checksum."""
+    """Return a batch as a log stores it, at `offset` and with leader epoch 0.  The checksum covers neither field."""
     batch = batch_of(values, timestamp_ms)
     return struct.pack(">q", offset) + batch[8:12] + struct.pack(">i", 0) + batch[16:]
 
 
 def varint(value: int) -> bytes:
-    """Zigzag, seven bits a byte."""
+    """Encode a number as a zigzag varint, with seven bits in each byte."""
     value = (value << 1) ^ (value >> 63)
     out = bytearray()
     while value > 0x7F:
@@ -266,7 +267,7 @@ def fetch(answer: Reader) -> Fetched:
 
 @dataclass(frozen=True)
 class Stored:
-    """One record as a log holds it; `producer` is the id of an idempotent one, else -1."""
+    """One record as a log holds it.  `producer` is the id of an idempotent producer, or -1."""
 
     offset: int
     value: bytes
@@ -276,7 +277,7 @@ class Stored:
 
 
 def records_of(data: bytes) -> Iterator[Stored]:
-    """Every record of whole batches; a torn last one is left out.  Raises ValueError for a wrong checksum."""
+    """Yield the records of all batches, except a torn last one.  Raises ValueError for a wrong checksum."""
     position = 0
     while position + BATCH_HEAD <= len(data):
         base, length = struct.unpack_from(">qi", data, position)
@@ -322,7 +323,7 @@ def list_offsets_request(topic: str, partition: int, epoch: int, timestamp: int 
 
 
 def list_offsets(answer: Reader) -> tuple[int, int, int]:
-    """Error, offset, leader epoch."""
+    """Return the error, the offset and the leader epoch."""
     answer.take("i"), answer.take("i"), answer.string(), answer.take("i"), answer.take("i")
     error = answer.take("h")
     answer.take("q")
@@ -337,7 +338,7 @@ def find_coordinator_request(group: str) -> bytes:
 
 
 def find_coordinator(answer: Reader) -> tuple[int, int]:
-    """Error, broker."""
+    """Return the error and the coordinator's node id."""
     answer.take("i")
     error = answer.take("h")
     answer.string()
@@ -346,7 +347,7 @@ def find_coordinator(answer: Reader) -> tuple[int, int]:
 
 @dataclass(frozen=True)
 class Membership:
-    """As whom a request of a group is made; without anything: as nobody in particular."""
+    """The member in whose name a request is sent.  The defaults mean a client that is not a member."""
 
     generation: int = -1
     member: str = ""
@@ -366,7 +367,7 @@ def offset_commit_request(group: str, topic: str, partition: int, offset: int, b
 
 
 def offset_commit(answer: Reader) -> int:
-    """Error."""
+    """Return the error."""
     answer.take("i"), answer.take("i"), answer.string(), answer.take("i"), answer.take("i")
     return int(answer.take("h"))
 
@@ -376,7 +377,7 @@ def offset_fetch_request(group: str, topic: str, partition: int) -> bytes:
 
 
 def offset_fetch(answer: Reader) -> tuple[int, int]:
-    """Error, committed offset (-1: none)."""
+    """Return the error and the committed offset, which is -1 if there is none."""
     answer.take("i")
     offset, error = -1, 0
     for _ in answer.times():

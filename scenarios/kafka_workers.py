@@ -1,4 +1,4 @@
-"""Transactional clients under fire.
+"""Transactional clients under faults.
 
     Worker    consumes one partition of the input.  In one transaction it writes each record to the output, updates a
               compacted table, and commits its offset.  Now and then it aborts, or dies and leaves a zombie behind.
@@ -41,7 +41,7 @@ ENDS_SESSION = {
 }
 
 Target = tuple[str, int | bytes]
-"""Who is asked: the leader of (topic, partition), or the coordinator of (name, GROUP) or (name, TRANSACTION)."""
+"""The broker to ask: the leader of (topic, partition), or the coordinator of (name, GROUP) or (name, TRANSACTION)."""
 
 
 class SessionEnded(Exception):
@@ -169,7 +169,7 @@ class Worker(Transactor):
     """Consumes, transforms and produces.  Its name is its transactional id and its group."""
 
     async def run(self, partition: int) -> None:
-        """Work on a partition of the input for ever, beginning anew whenever a session ends.  Raises Violated."""
+        """Work on a partition of the input forever, with a new session whenever one ends.  Raises Violated."""
         zombie = None
         while True:
             with suppress(SessionEnded):

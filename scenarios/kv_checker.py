@@ -58,7 +58,7 @@ class Timeline:
 
     settled      all trees were equal, and no hint was left
     destroyed    one node has lost data: by a wiped disk, a removal, or a power failure before its fsync
-    unnoticed    those of the losses that the node cannot know of, so that it answers as if it had everything
+    unnoticed    a node has lost data and cannot know it, so it answers as if it had everything
     """
 
     settled: list[float] = field(default_factory=list)

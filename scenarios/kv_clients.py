@@ -67,14 +67,14 @@ class Workload:
         await habit[0](random.choice(self._quorums))
 
     async def _change_hot(self, quorum: str) -> None:
-        key, dice = self._random.choice(self._hot), self._random.random()
-        if dice < 0.15:
-            await self._write(key, self._old_reads.get(key, UNSEEN) if dice < 0.07 else UNSEEN, quorum)
+        key, draw = self._random.choice(self._hot), self._random.random()
+        if draw < 0.15:
+            await self._write(key, self._old_reads.get(key, UNSEEN) if draw < 0.07 else UNSEEN, quorum)
         else:
             seen = await self._read(key, quorum) or UNSEEN
-            if dice < 0.3:
+            if draw < 0.3:
                 self._old_reads[key] = seen
-            await self._write(key, seen, quorum, deletes=dice > 0.92 and bool(seen[1]))
+            await self._write(key, seen, quorum, deletes=draw > 0.92 and bool(seen[1]))
 
     async def _create_cold(self, quorum: str) -> None:
         key = f"cold-{self._prefix}-{next(self._numbers)}"

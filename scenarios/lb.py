@@ -192,7 +192,7 @@ class Run:
         deadline = self._now() + seconds
         while not holds(status := await self._stage.status()):
             if self._now() > deadline:
-                raise Violated(f"waited {seconds:g} s in vain until {what}: {status}")
+                raise Violated(f"timed out after {seconds:g} s of waiting until {what}: {status}")
             await asyncio.sleep(POLL_S)
 
 

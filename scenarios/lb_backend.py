@@ -13,14 +13,14 @@ from scenarios.lb_http import BROKEN, content_of, message, read_body, read_head
 
 MISBEHAVIOURS = ("slow", "slow_bytes", "hang_up", "break_off", "leftover", "errors")
 KEEP_ALIVE_S = 1.5
-"""Shorter than the balancer keeps a connection, so that a request can meet the end of one."""
+"""Shorter than the balancer's idle timeout, so that a request can race with the closing of its connection."""
 
 Report = Callable[[str], None]
 """Takes "seen NUMBER BACKEND" for each head, and "damaged NUMBER BACKEND" for a body that is not the client's."""
 
 
 async def serve(name: str, host: str | None, port: int, report: Report) -> None:
-    """Answer requests for ever."""
+    """Answer requests forever."""
 
     async def converse(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with closing(writer), suppress(*BROKEN):

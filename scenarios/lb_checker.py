@@ -25,7 +25,7 @@ class Violated(AssertionError):
 
 @dataclass
 class Fault:
-    """Something that befell `victims`.  It may harm requests until `harmless_at`, and is over at `healed_at`."""
+    """A fault that struck `victims`.  It may harm requests until `harmless_at`, and is over at `healed_at`."""
 
     kind: str
     victims: tuple[str, ...]

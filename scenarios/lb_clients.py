@@ -26,7 +26,7 @@ class Call:
     status: int = 0  # 0 until the head of the answer has come
     backend: str = ""
     whole: bool = False
-    wrong: str = ""  # what no fault can excuse
+    wrong: str = ""  # a violation that no fault can excuse
 
     @property
     def repeatable(self) -> bool:

@@ -1,4 +1,4 @@
-"""The least HTTP/1 that the clients and backends of the balancer's scenario need.  It shares no code with the balancer."""
+"""Just enough HTTP/1 for the clients and backends of the balancer's scenario.  It shares no code with the balancer."""
 
 import asyncio
 from collections.abc import Mapping
@@ -30,7 +30,7 @@ async def read_head(reader: asyncio.StreamReader) -> tuple[list[str], dict[str, 
 
 
 async def read_body(reader: asyncio.StreamReader, fields: Mapping[str, str]) -> bytes:
-    """Return the body behind a head.  Without a length or chunks, it ends with the connection."""
+    """Return the body that follows a head.  Without a length or chunks, it ends with the connection."""
     if "content-length" in fields:
         return await reader.readexactly(int(fields["content-length"]))
     if "transfer-encoding" not in fields:

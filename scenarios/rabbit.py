@@ -1,13 +1,13 @@
-"""RabbitMQ under fire: publishers and consumers, a nemesis, and every queue read to its end.
+"""RabbitMQ under faults: clients publish and consume while a nemesis strikes, and then every queue is read to its end.
 
-    clients    publish by all kinds of routes, consume, give back, reject, go away        rabbit_clients.py
+    clients    publish by all kinds of routes, consume, requeue, reject, disconnect       rabbit_clients.py
     nemesis    kill -9, power failure, a clean stop, pause, cut connections, a disk that is full or fails; a start
-    drained    publishers have their answers, times to live end, and one consumer for each queue reads what is left
+    drained    publishers have their answers, messages expire, and one consumer for each queue reads what is left
     judged     nothing that was confirmed is missing                                      rabbit_checker.py
-    empty      the server is struck once more, and comes back with empty queues: what was settled does not rise
+    empty      the server is struck once more, and comes back with empty queues: no settled message returns
 
-Nobody has to leave before a fault: each client knows in which life of the server it was told what, and what was under way
-is unknown to it and to the checker.
+Clients need not disconnect before a fault.  Each notes in which life of the server it got each answer; a life lasts
+from one start to the next stop or crash.  The outcome of what was in flight counts as unknown.
 
 Source: RabbitMQ documentation, "Reliability Guide".  Next: lab/rabbit_chaos.py has real processes,
 testbeds/simulate_rabbit.py a simulated host.
@@ -36,10 +36,10 @@ DISK_FAULTS = ("disk_full", "append_error", "fsync_error")
 class Server(Protocol):
     """What a nemesis can do to a server.  `start` returns at once; the scenario waits until a client gets through.
 
-    kill, power_failure    the process is gone at the return; the second takes what was not fsynced with it
-    stop                   it was told to end, and has ended by itself
-    pause, resume          it stands still, with its connections open
-    cut, heal              every connection is reset, and new ones too, while it goes on
+    kill, power_failure    return when the process is gone; a power failure also loses what was not durable
+    stop                   asks the server to stop cleanly, and returns when it has
+    pause, resume          the process is frozen, and its connections stay open
+    cut, heal              every connection is reset, new ones too, while the process keeps running
     """
 
     async def connect(self) -> Streams: ...
@@ -57,7 +57,7 @@ class ServerWithDisk(Server, Protocol):
     """A server whose disk can fail while it runs.
 
     break_disk   disk_full: nothing more fits, perhaps after some bytes; append_error, fsync_error: some or all fail
-    mend_disk    the disk is well again; whether the server has ended by itself meanwhile
+    mend_disk    repairs the disk, and returns whether the server has exited during the fault
     """
 
     async def break_disk(self, fault: str) -> None: ...
@@ -66,7 +66,7 @@ class ServerWithDisk(Server, Protocol):
 
 @dataclass(frozen=True)
 class Plan:
-    """How hard to push.  Times in seconds, ranges are drawn from evenly."""
+    """How hard to push.  Times are in seconds, and values are drawn uniformly from the ranges."""
 
     rounds: int = 20
     publishers: int = 3
@@ -107,7 +107,7 @@ class Report:
 
 
 class Arena:
-    """One run.  `random` is forked for each actor, so that a draw more in one does not shift the others."""
+    """One run.  Each actor gets its own random generator, so that an extra draw in one does not change the others."""
 
     def __init__(
         self, server: Server, plan: Plan, random: Random, note: Callable[[str], None] = lambda _: None
@@ -140,7 +140,7 @@ class Arena:
         try:
             await self._until_served(declare)
             if "power_failure" in self.plan.faults:
-                await asyncio.sleep(self.plan.windows.longest)  # a declaration may take as long to be safe as an ack
+                await asyncio.sleep(self.plan.windows.longest)  # a declaration may become durable as late as an ack
             tasks += [asyncio.create_task(client.run()) for client in clients]
             tasks.append(asyncio.create_task(self._course(tasks[: len(publishing)], tasks[len(publishing) :])))
             await asyncio.wait(tasks, return_when=asyncio.FIRST_EXCEPTION)
@@ -157,7 +157,7 @@ class Arena:
         return self.report
 
     async def _course(self, publishers: list[asyncio.Task[None]], consumers: list[asyncio.Task[None]]) -> None:
-        """Everything from the first fault to the verdict.  Raises Violated."""
+        """Run the nemesis, read every queue to its end, and check.  Raises Violated."""
         random = self._fork()
         await self._nemesis(random)
         self.publishing = False
@@ -171,6 +171,7 @@ class Arena:
         for owned in self._owned():
             await self._until(partial(self._verified, owned), f"{owned.name!r} to be read")
 
+        # Once all settlements are durable, the queues must stay empty across a restart.
         await asyncio.sleep(self.plan.windows.longest)
         await self._strike(random.choice([fault for fault in self.plan.faults if fault in CRASHES] or ["stop"]))
         await self.server.start()
@@ -179,10 +180,10 @@ class Arena:
     async def _ended(self, clients: list[asyncio.Task[None]], what: str) -> None:
         _, waiting = await asyncio.wait(clients, timeout=self.plan.calm_s)
         if waiting:
-            raise Violated(f"waited {self.plan.calm_s:g} s for {what}, in vain")
+            raise Violated(f"timed out after {self.plan.calm_s:g} s of waiting for {what}")
 
     async def _until(self, reached: Callable[[], Awaitable[bool]], what: str) -> None:
-        """Ask again and again.  Raises Violated when it takes too long."""
+        """Poll until `reached()` is true.  Raises Violated after `calm_s`."""
         deadline = self.now() + self.plan.calm_s
         while True:
             last: object = None
@@ -192,17 +193,17 @@ class Arena:
             except LOST as error:
                 last = error
             if self.now() > deadline:
-                raise Violated(f"waited {self.plan.calm_s:g} s for {what}, in vain; last error: {last!r}")
+                raise Violated(f"timed out after {self.plan.calm_s:g} s of waiting for {what}; last error: {last!r}")
             await asyncio.sleep(2 * RECONNECT_S)
 
     async def _aged(self) -> bool:
-        """Whether the queues are empty whose messages leave by age alone."""
+        """Return whether all queues that have a time to live are empty."""
         async with self._client() as client:
             queues = [queue for queue in self.queues if queue.ttl_s is not None]
             return not any([(await count_ready(client, queue.name))[0] for queue in queues])
 
     async def _drained(self, queue: Queue) -> bool:
-        """Read a queue alone until nothing is left.  Raises Refused as long as somebody else is there."""
+        """Read a queue as its exclusive consumer until it is empty.  Raises Refused while it has another consumer."""
         async with self._client() as client:
             desk = Desk(self, client, self.history.life, queue, prefetch=50, last=True)
             await desk.open()
@@ -288,7 +289,7 @@ class Arena:
         """Do nothing: a client that came through the handshake has been served."""
 
     async def _until_served(self, deed: Callable[[Client], Awaitable[None]]) -> None:
-        """Connect, as often as it takes, and do something.  Raises Violated when the server does not come back."""
+        """Connect and run `deed`, retrying until that works.  Raises Violated if the server does not come back."""
         deadline = self.now() + self.plan.start_deadline_s
         last: object = None
         while self.now() < deadline:
@@ -300,10 +301,10 @@ class Arena:
             await asyncio.sleep(RECONNECT_S)
         raise Violated(f"the server serves nobody within {self.plan.start_deadline_s:g} s: {last!r}")
 
-    # What clients ask of their place
+    # Connections for the clients
 
     async def join(self) -> tuple[Client, int]:
-        """A connection, and the life of the server that it leads to.  Raises one of LOST."""
+        """Return a new connection and the number of the server's current life.  Raises one of LOST."""
         life = self.history.life
         client = await Client.connected(self.server.connect)
         if self.history.life != life:

@@ -1,20 +1,20 @@
 """What publishers and consumers of RabbitMQ were promised, and whether it was kept.
 
-    kept        a message that was confirmed is delivered from each of its queues, or has died there and is delivered from
-                each queue that gets the dead letters
-    once        a message comes without `redelivered` only once from a queue; after a stop that was not clean everything
-                that is recovered says `redelivered`, after a clean one nothing that was never delivered does
-    settled     what was acknowledged or rejected does not come again, and is in one queue only after its dead letter
-    order       one publisher's messages of one priority come in the order in which they were published, except for those
-                that a consumer gave back, and these come back to their old place; higher priorities come first
-    time        nothing is delivered after its time to live, and nothing dies of age before it
-    limits      no more than `x-max-length` wait; a message that was refused is in no queue; a quorum queue counts how
-                often a message came back, and buries it neither earlier nor later than its limit says
+    kept        a confirmed message is delivered from each of its queues, or has died there and is delivered from each
+                queue that gets the dead letters
+    once        a queue delivers a message without `redelivered` only once.  After a crash, every recovered message has
+                that flag.  After a clean stop, a message that was never delivered does not have it
+    settled     an acknowledged or rejected message does not come again, nor does one whose dead letter was delivered
+    order       one publisher's messages of one priority come in the order in which they were published, except requeued
+                ones, which return to their old place; higher priorities come first
+    time        no message is delivered after its time to live, and none expires early
+    limits      no more than `x-max-length` messages wait, and a refused message is in no queue.  A quorum queue counts how
+                often a message came back, and dead-letters it exactly at the delivery limit
 
-Most of it is known the moment a message is delivered, and is told at once; what is missing shows at the end.
+Most violations are raised the moment a message is delivered.  Missing messages show at the end.
 
-An acknowledgement has no answer.  It is certain only if the server has answered something that was asked after it, and how
-long it stays so is the matter of `Windows`: a crash may undo the last of them, and then the message comes again.
+An acknowledgement has no answer.  It is certain only when the server has answered a later request.  Even then a crash
+may undo the most recent acknowledgements, and their messages come again.  `Windows` says how recent.
 
 Source: RabbitMQ documentation, "Consumer Acknowledgements and Publisher Confirms", "Dead Letter
 Exchanges", "Reliability Guide".
@@ -27,7 +27,7 @@ from dataclasses import dataclass, field
 
 from scenarios.rabbit_queues import QUEUES, Queue, Route
 
-CLOCKS_DIFFER_S = 0.05  # between the client's and the server's, and what rounding to milliseconds costs
+CLOCKS_DIFFER_S = 0.05  # the difference between the client's and the server's clock, plus rounding to milliseconds
 
 
 class Violated(AssertionError):
@@ -36,10 +36,10 @@ class Violated(AssertionError):
 
 @dataclass(frozen=True)
 class Windows:
-    """For each kind of stop: how old a settlement must be, in seconds, to be safe from it.  0 means that all of them are.
+    """For each kind of stop: how many seconds old a settlement must be to survive it.  0 means that all survive.
 
-    deaths   whether a death is one event, of which a crash leaves all or nothing.  RabbitMQ publishes dead letters without
-             confirms, so after a crash a message can be in both queues or in none
+    deaths   whether dead-lettering is atomic in a crash.  RabbitMQ publishes dead letters without confirms, so after a
+             crash a message can be in both queues or in neither
     """
 
     kill: float = 0.0
@@ -49,7 +49,7 @@ class Windows:
 
     @property
     def longest(self) -> float:
-        """The age from which on a settlement is safe from every stop."""
+        """The age at which a settlement survives every kind of stop."""
         return max(self.kill, self.power_failure, self.stop)
 
 
@@ -83,11 +83,11 @@ class Delivery:
     """One message as one consumer got it.
 
     flagged      whether it said `redelivered`
-    asked_at     a moment before which the server cannot have sent it: the consumer had no room for it
+    asked_at     the earliest moment at which the server can have sent it; before that, the consumer had no room
     returns      how often it came back before, as a quorum queue counts
-    death        why it died in the queue before, as its history says; empty if it did not
+    death        why it died in the previous queue, according to `x-death`; empty if it did not
     settled      "ack", "reject", "requeue", or nothing; "gift" where no acknowledgement is expected
-    certain      the place in the stream of its connection at which the server had surely heard of that
+    certain      the `place` of the first reply on its connection which proves that the server has the settlement
     """
 
     message: Message
@@ -114,25 +114,25 @@ class Reader:
     prefetch: int
     began_at: float
     ended_at: float | None = None
-    clean: bool = False  # whether it took leave, so that nothing was under way to it
-    released: list[float] = field(default_factory=list)  # when it settled one, and so made room for another
+    clean: bool = False  # whether it was cancelled properly, so that no delivery was in flight
+    released: list[float] = field(default_factory=list)  # the times of its settlements; each made room for a delivery
     deliveries: list[Delivery] = field(default_factory=list)
     unsure: list[Delivery] = field(default_factory=list)  # settled, and the server has answered nothing since
 
     def asked_at(self) -> float:
-        """The moment from which on the consumer had room for the next delivery."""
+        """Return the moment since which the consumer has had room for the next delivery."""
         missing = len(self.deliveries) - self.prefetch
         return self.began_at if not self.prefetch or missing < 0 else self.released[missing]
 
     def settle(self, deliveries: Iterable[Delivery], how: str, now: float) -> None:
-        """The consumer has sent an ack, a reject or a nack for these."""
+        """Note that the consumer has sent an ack, a reject or a nack for `deliveries`."""
         for delivery in deliveries:
             delivery.settled = how
             self.released.append(now)
             self.unsure.append(delivery)
 
     def answered(self, place: int, now: float) -> None:
-        """The server has answered a question about the queue: it has heard all that was said before."""
+        """Note that the server has answered a request about the queue, so it has received all earlier settlements."""
         for delivery in self.unsure:
             delivery.certain, delivery.certain_at = place, now
         self.unsure.clear()
@@ -155,7 +155,7 @@ class History:
         self.stays: dict[tuple[bytes, str], list[Delivery]] = {}
         self.readers: list[Reader] = []
         self.strikes: list[Strike] = []  # the end of each life, by its number
-        self.disk_failed = False  # a nack may mean then that the server does not know whether it can keep the message
+        self.disk_failed = False  # if so, a nack may mean that the server does not know if it kept the message
 
     @property
     def life(self) -> int:
@@ -163,13 +163,13 @@ class History:
         return len(self.strikes)
 
     def unclean(self, since: int, until: int) -> bool:
-        """Whether one of the stops between two lives was not clean."""
+        """Return whether one of the stops between two lives was not clean."""
         return any(strike.how != "stop" for strike in self.strikes[since:until])
 
     def outlasts(self, at: float, since: int, until: int) -> bool:
-        """Whether what was certain at `at`, in life `since`, must still be so in life `until`.
+        """Return whether what was certain at time `at` in life `since` must still hold in life `until`.
 
-        The later life may have spoken first: what a dead server had sent can arrive when the next one is already serving.
+        `until` may be the earlier life: bytes from a dead server can arrive when the next one is already serving.
         """
         if until < since:
             return False
@@ -181,7 +181,7 @@ class History:
     # What is known at once
 
     def deliver(self, delivery: Delivery) -> None:
-        """A consumer got a message.  Raises Violated."""
+        """Check and record a delivery to a consumer.  Raises Violated."""
         message, queue = delivery.message, delivery.queue
         stay = self.stays.setdefault((message.name, queue.name), [])
         try:
@@ -242,7 +242,7 @@ class History:
             raise Violated("nobody had read that queue, all stops were clean, and it says `redelivered`")
 
     def _rejected_in(self, message: Message, life: int) -> int | None:
-        """The last life in which a consumer rejected the message, leaving out rejections that a crash may have undone."""
+        """Return the last life in which the message was rejected.  Ignore rejections that a crash may have undone."""
         rejects = [each for name in message.route.queues for each in self._rejects(message, name)]
         lives = [
             each.reader.life
@@ -281,7 +281,7 @@ class History:
         elif not (death == "maxlen" and source.most) and not (
             death == "rejected" and self._rejects(message, source.name)
         ):
-            raise Violated(f"its history says {death!r}, and nothing of that kind befell it in {source.name!r}")
+            raise Violated(f"its history says {death!r}, and nothing of that kind happened to it in {source.name!r}")
 
     def _check_limit(self, message: Message, source: Queue) -> None:
         """Raise Violated if a quorum queue gave up too early.
@@ -291,7 +291,7 @@ class History:
         seen = len(self.stays.get((message.name, source.name), ()))
         unseen = sum(reader.queue is source and not reader.clean for reader in self.readers)
         if source.limit is None or seen + unseen <= source.limit:
-            raise Violated(f"it was buried after {seen} deliveries, and the limit is {source.limit}")
+            raise Violated(f"it was dead-lettered after {seen} deliveries, and the limit is {source.limit}")
 
     def _check_order(self, delivery: Delivery, stay: list[Delivery]) -> None:
         """Raise Violated if a message came after one that was published later.
@@ -358,14 +358,14 @@ class History:
             raise Violated(f"x-delivery-count is {returns}, after it was given back with {max(known)}")
 
     def count(self, queue: Queue, ready: int) -> None:
-        """The server said how many messages wait.  Raises Violated."""
+        """Check the number of ready messages that the server has reported.  Raises Violated."""
         if queue.most is not None and not queue.refuses and ready > queue.most:
             raise Violated(f"{ready} messages wait in {queue.name!r}, which may hold {queue.most}")
 
     # What is known at the end
 
     def verify(self) -> None:
-        """Everything has been read.  Raises Violated when a message that was confirmed is missing."""
+        """Raise Violated if a confirmed message is missing.  Call this when every queue has been read."""
         lost = []
         for message in self.messages.values():
             if message.answer == "ack":
@@ -378,10 +378,11 @@ class History:
         return [why for name in message.route.queues if (why := self._fate(message, QUEUES[name]))]
 
     def _fate(self, message: Message, queue: Queue) -> str:
-        """Why this message should have come out of the queue and has not; empty if all is well."""
+        """Return a sentence that says how the message is missing from the queue, or "" if all is well."""
         stay = self.stays.get((message.name, queue.name), [])
         if any(each.settled in ("ack", "gift") for each in stay):
             return ""
+        # A restart may lose a transient message, and a crash may lose a dead letter unless dead-lettering is atomic.
         direct = queue.name in message.route.queues
         if not message.persistent and not queue.quorum and self.life > message.life:
             return ""
@@ -391,16 +392,17 @@ class History:
             reader.queue is queue and not reader.clean and (reader.ended_at or 0) >= message.sent_at
             for reader in self.readers
         ):
-            return ""  # it was on its way to a consumer that went away, and who wants no acknowledgement has lost it
+            return ""  # without acknowledgements, a message in flight to a consumer that disconnects is lost
+        # If the message may have died here, it must have come out of every queue for dead letters.
         rejected = any(each.settled == "reject" for each in stay)
-        expired = least(message.ttl_s if direct else None, queue.ttl_s) is not None  # a dead letter loses its own
+        expired = least(message.ttl_s if direct else None, queue.ttl_s) is not None  # a dead letter loses its TTL
         if rejected or expired or (queue.most is not None and not queue.refuses) or queue.limit is not None:
             missing = [heir for heir in queue.heirs if self._fate(message, QUEUES[heir])]
             return f"it came neither from {queue.name!r} nor, as a dead letter, from {missing}" if missing else ""
         return f"it was never settled in {queue.name!r}" if stay else f"it never came from {queue.name!r}"
 
     def story(self, message: Message) -> str:
-        """Everything that is known of a message, one line for each event."""
+        """Return everything that is known of a message, one line for each event."""
         how = "persistent" if message.persistent else "transient"
         lines = [f"{message.sent_at:.3f} life {message.life}: published, {how}, priority {message.priority}"]
         if message.answer:
@@ -417,7 +419,7 @@ class History:
 
 
 def told(delivery: Delivery) -> str:
-    """A delivery in a few words."""
+    """Describe a delivery in a few words."""
     flag = ", redelivered" if delivery.flagged else ""
     return f"{delivery.message.name!r} from {delivery.queue.name!r}{flag}"
 

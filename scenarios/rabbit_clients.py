@@ -1,11 +1,12 @@
 """Clients of RabbitMQ, as its tutorials describe them: publishers with confirms, consumers with acknowledgements.
 
-    Publisher   some messages at a time, by any route; waits for their confirms, or has them in a transaction
-    Consumer    holds some messages, then acknowledges them one by one or all at once, gives them back, or rejects them;
-                asks a question now and then, since only an answer tells that an acknowledgement was heard
+    Publisher   sends a few messages at a time, by any route; waits for their confirms, or sends them in a transaction
+    Consumer    holds some messages, then acknowledges them one by one or all at once, requeues them, or rejects them;
+                now and then it sends a request, since only a reply proves that its acknowledgements have arrived
 
-Each connection is one session.  A client that loses it never learns what became of the last things it said, begins another,
-and the checker knows them apart.  Now and then a client goes away by itself, with a word or without.
+Each connection is one session.  A client that loses its connection never learns the outcome of what it sent last.  It
+begins a new session, and the checker keeps the two apart.  Now and then a client disconnects by itself, with or without
+`connection.close`.
 
 Source: RabbitMQ tutorials, "Work Queues" and "Publisher Confirms".  Next: rabbit_checker.py judges what they saw.
 """
@@ -26,7 +27,7 @@ from scenarios.rabbit_wire import Client, Received, Refused
 LOST = (OSError, EOFError, TimeoutError, asyncio.TimeoutError, Refused)
 RECONNECT_S = 0.1
 TAG = "desk"
-IDLE_S = 0.5  # a consumer that holds nothing waits so long before it looks whether it is still wanted
+IDLE_S = 0.5  # how long a consumer that holds nothing waits before it checks whether to stop
 QUESTION_CHANCE = 0.2
 LEAVING_CHANCE = 0.02
 ROLLBACK_CHANCE = 0.2
@@ -37,8 +38,8 @@ SIZES = (0, 0, 0, 20, 20, 20, 20, 200, 200, 300_000)
 class Pace:
     """How hard clients push.  Times in seconds."""
 
-    think_s: float = 0.0  # longest wait between two deeds
-    answer_s: float = 5.0  # patience with a server that says nothing
+    think_s: float = 0.0  # longest wait between two actions
+    answer_s: float = 5.0  # how long to wait for a silent server
     at_once: int = 10  # most messages that a publisher sends without waiting
     persistent: float = 0.8  # share of the messages
     transactions: float = 0.2  # share of the publishers' sessions
@@ -48,7 +49,7 @@ class Pace:
 
 
 class Place(Protocol):
-    """Where clients live."""
+    """What clients know of their run: how to reach the server, and when to stop."""
 
     history: History
     pace: Pace
@@ -57,14 +58,14 @@ class Place(Protocol):
 
     def now(self) -> float: ...
     async def join(self) -> tuple[Client, int]:
-        """A connection, and the life of the server that it leads to.  Raises one of LOST."""
+        """Return a new connection and the number of the server's current life.  Raises one of LOST."""
 
 
 Session = Callable[[Client, int], Awaitable[bool]]
 
 
 async def sessions(place: Place, wanted: Callable[[], bool], session: Session) -> None:
-    """One session after the other, until they are not wanted any more; `session` says whether it ends with a word."""
+    """Run one session after another while `wanted()` is true.  `session` returns whether to close cleanly."""
     while wanted():
         with suppress(*LOST):
             async with asyncio.timeout(place.pace.answer_s):
@@ -230,7 +231,7 @@ class Consumer:
 class Desk:
     """One consumer on one connection, and the messages that it holds, by their delivery tags.
 
-    last   at the end each queue has one reader, who is alone and acknowledges what he gets
+    last   whether this is the queue's final reader, which is exclusive and acknowledges everything
     """
 
     def __init__(
@@ -286,7 +287,7 @@ class Desk:
             self.held[tag] = delivery
 
     def settle(self, tag: int, how: str) -> None:
-        """Say what becomes of one message."""
+        """Acknowledge, reject or requeue one message."""
         if how == "ack":
             self.client.send("basic.ack", tag, False)
         else:
@@ -294,7 +295,7 @@ class Desk:
         self.reader.settle([self.held.pop(tag)], how, self.place.now())
 
     def settle_up_to(self, tag: int, how: str) -> None:
-        """Say the same of all messages up to this one."""
+        """Acknowledge, reject or requeue all held messages up to `tag`."""
         if how == "ack":
             self.client.send("basic.ack", tag, True)
         else:
@@ -302,7 +303,7 @@ class Desk:
         self.reader.settle([self.held.pop(each) for each in [*self.held] if each <= tag], how, self.place.now())
 
     async def ask(self) -> int:
-        """How many messages wait; the answer also says that all settlements were heard."""
+        """Return how many messages are ready.  The reply also proves that the server has all earlier settlements."""
         async with asyncio.timeout(self.place.pace.answer_s):
             ready, place = await count_ready(self.client, self.queue.name)
         self.reader.answered(place, self.place.now())
@@ -310,7 +311,7 @@ class Desk:
         return ready
 
     async def leave(self) -> None:
-        """Stop consuming, and take what was under way; what is held goes back when the connection ends."""
+        """Stop consuming, and take the deliveries in flight.  Held messages are requeued when the connection ends."""
         async with asyncio.timeout(self.place.pace.answer_s):
             await self.client.call("basic.cancel", TAG, False)
             while await self.take(0):
@@ -320,6 +321,6 @@ class Desk:
 
 
 def routes_of(random: Random, most: int) -> tuple[str, ...]:
-    """Choose a few routes: most mistakes show in how few things interleave."""
+    """Choose a few routes.  Most bugs need only a few features to interleave."""
     others = sorted(set(ROUTES) - {NEWS})
     return (NEWS, *random.sample(others, random.randint(0, min(most, len(others)))))

@@ -1,13 +1,13 @@
 """Clients that own a queue: each declares it, fills it, takes from it, purges it, deletes it and declares it again.
 
-Nobody else touches the queue, so its owner knows what must be in it, apart from the last thing that had no answer when the
-connection was lost.  Then the owner begins another queue, and the old one is compared at the end:
+Nobody else touches the queue, so its owner knows what must be in it.  Only the request in flight when the connection is
+lost has an unknown outcome.  The owner then begins another queue, and the old one is checked at the end:
 
-    declared     it is there if a message was confirmed in it since, or if the answer is old enough
-    deleted      it is not there, and what was in it does not rise when a queue of that name is declared again
+    declared     the queue exists if a message in it was confirmed, or if the declaration is old enough
+    deleted      the queue does not exist, and its messages do not return when a queue of that name is declared again
     contents     what was confirmed and not taken out is there, in order; what was taken out is not
 
-Source: RabbitMQ documentation, "Queues".  Next: rabbit.py lets owners live beside publishers and consumers.
+Source: RabbitMQ documentation, "Queues".  Next: rabbit.py runs owners beside publishers and consumers.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ class Deed:
     at: float | None = None
 
     def stands(self, history: History) -> bool:
-        """Whether the deed is old enough to be safe from every stop since."""
+        """Return whether the deed was old enough to survive every stop since."""
         return self.at is not None and history.outlasts(self.at, self.life, history.life)
 
 
@@ -82,7 +82,7 @@ class Owned:
 
 
 class Owner:
-    """Begins another queue in each session."""
+    """A client that begins a new queue in each session."""
 
     def __init__(self, name: str, place: Place, random: Random) -> None:
         self.name, self.place, self.random = name, place, random
@@ -108,11 +108,11 @@ class Owner:
         return True
 
     async def _declare(self, client: Client, queue: Owned) -> None:
-        """Declare the queue anew.  Raises Violated when it is not empty."""
+        """Declare the queue, which must be new.  Raises Violated if it is not empty."""
         reply = await client.call("queue.declare", 0, queue.name, False, True, False, False, False, {})
         queue.deed.at = self.place.now()
         if reply.arguments[1]:
-            raise Violated(f"{queue.name!r} was declared anew, and {reply.arguments[1]} messages wait in it")
+            raise Violated(f"{queue.name!r} was newly declared, and {reply.arguments[1]} messages wait in it")
 
     async def _fill(self, client: Client, queue: Owned, life: int) -> None:
         deed, waiting = Deed(life), set[int]()
@@ -126,7 +126,7 @@ class Owner:
             received = await client.receive()
             assert received is not None
             if received.method != "basic.ack":
-                raise ConnectionError("the server cannot keep a message, and so its owner begins anew")
+                raise ConnectionError("the server cannot keep a message, and so its owner begins a new queue")
             tag, multiple = received.arguments
             waiting -= {each for each in waiting if each == tag or (multiple and each < tag)}
         deed.at = self.place.now()
@@ -150,7 +150,7 @@ class Owner:
         deed.at = self.place.now()
 
     async def _begin_again(self, client: Client, queue: Owned, life: int) -> None:
-        """Delete the queue, and mostly declare one of the same name."""
+        """Delete the queue, and usually declare one of the same name."""
         queue.deed, queue.declares = Deed(life), False
         queue.remove_all(queue.deed)
         await client.call("queue.delete", 0, queue.name, False, False, False)
@@ -161,7 +161,7 @@ class Owner:
 
 
 async def read_all(client: Client, name: str) -> list[bytes] | None:
-    """Take out everything; None if there is no such queue, and the connection is of no further use then."""
+    """Take out and return all messages.  Return None if there is no such queue; the channel is then closed."""
     found = []
     try:
         await count_ready(client, name)

@@ -1,4 +1,4 @@
-"""The queues of the scenario, as a table: how each is declared, and what befalls its messages by design.
+"""The queues of the scenario, as a table: how each is declared, and what happens to its messages by design.
 
     publish to        arrives in            dies into
     news (fanout)     jobs copy ledger      jobs: rejected -> graves
@@ -33,7 +33,7 @@ class Queue:
     heirs     the queues that get its dead letters
     ttl_s     how long a message may wait in it
     most      how many messages may wait in it
-    refuses   whether the newest is refused then, in place of the oldest being dropped
+    refuses   whether the newest is refused when the queue is full; otherwise the oldest is dropped
     limit     how often a message may be given back before it is a dead letter; None outside of quorum queues
     ranked    whether messages of a higher priority overtake
     ordered   whether its messages come in the order in which they were published; dead letters need not
@@ -109,7 +109,7 @@ ROUTES = {
 
 
 def reachable(routes: tuple[str, ...]) -> list[Queue]:
-    """The queues that messages of these routes can come to, sources before heirs."""
+    """Return the queues that messages of these routes can reach.  Queues for dead letters come last."""
     names = dict.fromkeys(queue for route in routes for queue in ROUTES[route].queues)
     names |= dict.fromkeys(heir for name in names for heir in QUEUES[name].heirs)
     return [QUEUES[name] for name in names]
@@ -127,6 +127,6 @@ async def declare(client: Client) -> None:
 
 
 async def count_ready(client: Client, name: str) -> tuple[int, int]:
-    """How many messages wait there, and the reply's place in the stream: all that was said before it has been heard."""
+    """Return the number of ready messages, and the reply's `place`.  The server has handled all that was sent before."""
     reply = await client.call("queue.declare", 0, name, True, True, False, False, False, {})
     return reply.arguments[1], reply.place

@@ -7,11 +7,11 @@ one table says what arguments each method has, and both directions go by it.
     publish  method frame, content header frame, body frames: the same three that come back as a delivery
 
     client = await Client.connected(connect)
-    await client.call("queue.declare", "", "jobs", ...)     one reply; what else comes meanwhile waits for `receive`
+    await client.call("queue.declare", 0, "jobs", ...)      one reply; other methods are kept for `receive`
     await client.receive()                                  deliveries, confirms, returns, in the order they came
 
 Source: AMQP 0-9-1 specification; RabbitMQ documentation, "AMQP 0-9-1 protocol extensions" and "Errata".
-Next: rabbit_yard.py says which queues there are.
+Next: rabbit_queues.py says which queues there are.
 """
 
 import asyncio
@@ -103,7 +103,7 @@ PROPERTIES = {
     "app-id": (3, "s"),
     "cluster-id": (2, "s"),
 }
-"""The bit of each in the flags of a content header, and its letter; they stand in this order."""
+"""For each property: its bit in the flags of a content header, and its letter.  They are encoded in this order."""
 
 TABLE_NUMBERS = {
     "b": "b", "B": "B", "s": "h", "u": "H", "I": "i", "i": "I", "l": "q", "f": "f", "d": "d", "T": "Q",
@@ -112,7 +112,7 @@ CAPABILITIES = {"publisher_confirms": True, "basic.nack": True, "consumer_cancel
 
 
 class Refused(Exception):
-    """The server closed the channel or the connection; `code` is its reply code, as 404."""
+    """The server closed the channel or the connection.  `code` is its reply code, such as NOT_FOUND (404)."""
 
     def __init__(self, code: int, text: str) -> None:
         super().__init__(f"{code} {text}")
@@ -120,11 +120,11 @@ class Refused(Exception):
 
 
 class Fault(AssertionError):
-    """The server says that it has failed, or that this client does not speak AMQP; neither may ever be."""
+    """The server reports an internal error, or a protocol error of this client.  Neither may ever happen."""
 
 
 class Received(NamedTuple):
-    """One method from the server; properties and body where it carries a message; `place` counts them on a connection."""
+    """One method from the server, with its message if it carries one.  `place` is its number on the connection."""
 
     method: str
     arguments: tuple[Any, ...]
@@ -142,14 +142,14 @@ class Octets:
     def take(self, size: int) -> bytes:
         self.place += size
         if self.place > len(self.data):
-            raise ValueError(f"a value ends behind its frame: {self.data!r}")
+            raise ValueError(f"a value extends past its frame: {self.data!r}")
         return self.data[self.place - size : self.place]
 
     def number(self, code: str) -> Any:
         return struct.unpack(f">{code}", self.take(struct.calcsize(f">{code}")))[0]
 
     def values(self, letters: str) -> tuple[Any, ...]:
-        """The arguments of a method or the properties of a message."""
+        """Read the arguments of a method or the properties of a message."""
         values: list[Any] = []
         bits = 0
         for place, letter in enumerate(letters):
@@ -172,7 +172,7 @@ class Octets:
         return self.table()
 
     def table(self) -> dict[str, Any]:
-        """A field table, by RabbitMQ's letters for the types."""
+        """Read a field table, with RabbitMQ's letters for the types."""
         inner, table = Octets(self.take(self.number("I"))), {}
         while inner.place < len(inner.data):
             name = inner.value("s")
@@ -196,11 +196,11 @@ class Octets:
             while inner.place < len(inner.data):
                 array.append(inner.field())
             return array
-        raise ValueError(f"no type of a table's field: {letter!r}")
+        raise ValueError(f"unknown field type in a table: {letter!r}")
 
 
 def encode(letters: str, values: tuple[Any, ...]) -> bytes:
-    """The arguments of a method or the properties of a message."""
+    """Encode the arguments of a method or the properties of a message."""
     parts: list[bytes] = []
     bits: list[bool] = []
     for letter, value in zip(letters, values, strict=True):
@@ -228,7 +228,7 @@ def encode_value(letter: str, value: Any) -> bytes:
 
 
 def encode_table(table: Mapping[str, object]) -> bytes:
-    """A field table.  Our arguments hold only strings, whole numbers, truth values and tables."""
+    """Encode a field table.  Our arguments hold only strings, integers, booleans and tables."""
     fields = []
     for name, value in table.items():
         if isinstance(value, bool):
@@ -245,7 +245,7 @@ def encode_table(table: Mapping[str, object]) -> bytes:
 
 
 def method(name: str, *arguments: Any) -> bytes:
-    """The payload of a method frame."""
+    """Return the payload of a method frame."""
     class_id, method_id, letters = METHODS[name]
     return struct.pack(">HH", class_id, method_id) + encode(letters, arguments)
 
@@ -255,7 +255,7 @@ def frame(kind: int, channel: int, payload: bytes) -> bytes:
 
 
 def content(body: bytes, properties: Mapping[str, Any]) -> bytes:
-    """The frames of a message behind its method."""
+    """Return the header frame and the body frames of a message."""
     given = [(name, *PROPERTIES[name]) for name in PROPERTIES if name in properties]
     flags = sum(1 << bit for _, bit, _ in given)
     values = b"".join(encode_value(letter, properties[name]) for name, _, letter in given)
@@ -266,7 +266,7 @@ def content(body: bytes, properties: Mapping[str, Any]) -> bytes:
 
 
 def decode_header(payload: bytes) -> tuple[int, dict[str, Any]]:
-    """The size of the body, and the properties."""
+    """Return the size of the body, and the properties."""
     octets = Octets(payload)
     _, _, size, flags = octets.values("hhLh")
     return size, {name: octets.value(letter) for name, (bit, letter) in PROPERTIES.items() if flags >> bit & 1}
@@ -279,7 +279,7 @@ class Client:
         self._reader, self._writer = streams
         self._waiting: deque[Received] = deque()
         self._received = 0
-        self._coming: asyncio.Task[Received] | None = None  # what is being read: it must not stop halfway
+        self._coming: asyncio.Task[Received] | None = None  # the read in progress; a timeout must not cancel it
 
     @classmethod
     async def connected(cls, connect: Connect, user: str = "guest", password: str = "guest") -> "Client":
@@ -301,7 +301,7 @@ class Client:
         return client
 
     def send(self, name: str, *arguments: Any, channel: int = CHANNEL) -> None:
-        """Say something that has no reply, or whose reply is awaited elsewhere.  Raises OSError when nobody is there."""
+        """Send a method without waiting for a reply.  Raises OSError if the connection is closed."""
         self._write(frame(METHOD, channel, method(name, *arguments)))
 
     def _write(self, data: bytes) -> None:
@@ -314,12 +314,12 @@ class Client:
         self._write(frame(METHOD, CHANNEL, publish) + content(body, properties))
 
     async def call(self, name: str, *arguments: Any) -> Received:
-        """Send a method and return its reply; what else comes before it waits for `receive`."""
+        """Send a method and return its reply.  Other methods that arrive first are kept for `receive`."""
         self.send(name, *arguments)
         return await self._expect(f"{name}-ok", "basic.get-empty")
 
     async def receive(self, patience_s: float | None = None) -> Received | None:
-        """What the server says by itself, or None if it says nothing for so long.
+        """Return the next method that is not a reply, or None if none comes within `patience_s`.
 
         Raises Refused when the server closes, OSError or EOFError when it is gone.
         """
@@ -374,7 +374,7 @@ class Client:
         return kind, payload[:-1]
 
     async def close(self) -> None:
-        """Take leave, so that the server has heard all that was sent; then hang up."""
+        """Close the connection with the handshake, so that the server has received all that was sent."""
         self.send("connection.close", 200, "", 0, 0, channel=0)
         await self._expect("connection.close-ok")
         await self.hang_up()

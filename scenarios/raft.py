@@ -1,20 +1,20 @@
-"""Raft under fire: clients of a replicated table, a nemesis that breaks machines, links, disks and clocks, and a last calm.
+"""Raft under faults: clients use a replicated table while a nemesis breaks machines, links, disks and clocks.
 
-    clients    each in a session, one command at a time, to whom it believes to lead; no answer, and it sends the same command
-               again to another node.  What each saw goes into a history that must be linearizable
-    nemesis    draws fault after fault, several may hold at once: more nodes may be down than Raft can bear, as then it
-               must wait and not err
+    clients    each has a session, and sends one command at a time to the node that it takes for the leader.  Without an
+               answer, it sends the same command to another node.  The history of what they saw must be linearizable
+    nemesis    draws one fault after another, and several may overlap.  More nodes may be down than Raft tolerates; it
+               must then wait, and give no wrong answer
     calm       everything is healed: within `calm_s` a leader must be there, and every client must get an answer
 
-Whether the nodes themselves stay within Raft's rules (one leader a term, logs that match, ...) is watched from outside,
-event by event; here is only what a client can see.
+This module covers only what a client can see.  The testbed checks Raft's own invariants (one leader per term, matching
+logs, ...) after every event.
 
     request   [number, "propose", command] | [number, "read", key] | [number, "transfer", to] | [number, "members", ...]
     answer    [number, "ok", value]          carried out
               [number, "elsewhere", leader]  certainly not carried out: ask the leader, when it is known (else None)
               [number, "lost", None]         certainly not carried out: another entry took its place
-              [number, "unknown", None]      nobody knows: sending it again is what sessions are for
-              [number, "refused", reason]    not carried out, and will not be; of a retry nothing is known
+              [number, "unknown", None]      the outcome is unknown; the session makes a retry safe
+              [number, "refused", reason]    not carried out, and will not be; but an earlier attempt may have been
 
 Sources: Ongaro (2014 thesis) §6.3, §6.4; Jepsen's nemeses for the faults.  Next: testbeds/simulate_raft.py has the nodes.
 """
@@ -49,7 +49,7 @@ class Cluster(Protocol):
     def start(self, node: int) -> None: ...
     def kill(self, node: int) -> None: ...
     def strike(self, node: int, steps: int) -> None:
-        """Kill it in the middle of its next writes: before that many more steps of them (1 is the next); 0 takes it back."""
+        """Kill the node just before step number `steps` of its coming writes.  1 is the next step; 0 cancels."""
 
     def power_loss(self, node: int) -> None: ...
     def running(self, node: int) -> bool: ...
@@ -59,18 +59,18 @@ class Cluster(Protocol):
     def heal(self) -> None: ...
     def slow_disk(self, node: int, factor: float) -> None: ...
     def break_disk(self, node: int, broken: bool) -> None:
-        """Whether its fsyncs fail from now on: it must end by itself, with the next one."""
+        """Set whether the node's fsyncs fail.  The node must exit at the first one that does."""
 
     def clock_rate(self, node: int, rate: float) -> None: ...
     def leader(self) -> int | None:
-        """Who leads, as the simulation knows; any one of several that believe it."""
+        """Return a node that believes itself the leader.  There may be several."""
 
     def fresh(self) -> int:
-        """A number that no node ever had."""
+        """Return a number that no node has ever had."""
 
 
 class Recorder(Protocol):
-    """simulation.history.History."""
+    """What the clients need of simulation.history.History."""
 
     def invoke(self, client: str, key: Any, operation: tuple[Any, ...]) -> Any: ...
     def complete(self, call: Any, result: Any) -> None: ...
@@ -79,7 +79,7 @@ class Recorder(Protocol):
 
 @dataclass(frozen=True)
 class Plan:
-    """How hard to push.  Times in seconds, ranges are drawn from evenly."""
+    """How hard to push.  Times are in seconds, and values are drawn uniformly from the ranges."""
 
     nodes: int = 3
     clients: int = 3
@@ -91,7 +91,7 @@ class Plan:
     overlap: float = 0.3  # chance that the next fault does not wait for the end of this one
     think_s: tuple[float, float] = (0.01, 0.2)
     answer_s: float = 1.0  # how long a client waits for one answer
-    patience_s: float = 8.0  # how long it tries one command; then it never learns of it, and begins anew
+    patience_s: float = 8.0  # how long a client retries one command before it gives up and opens a new session
     calm_s: float = 60.0  # longer than the slowest fsync that began before
 
 
@@ -115,7 +115,7 @@ class Link:
         self.number = 0
 
     async def ask(self, *request: Any) -> tuple[str, Any]:
-        """Raises OSError, EOFError."""
+        """Send a request, and return the status and the value of its answer.  Raises OSError, EOFError."""
         self.number += 1
         data = cast(bytes, msgpack.packb([self.number, *request]))
         self.writer.write(len(data).to_bytes(4, "big") + data)
@@ -135,7 +135,7 @@ class Asker:
         self._believed: int | None = None
 
     async def ask(self, *request: Any, anyone: bool = False) -> tuple[str, Any]:
-        """One attempt; ("unknown", None) when nobody can tell what came of it, "elsewhere" when nothing did."""
+        """Make one attempt.  The status is "unknown" if the answer was lost, and "elsewhere" if nothing was carried out."""
         node = self._believed
         if node is None or anyone:
             node = self._random.choice(self._cluster.members)
@@ -171,7 +171,7 @@ class Asker:
 
 
 class Client:
-    """One client: a session after the other, in each one command at a time."""
+    """One client.  It opens one session after another, and sends one command at a time."""
 
     def __init__(self, name: str, arena: Arena, random: Random) -> None:
         self.name, self._arena, self._random = name, arena, random
@@ -188,7 +188,7 @@ class Client:
                 asker.close()
 
     async def _session(self, asker: Asker) -> None:
-        """Until a command's fate is unknown: what a client that gave up might still be doing, a new one must not."""
+        """Send commands until the outcome of one is unknown.  That one may still take effect, so the session must end."""
         status, session = await self._until_answered(asker, "propose", msgpack.packb(["open"]))
         number = 0
         while status == "ok" and not self._arena.over:
@@ -215,7 +215,7 @@ class Client:
             await asyncio.sleep(self._random.uniform(*self._arena.plan.think_s))
 
     async def _until_answered(self, asker: Asker, kind: str, content: Any) -> tuple[str, Any]:
-        """ "ok" and the answer; anything else when it gave up and does not know."""
+        """Retry a request until it is "ok" or "refused", and return the answer.  After `patience_s` it is "unknown"."""
         until = asyncio.get_running_loop().time() + self._arena.plan.patience_s
         while True:
             anyone = kind == "read" and self._random.random() < 0.5
@@ -234,18 +234,18 @@ class Arena:
     def __init__(self, cluster: Cluster, plan: Plan, history: Recorder, random: Random) -> None:
         self.cluster, self.plan, self.history = cluster, plan, history
         self.report = Report()
-        self.last: dict[str, Any] = {}  # what some client saw last: what a `cas` may hope for
+        self.last: dict[str, Any] = {}  # the last value seen of each key, which the next `cas` expects
         self.over = False
         self._random = random
         self._values = 0
 
     def next_value(self) -> int:
-        """Never the same twice, so that a value tells which command wrote it."""
+        """Return a new value.  Values are unique, so each identifies the command that wrote it."""
         self._values += 1
         return self._values
 
     async def run(self) -> Report:
-        """The whole scenario, against a cluster that has been started.  Raises Violated."""
+        """Run the whole scenario against a cluster that has been started.  Raises Violated."""
         fork = [Random(self._random.getrandbits(64)) for _ in range(self.plan.clients + 1)]
         clients = [Client(f"c{number}", self, random) for number, random in enumerate(fork[1:])]
         tasks = [asyncio.create_task(client.run()) for client in clients]
@@ -261,7 +261,7 @@ class Arena:
         return self.report
 
     async def _calm(self, clients: list[Client]) -> None:
-        """Nothing is broken any more: everyone must be served soon ([R] §5.4.3, liveness)."""
+        """Check that every client is served soon after the faults have ended (liveness)."""
         loop = asyncio.get_running_loop()
         began, answered = loop.time(), [client.answered for client in clients]
         while any(client.answered < before + 2 for client, before in zip(clients, answered, strict=True)):
@@ -309,7 +309,7 @@ class Nemesis:
         await asyncio.sleep(self._random.uniform(*self._plan.lasts_s))
 
     def _victim(self) -> int:
-        """The leader, half of the time."""
+        """Choose a node: half of the time the leader, and otherwise any."""
         leader = self._cluster.leader()
         if leader in self._cluster.members and self._random.random() < 0.5:
             return leader
@@ -326,7 +326,10 @@ class Nemesis:
         self._start(node)
 
     async def strike(self) -> None:
-        """Killed between a write and its fsync; soon after it is back, the power fails: was it right to believe its cache?"""
+        """Kill a node between a write and its fsync, and usually cut its power soon after the restart.
+
+        This catches a node that trusts data which is written but not durable.
+        """
         node = self._victim()
         self._cluster.strike(node, self._random.randint(1, 4))
         await self._lasting()
@@ -366,7 +369,7 @@ class Nemesis:
         self._cluster.resume(node)
 
     async def cut_off(self) -> None:
-        """One node from all others, both ways."""
+        """Cut one node off from all others, in both directions."""
         node = self._victim()
         for other in self._cluster.members:
             self._cluster.cut(node, other)
@@ -375,7 +378,7 @@ class Nemesis:
         self._cluster.heal()
 
     async def cut_one_way(self) -> None:
-        """A node that hears and is not heard, or the other way round."""
+        """Cut either the outgoing or the incoming links of one node."""
         node = self._victim()
         heard = self._random.random() < 0.5
         for other in self._cluster.members:
@@ -384,7 +387,7 @@ class Nemesis:
         self._cluster.heal()
 
     async def split(self) -> None:
-        """Two halves, or a chain in which only neighbours hear each other."""
+        """Split the cluster into two parts, or into a chain in which only neighbours hear each other."""
         nodes = list(self._cluster.members)
         self._random.shuffle(nodes)
         chain = self._random.random() < 0.3
@@ -409,7 +412,7 @@ class Nemesis:
         await self._lasting()
 
     async def fsync_error(self) -> None:
-        """Of one node only in a run: what its disk lost may keep it away for ever."""
+        """Let a node's fsyncs fail.  A run always picks the same node, because lost data may keep it down forever."""
         self._broken = self._broken or self._victim()
         if self._broken in self._cluster.members:
             self._cluster.break_disk(self._broken, True)
@@ -426,10 +429,10 @@ class Nemesis:
         asker.close()
 
     async def members(self) -> None:
-        """A new node joins, or one that is there leaves; one that left never comes back."""
+        """Add a new node, or remove one.  A removed node never comes back."""
         nodes = self._cluster.members
         if self._leaving in nodes:
-            # Nobody said whether it has left; a second one to leave might take the majority along.
+            # The outcome of the last removal is unknown.  Removing a second node might cost the majority.
             await self._leave(self._leaving)
         elif len(nodes) > 3 and self._random.random() < 0.5:
             await self._leave(self._victim())
@@ -437,7 +440,7 @@ class Nemesis:
             await self._join()
 
     async def _join(self) -> None:
-        """It listens first, without a vote; whatever becomes of the change, the node goes on running."""
+        """Add a node, first as a learner and then as a voter.  It keeps running even if the change fails."""
         node = self._cluster.fresh()
         self._cluster.start(node)
         if await self._change("learn", node) and await self._change("add", node):
@@ -452,7 +455,7 @@ class Nemesis:
                 self._cluster.kill(node)
 
     async def _change(self, change: str, node: int) -> bool:
-        """Whether it certainly came to be."""
+        """Request a membership change, and return whether it was acknowledged."""
         asker = self._asker()
         until = asyncio.get_running_loop().time() + self._plan.patience_s
         status = ""
@@ -463,10 +466,10 @@ class Nemesis:
         return status == "ok"
 
     def _asker(self) -> Asker:
-        """One for each fault, as several may be under way."""
+        """Return a new Asker.  Each fault needs its own, because faults overlap."""
         return Asker(self._cluster, self._random, self._plan.answer_s)
 
 
 async def run(cluster: Cluster, plan: Plan, history: Recorder, random: Random) -> Report:
-    """The whole scenario.  Raises Violated."""
+    """Run the whole scenario.  Raises Violated."""
     return await Arena(cluster, plan, history, random).run()

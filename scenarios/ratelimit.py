@@ -5,28 +5,32 @@
             │             and breaks the file of rules; starts the store after the limiters
             └─ checker    has what every caller was told, and when it asked
 
-A caller knows an interval in which its hit was admitted: from its question to the answer.  If both ends of several such
-intervals lie within t seconds, then so many hits were admitted within t seconds, whatever the network did.  Of no key
-may that ever be more than the algorithm's bound for t:
+A caller knows an interval in which its hit was admitted: from its request to the answer.  If n such intervals lie
+within t seconds, then n hits were admitted within t seconds, whatever the network did.  For no key may n exceed the
+algorithm's bound.  With R hits per period P, and a burst of B, the bounds are:
 
     token_bucket, leaking_bucket, gcra     B + R·t/P
     sliding_window_log                     R for every P begun
     fixed_window                           R for each window that t seconds can touch
     sliding_window_counter                 the same, and 2R - 1 within one P
 
-What the store may forget is said by its configuration: nothing that it confirmed under `appendfsync always`; under
-`everysec` what it confirmed in the two seconds before a power failure, which then may be admitted once more.
+The store's configuration says what it may forget.  Under `appendfsync always` it keeps all that it has acknowledged.
+Under `everysec` a power failure may lose the last two seconds, and that many hits may then be admitted again.
 
-And without a store: an open rule lets through, a closed one does not, a local one keeps each limiter's share; all within
-the timeout.  When the faults are over, and the limits had time to refill, every key can be spent in full again: nobody
+Without a store, an open rule admits, a closed one denies, and a local one enforces each limiter's share.  All decide
+within the timeout.  When the faults are over and the limits have refilled, every key can be spent in full again: nobody
 is locked out by what a crash left behind.
 
-Nor is any limit silently off: whoever tells an address is counted, whatever became of the file of rules meanwhile.  Who
-tells none cannot be counted by it, and is never denied for what others without one have spent.
+No limit is ever silently off.  A caller with an address is counted, whatever happens to the file of rules.  A caller
+without an address cannot be counted by address, and is never denied for what other such callers have spent.
 
-To `hit KEY COUNT` a limiter answers so many lines, one for each of as many hits at once, which may share their way to the
-store: `ALLOWED BY LIFE SECONDS`: 1 or 0; store, blind, local, or nobody where no rule counts; how often the limiter has been
-started; how long it took to decide.
+`hit KEY COUNT` makes COUNT concurrent hits, which may share a request to the store.  The limiter answers each hit with
+one line, `ALLOWED BY LIFE SECONDS`:
+
+    ALLOWED   1 or 0
+    BY        what decided: store, blind (an open or closed rule), local, or nobody if no rule applies
+    LIFE      how often the limiter has been started
+    SECONDS   how long it took to decide
 """
 
 import asyncio
@@ -45,14 +49,14 @@ LIMITER_FAULTS = ("kill", "pause", "cut")
 STORE_FAULTS = ("kill store", "pause store", "power failure")
 RULES_FAULTS = ("empty rules", "broken rules")
 NO_ADDRESS = "nobody"
-"""The key of callers who tell no address."""
+"""The key of callers without an address."""
 FORGETS_S = {"always": 0.0, "everysec": 2.0}
-"""Seconds of confirmed hits that a power failure may take."""
+"""The seconds of acknowledged hits that a power failure may lose."""
 REST_S = 60.0
 CLOCK_S = 0.001
 """The store's clock counts whole milliseconds."""
 CROWD = 6
-"""Hits of a caller who does not ask one after the other."""
+"""The number of hits that a caller sometimes makes at once."""
 BUCKETS = ("token_bucket", "leaking_bucket", "gcra")
 
 
@@ -65,7 +69,7 @@ class Limit(NamedTuple):
     burst: int
 
     def bound(self, seconds: float) -> int:
-        """The most that may be admitted within so long a time, wherever it begins."""
+        """Return the most hits that may be admitted in any interval of `seconds`."""
         periods = floor(seconds / self.per_s)
         if self.algorithm in BUCKETS:
             return self.burst + floor(self.rate * seconds / self.per_s)
@@ -76,7 +80,7 @@ class Limit(NamedTuple):
         return self.rate * (periods + 2)
 
     def share(self, nodes: int) -> "Limit":
-        """What one limiter of `nodes` admits by itself."""
+        """Return the limit that one of `nodes` limiters enforces by itself."""
         return self._replace(rate=max(1, self.rate // nodes), burst=max(1, self.burst // nodes))
 
 
@@ -94,14 +98,14 @@ class Hit(NamedTuple):
 
 
 class Stage(Protocol):
-    """What the nemesis can do.  None is the store.
+    """What the nemesis can do.  A limiter of None means the store.
 
-    connect          to a limiter, as a caller
-    start, kill      a limiter, or the store
-    pause, resume    it stands still, its connections open
+    connect          connect to a limiter, as a caller
+    start, kill      start or kill a limiter, or the store
+    pause, resume    the process is frozen, and its connections stay open
     cut, heal        a limiter neither hears nor reaches the store
-    power_failure    the store's machine is dark until it is started
-    write_rules      what every limiter's file of rules holds: "good", "empty" or "broken" ones
+    power_failure    the store's machine is off until it is started
+    write_rules      fill every limiter's file with "good", "empty" or "broken" rules
     """
 
     async def connect(self, limiter: int) -> Streams: ...
@@ -117,13 +121,13 @@ class Stage(Protocol):
 
 @dataclass(frozen=True)
 class Plan:
-    """How hard to push.  Times in seconds, ranges are drawn from evenly.
+    """How hard to push.  Times are in seconds, and values are drawn uniformly from the ranges.
 
-    limits       of every key, all or none, as the limiters were started with
-    appendfsync  likewise the store
-    on_failure   what a limiter does without a store: open, closed or local; it waits `timeout_s` for it
-    clock_rate   how fast any clock may run, the store's or a limiter's
-    store_after_s  how much later than the limiters the store is started, by the nemesis; 0: it has been started
+    limits         the limits of every key, as the limiters were given them; a hit is charged to all or to none
+    appendfsync    the setting that the store was started with
+    on_failure     what a limiter does if the store does not answer within `timeout_s`: open, closed or local
+    clock_rate     how fast any clock may run, the store's or a limiter's
+    store_after_s  how long after the limiters the nemesis starts the store; 0 if it is already running
     """
 
     limits: tuple[Limit, ...]
@@ -144,7 +148,7 @@ class Plan:
 
     @property
     def full_again_s(self) -> float:
-        """Until every limit has refilled, wherever it stood."""
+        """The time after which every limit has refilled, however much was spent."""
         return max(2 * limit.per_s + limit.burst * limit.per_s / limit.rate for limit in self.limits)
 
 
@@ -152,13 +156,13 @@ class Plan:
 class Report:
     """What happened, in numbers; `violations` is empty when the promises were kept."""
 
-    hits: Counter[str] = field(default_factory=Counter)  # by who decided, and how
+    hits: Counter[str] = field(default_factory=Counter)  # by what decided, and by the decision
     lost: int = 0
     faults: Counter[str] = field(default_factory=Counter)
     violations: list[str] = field(default_factory=list)
 
     def verify(self) -> "Report":
-        """Itself.  Raises Violated when a promise was broken."""
+        """Return the report itself.  Raises Violated if a promise was broken."""
         if self.violations:
             raise Violated("\n".join(self.violations))
         return self
@@ -176,12 +180,12 @@ class Arena:
         self.report = Report()
         self.hits: list[Hit] = []
         self.power_failures: list[float] = []
-        self.disturbed: list[tuple[int, float, float]] = []  # limiters that stood still: which, from, to
+        self.disturbed: list[tuple[int, float, float]] = []  # (limiter, from, to) for each fault of a limiter
         self._random = Random(random.getrandbits(64))
         self._now = asyncio.get_running_loop().time
 
     async def run(self) -> Report:
-        """The whole scenario, on limiters and a store that have been started."""
+        """Run the whole scenario on limiters and a store that have been started."""
         callers = [
             asyncio.create_task(self._caller(Random(self._random.getrandbits(64)))) for _ in range(self.plan.callers)
         ]
@@ -212,6 +216,7 @@ class Arena:
             limiter = None if fault in STORE_FAULTS + RULES_FAULTS else random.randrange(plan.limiters)
             self.report.faults[fault] += 1
             self.note(f"round {turn}/{plan.rounds}: {fault} {'' if limiter is None else limiter}")
+            # Begin the fault.
             since = self._now()
             if fault == "power failure":
                 self.power_failures.append(since)
@@ -225,6 +230,7 @@ class Arena:
             else:
                 assert limiter is not None
                 await stage.cut(limiter)
+            # Let it last, and then undo it.
             await asyncio.sleep(random.uniform(*plan.fault_s))
             if fault in RULES_FAULTS:
                 await stage.write_rules("good")
@@ -260,7 +266,10 @@ class Arena:
             await asyncio.sleep(random.uniform(0, self.plan.think_s))
 
     async def _hits(self, streams: Streams, node: int, key: str, count: int) -> Hit:
-        """So many at once; the last of them.  Raises OSError, EOFError when the limiter is lost: the rest did not pass."""
+        """Make `count` hits at once, and return the last.
+
+        Raises OSError or EOFError if the connection is lost.  Hits without an answer count as not admitted.
+        """
         reader, writer = streams
         asked = self._now()
         writer.write(f"hit {key} {count}\n".encode())
@@ -272,9 +281,9 @@ class Arena:
         return hit
 
     async def _spend_everything(self) -> None:
-        """After some rest, each key admits again as much at once as its limits do.
+        """Check that after a rest each key admits its full burst again.
 
-        In bad weather a hit may be counted and its answer come too late, so only a denial by the store says something.
+        On a slow network the store may count a hit and answer too late, so only a denial by the store is a violation.
         """
         plan = self.plan
         await asyncio.sleep(plan.full_again_s + REST_S)
@@ -298,6 +307,7 @@ class Arena:
     # The checker
 
     def _check(self) -> None:
+        # Check each hit.  Group the admitted ones by key, and those admitted locally also by limiter and life.
         plan, broken = self.plan, self.report.violations
         groups: dict[tuple[object, ...], list[Hit]] = {}
         for hit in self.hits:
@@ -308,12 +318,13 @@ class Arena:
                     broken.append(f"denied for what others without an address have spent: {hit}")
             elif hit.by == "blind":
                 if hit.allowed != (plan.on_failure == "open"):
-                    broken.append(f"{plan.on_failure}, and yet {hit}")
+                    broken.append(f"the rule fails {plan.on_failure}, and yet {hit}")
             elif hit.allowed:
                 groups.setdefault((hit.key,) if hit.by == "store" else (hit.key, hit.node, hit.life), []).append(hit)
             if hit.took_s > plan.timeout_s + CLOCK_S and not self._stood_still(hit):
                 broken.append(f"more than the timeout of {plan.timeout_s} s: {hit}")
         for who, admitted in groups.items():
+            # Check each group against each limit.
             for limit in plan.limits:
                 if len(who) == 1:
                     text = self._too_many(limit, admitted)
@@ -328,7 +339,7 @@ class Arena:
         )
 
     def _too_many(self, limit: Limit, admitted: list[Hit]) -> str:
-        """The first interval with more admissions than the limit allows, in words; "" when there is none."""
+        """Describe an interval with more admissions than the limit allows.  Return "" if there is none."""
         answered: list[float] = []
         for hit in sorted(admitted, key=lambda hit: hit.asked, reverse=True):
             insort(answered, hit.answered)
@@ -340,7 +351,7 @@ class Arena:
         return ""
 
     def _forgotten(self, admitted: list[Hit], since: float, until: float) -> int:
-        """Admissions that the store may have confirmed and forgotten within this time."""
+        """Return how many admissions the store may have lost in the power failures of this interval."""
         forgets_s = FORGETS_S[self.plan.appendfsync]
         return sum(
             hit.asked <= failed and hit.answered >= failed - forgets_s

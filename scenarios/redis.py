@@ -1,6 +1,6 @@
-"""Redis under fire: clients that write, a nemesis that kills, a checker that reads everything afterwards.
+"""Redis under faults: clients write, a nemesis kills the server, and a checker reads everything afterwards.
 
-    Arena ──┬─ private writers   each owns its keys, so every reply can be foretold, and after a crash one cut through
+    Arena ──┬─ private writers   each owns its keys, so every reply can be predicted, and after a crash one cut through
             │                    its commands must explain all its keys (redis_checker.py)
             ├─ sharing writers   counter, set, list, queues for all (redis_errands.py): nothing acknowledged may be
             │                    missing, nothing may appear twice or out of nowhere, no job may be in two places
@@ -12,9 +12,9 @@ A client that loses its connection never learns what became of its last commands
 begins another with fresh keys: in each session the unknown commands are the last ones.  While the server is down a
 gate keeps the clients away, and the check reads a database that nobody is writing to.
 
-What must survive is the documented promise: an acknowledged write, when the process is killed; when the power fails,
-those of them that are older than `WINDOW_S[appendfsync]`.  And what the checker has once read after a crash, it must be
-able to read again (under `always`, whose window is zero).
+What must survive is the documented promise.  If the process is killed, every acknowledged write survives.  If the power
+fails, those older than `WINDOW_S[appendfsync]` survive.  Under `always`, whose window is zero, what the checker has
+once read after a crash must also be there at every later check.
 
 Source: redis.io/docs, "Redis persistence"; the single-cut check is the prefix property of a write-ahead log.
 Next: lab/chaos.py runs this against real processes, `mini simulate redis` under virtual time.
@@ -46,9 +46,9 @@ LOST = (OSError, EOFError, TimeoutError, asyncio.TimeoutError)  # IncompleteRead
 class Server(Protocol):
     """What a nemesis can do to a server.  `start` returns at once; the scenario waits until PING is answered.
 
-    kill, power_failure    the process is gone at the return; the second takes what was not fsynced with it
-    pause, resume          it stands still, with its connections open
-    cut, heal              every connection is reset, and new ones too, while it goes on
+    kill, power_failure    return when the process is gone; a power failure also loses what was not durable
+    pause, resume          the process is frozen, and its connections stay open
+    cut, heal              every connection is reset, new ones too, while the process keeps running
     """
 
     async def connect(self) -> Streams: ...
@@ -65,7 +65,7 @@ class ServerWithDisk(Server, Protocol):
     """A server whose disk can fail while it runs.
 
     break_disk   disk_full: nothing more fits, perhaps after some bytes; append_error, fsync_error: some or all fail
-    mend_disk    the disk is well again; whether the server has ended by itself meanwhile
+    mend_disk    repairs the disk, and returns whether the server has exited during the fault
     """
 
     async def break_disk(self, fault: str) -> None: ...
@@ -75,7 +75,7 @@ class ServerWithDisk(Server, Protocol):
 class ServerWithShutdown(Server, Protocol):
     """A server that can be told to end.
 
-    shut_down    SHUTDOWN NOSAVE has ended the process at the return
+    shut_down    sends SHUTDOWN NOSAVE, and returns when the process has exited
     """
 
     async def shut_down(self) -> None: ...
@@ -88,7 +88,7 @@ Role = Callable[[Client, int, int, Random], Awaitable[None]]
 
 @dataclass(frozen=True)
 class Plan:
-    """How hard to push.  Times in seconds, ranges are drawn from evenly."""
+    """How hard to push.  Times are in seconds, and values are drawn uniformly from the ranges."""
 
     appendfsync: str = "always"
     rounds: int = 20
@@ -105,7 +105,7 @@ class Plan:
     double_kill_chance: float = 0.15  # that the server dies again while it starts
     idle_crash_chance: float = 0.1  # that it dies once more before anybody has written again
     start_deadline_s: float = 60.0
-    recovery_deadline_s: float = 30.0  # from a mended disk to writes
+    recovery_deadline_s: float = 30.0  # how soon after its disk is mended the server must accept writes
     stream_writers: int = 0
 
 
@@ -125,7 +125,7 @@ class Report:
     violations: list[str] = field(default_factory=list)
 
     def verify(self) -> "Report":
-        """Itself.  Raises Violated when a promise was broken."""
+        """Return the report itself.  Raises Violated if a promise was broken."""
         if self.violations:
             raise Violated("\n".join(self.violations))
         return self
@@ -136,7 +136,7 @@ class Violated(AssertionError):
 
 
 class Arena:
-    """One run.  `random` is forked for each actor, so that a draw more in one does not shift the others."""
+    """One run.  Each actor gets its own random generator, so that an extra draw in one does not change the others."""
 
     def __init__(
         self, server: Server, plan: Plan, random: Random, note: Callable[[str], None] = lambda _: None
@@ -153,7 +153,7 @@ class Arena:
         self.history = History(WINDOW_S[plan.appendfsync], pin, self._now)
 
     async def run(self) -> Report:
-        """The whole scenario, against a server that has been started; leaves it running."""
+        """Run the whole scenario against a server that has been started, and leave it running."""
         await self._until_ready()
         self._gate.set()
         plan = self.plan
@@ -207,7 +207,7 @@ class Arena:
                 return
 
     async def _disturb(self, random: Random, begin: Deed, end: Deed) -> None:
-        """Out of reach for a while, and nothing forgotten: clients lose patience or connections, not data."""
+        """Make the server unreachable for a while.  Clients time out or lose their connections, but no data is lost."""
         since = self._now()
         await begin()
         await asyncio.sleep(random.uniform(*self.plan.pause_s))
@@ -216,11 +216,13 @@ class Arena:
         self._unavailable(since)
 
     async def _fail_disk(self, fault: str, random: Random) -> None:
-        """Under `always` the server may end, else it refuses writes until it can keep them; it never forgets.
+        """Let the disk fail for a while, and check that no acknowledged write is lost.
 
-        No crash falls into this time: what a client was told under `everysec` may be in memory alone until the disk
-        takes it.  Nor does one follow a failed fsync before a rewrite has ended, since the page cache may then show
-        what the disk does not hold; that is what an operator is told to do as well.
+        Under `always` the server may exit.  Otherwise it must refuse writes until it can store them.
+
+        No crash happens during this fault, because under `everysec` an acknowledged write may be only queued until the
+        disk works again.  After a failed fsync, the page cache may show what the disk does not hold.  So the next crash
+        waits for a rewrite, which is also what operators are told to run.
         """
         since, server = self._now(), cast(ServerWithDisk, self.server)
         await server.break_disk(fault)
@@ -271,7 +273,9 @@ class Arena:
                     return
             await asyncio.sleep(0.5)
         seconds = self.plan.recovery_deadline_s
-        raise Violated(f"not within {seconds:.0f} s of the end of a disk fault: {what}; last reply {reply!r}")
+        raise Violated(
+            f"timed out {seconds:.0f} s after a disk fault, waiting until the server {what}; last reply {reply!r}"
+        )
 
     async def _crash(self, fault: str, random: Random) -> None:
         if random.random() < self.plan.rewrite_chance:
@@ -312,7 +316,7 @@ class Arena:
 
     async def _rewrite(self, random: Random) -> None:
         command = random.choice(("BGREWRITEAOF", "BGREWRITEAOF", "BGSAVE"))
-        with suppress(*LOST, ReplyError):  # "already in progress" is no breach
+        with suppress(*LOST, ReplyError):  # "already in progress" is not a violation
             client = await asyncio.wait_for(Client.connected(self.server.connect), self.plan.request_deadline_s)
             try:
                 await asyncio.wait_for(client.call(command), self.plan.request_deadline_s)
@@ -388,6 +392,7 @@ class Arena:
                     raise
                 return
         while self._gate.is_set():
+            # Draw a batch of units, and let the model predict their replies.
             batch = []
             for _ in range(random.choice((1, 1, 1, 3, 12))):
                 commands = []
@@ -396,6 +401,7 @@ class Arena:
                     commands.append(draw(random, session.prefix, b"%d-%d-%d" % (number, turn, serial)))
                 batch.append(Unit(tuple(commands), [model.apply(command) for command in commands]))
             session.units += batch
+            # Send the batch as one pipeline, and compare each reply with the prediction.
             client.send(on_the_wire(batch))
             for unit in batch:
                 async with asyncio.timeout(self.plan.request_deadline_s):
@@ -451,7 +457,7 @@ class Arena:
                     if not is_refusal([error]):
                         raise
                     self.report.refused += 1
-                    return  # what it did not do must not be taken for done: other keys, then
+                    return  # a refused write must not count as done, so the next session uses new keys
             if wrong is not None:
                 self._violation(wrong)
                 return
@@ -484,7 +490,7 @@ class Arena:
 
 
 def on_the_wire(units: Iterable[Unit]) -> list[Command]:
-    """The commands of each unit, between MULTI and EXEC where there are several."""
+    """Return the commands of all units.  A unit of several commands is wrapped in MULTI and EXEC."""
     commands: list[Command] = []
     for unit in units:
         commands += unit.commands if len(unit.commands) == 1 else [(b"MULTI",), *unit.commands, (b"EXEC",)]
@@ -492,7 +498,7 @@ def on_the_wire(units: Iterable[Unit]) -> list[Command]:
 
 
 def is_refusal(reply: list[Reply]) -> bool:
-    """Errors alone, by which the server says that it did not do it: a full or failing disk, full memory, still loading."""
+    """Return whether every reply is an error which says that nothing was done, such as for a full disk or full memory."""
     refusals = {"MISCONF", "OOM", "LOADING", "EXECABORT", "BUSY"}
     return bool(reply) and all(isinstance(one, ReplyError) and one.code in refusals for one in reply)
 

@@ -2,7 +2,7 @@
 
     Cell         one key, and all that it has held: written, counted, or seen to be gone
     Cache        all cells of a run, and the rules
-    CacheWriter  one connection with keys of its own, so that it can foretell every reply
+    CacheWriter  one connection with keys of its own, so that it can predict every reply
 
     gone      a key that was seen to be gone does not come back, not even with a restart
     stale     a key that is there holds what was acknowledged last, or something that was sent later
@@ -26,7 +26,7 @@ BOTH = b"redis.call('SET', KEYS[1], ARGV[1]) redis.call('SET', KEYS[2], ARGV[1])
 
 @dataclass
 class State:
-    """What a key has held: None when it was gone.  `known_at`: when a reply said so; None while none has."""
+    """A value that a key has held, or None if it was gone.  `known_at` is when a reply said so, or None if none has."""
 
     value: bytes | None
     known_at: float | None = None
@@ -40,7 +40,7 @@ class Cell:
     states: list[State] = field(default_factory=lambda: [State(None, 0.0)])
 
     def allowed(self, must_stand: Callable[[float | None], bool]) -> set[bytes | None]:
-        """What the key may hold now: nothing, the last state that must stand, and each state after it."""
+        """Return what the key may hold now: nothing, the last state that must survive, or any state after it."""
         floor = max((at for at, state in enumerate(self.states) if must_stand(state.known_at)), default=0)
         return {None, *(state.value for state in self.states[floor:])}
 
@@ -53,7 +53,7 @@ class Cache:
     pairs: list[tuple[Cell, Cell]] = field(default_factory=list)
 
     async def check(self, client: Client, must_stand: Callable[[float | None], bool], now: float | None) -> list[str]:
-        """Read every key and return what is wrong.  `now`: the time, if what is read must be read again next time."""
+        """Read every key and return what is wrong.  If the time `now` is given, later checks allow no older values."""
         wrong = []
         counters = await client.pipeline([(b"GET", cell.key) for cell in self.counters])
         pairs = await client.pipeline([(b"MGET", left.key, right.key) for left, right in self.pairs])
@@ -95,16 +95,16 @@ class CacheWriter:
         cache.pairs += self.pairs
 
     async def act(self, unique: bytes) -> str | None:
-        """Do one thing; returns what is wrong with the reply, if anything.  Raises ReplyError for a refusal."""
+        """Do one thing, and return what is wrong with the reply, if anything.  Raises ReplyError for a refusal."""
         deed = self.random.choice((self._count, self._count, self._count, self._write, self._write, self._look))
         return await deed(unique)
 
     async def _count(self, unique: bytes) -> str | None:
-        """INCR: one more than before, or 1 when the key was evicted."""
+        """Send INCR.  The reply must be one more than before, or 1 if the key was evicted."""
         cell = self.random.choice(self.counters)
         before = int(cell.states[-1].value or b"0")
         expected = [State(b"%d" % (before + 1)), State(b"1")]
-        cell.states += expected  # until the reply tells which of them
+        cell.states += expected  # both are possible until the reply comes
         value = b"%d" % cast(int, await self.client.call("INCR", cell.key))
         del cell.states[-2:]
         cell.states.append(State(value, self.now()))
@@ -113,7 +113,7 @@ class CacheWriter:
         return None
 
     async def _write(self, unique: bytes) -> str | None:
-        """The same value for both keys of a pair, by one script or one transaction."""
+        """Write the same value to both keys of a pair, by one script or one transaction."""
         pair = self.random.choice(self.pairs)
         value = unique * self.random.choice((1, 1, 300))
         states = [State(value), State(value)]

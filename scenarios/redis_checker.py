@@ -4,10 +4,10 @@
     Claim      a value given to a shared key: present when acknowledged, absent when never sent, never there twice
     Pool       values that are put in and taken out: never both taken and there
     Lease      a value with a deadline: there before, gone after
-    History    all of them, and the times at which the power failed: which acknowledged writes must stand
+    History    all of them, and the times at which the power failed: which acknowledged writes must survive
 
-Everything is read inside MULTI/EXEC, so that a command of a client long gone, which the server may still find in a
-socket, cannot fall between two reads.
+Keys that belong together are read inside MULTI/EXEC.  The server may still find a command of a disconnected client in a
+socket, and that command must not run between two reads.
 """
 
 from collections.abc import Callable
@@ -20,12 +20,12 @@ from scenarios.redis_streams import StreamHistory
 from scenarios.resp import Client, Command, Reply
 
 DATABASES = 3
-CLOCKS_DIFFER_S = 0.05  # the server's wall clock and our monotonic one, rounding to milliseconds included
+CLOCKS_DIFFER_S = 0.05  # the server's wall clock against our monotonic one, plus rounding to milliseconds
 
 
 @dataclass
 class Unit:
-    """One command, or the commands of one MULTI/EXEC: what stands or falls together."""
+    """One command, or the commands of one MULTI/EXEC.  A crash keeps all of a unit or none of it."""
 
     commands: tuple[Command, ...]
     expected: list[Reply]
@@ -45,7 +45,7 @@ class Session:
 
 @dataclass
 class Claim:
-    """A value given to a shared key: by whom, in which turn, and when the server said yes."""
+    """A value sent to a shared key, with its writer and the time at which it was acknowledged."""
 
     value: bytes
     writer: int
@@ -54,7 +54,7 @@ class Claim:
 
 @dataclass
 class Lease:
-    """A key with a deadline, sent at `sent_at`: the server's clock has set it between then and the reply."""
+    """A key with a deadline.  The server has computed the deadline between `sent_at` and its reply."""
 
     claim: Claim
     seconds: float
@@ -67,7 +67,7 @@ class Lease:
 
 @dataclass
 class Pool:
-    """What some put in and others take out for good: a value taken is gone, a value not taken is there.
+    """A key to which some writers add values and from which others take them.  A value is there until it is taken.
 
     unknown  takers who never got their reply: each may have taken one value
     """
@@ -80,10 +80,10 @@ class Pool:
 
 @dataclass
 class History:
-    """One run's memory.  `window_s`: how old an acknowledged write must be for a power failure to spare it."""
+    """All that clients saw in one run.  An acknowledged write that is older than `window_s` survives a power failure."""
 
     window_s: float
-    pin: bool  # whether what was once read after a crash must be read again: unless power may fail within a window
+    pin: bool  # whether what was read after a crash must stay; false if a power failure may still lose it
     now: Callable[[], float] = lambda: 0.0
     sessions: list[Session] = field(default_factory=list)
     pushed: list[Claim] = field(default_factory=list)  # into shared:list and shared:set, in one transaction
@@ -97,13 +97,13 @@ class History:
     bag: Pool = field(default_factory=lambda: Pool(b"shared:bag"))
     stack: Pool = field(default_factory=lambda: Pool(b"shared:stack"))
     cache: Cache = field(default_factory=Cache)
-    power_failures: list[tuple[float, float]] = field(default_factory=list)  # struck, and last reply delivered
+    power_failures: list[tuple[float, float]] = field(default_factory=list)  # (its time, when the last reply came)
     violations: list[str] = field(default_factory=list)
     lost: int = 0  # acknowledged and not found by the last check, whether or not that was allowed
     streams: StreamHistory = field(default_factory=StreamHistory)
 
     def must_stand(self, acknowledged_at: float | None) -> bool:
-        """Whether every fault so far has to have spared a write acknowledged then."""
+        """Return whether a write that was acknowledged at this time must have survived every fault so far."""
         if acknowledged_at is None:
             return False
         return not self.window_s or not any(
@@ -111,9 +111,10 @@ class History:
         )
 
     async def check(self, client: Client, nothing_in_flight: bool) -> None:
-        """Read everything and compare.  After a crash nothing can still be under way in the server's sockets.
+        """Read everything and compare.  `nothing_in_flight` is true after a crash, when no socket holds an old command.
 
-        Raises OSError or EOFError when the server goes away meanwhile."""
+        Raises OSError or EOFError if the connection is lost.
+        """
         self.lost = 0
         for database in range(DATABASES):
             await client.call("SELECT", database)
@@ -146,7 +147,7 @@ class History:
         if not cuts:
             earlier = matching_cuts(units, session.prefix, read, 0)
             found = f"only the first {earlier[-1]} do" if earlier else f"no number of them explains {read}"
-            sent = f"{len(units)} writes sent, {acknowledged} acknowledged, the first {floor} must stand"
+            sent = f"{len(units)} writes sent, {acknowledged} acknowledged, the first {floor} must survive"
             self.violations.append(f"{session.prefix!r}: {sent}; {found}")
             return
         self.lost += max(0, acknowledged - cuts[-1])
@@ -154,6 +155,7 @@ class History:
             session.seen = read
 
     async def _check_shared(self, client: Client) -> None:
+        # Read all shared keys in one transaction.
         done_lists = cast(list[bytes], await client.call("KEYS", "shared:done:*"))
         lists = [
             b"shared:list",
@@ -166,6 +168,7 @@ class History:
         replies = await client.pipeline([(b"MULTI",), *wholes, *ranges, (b"EXEC",)])
         members, counter, in_bag, *ranges_read = cast(list[list[bytes]], replies[-1])
         held = dict(zip(lists, ranges_read, strict=True))
+        # Check the list, the set and the two pools.
         self.check_claims("shared:list", self.pushed, held[b"shared:list"])
         self.check_claims("shared:set", self.pushed, members)
         if set(members) != set(held[b"shared:list"]):
@@ -177,10 +180,12 @@ class History:
         gone = [value for value, at in self.seen if self.must_stand(at) and value not in set(members)]
         if gone:
             self.violations.append(f"{shown(gone)} was seen in shared:list and is gone")
+        # Check that each job is in exactly one list.
         self.check_claims("the job queue", self.jobs, [job for key in lists[1:] for job in held[key]])
         for claim, done in self.taken:
             if self.must_stand(claim.acknowledged_at) and claim.value not in held[done]:
                 self.violations.append(f"job {claim.value!r} was moved to {done!r} and is not there")
+        # Check the counter.
         value = int(cast(bytes | None, counter) or b"0")
         floor = max((count for count, at in self.counted if self.must_stand(at)), default=0)
         if not floor <= value <= len(self.counts):
@@ -203,10 +208,10 @@ class History:
         if invented:
             self.violations.append(f"{place}: {len(invented)} values that nobody wrote, {shown(invented)}")
         if len(found) != len(present):
-            self.violations.append(f"{place}: {len(found) - len(present)} values stand twice")
+            self.violations.append(f"{place}: {len(found) - len(present)} values appear twice")
 
     def check_pool(self, pool: Pool, found: list[bytes]) -> None:
-        """Taken and gone, once; not taken and there, but for what takers without a reply may have taken."""
+        """Check that a value is taken at most once, and is there unless it was taken, perhaps without a reply."""
         present = set(found)
         taken = {claim.value for claim in pool.removed}
         back = [
@@ -226,7 +231,7 @@ class History:
             self.violations.append(f"{name}: a value was taken twice")
 
     async def _check_leases(self, client: Client) -> None:
-        """A key is there until its deadline and never after it, however often the server started in between."""
+        """Check that each key is there until its deadline and never after it, however often the server has restarted."""
         before = self.now()
         values = await client.pipeline([(b"GET", lease.key) for lease in self.leases])
         after = self.now()
@@ -249,7 +254,7 @@ class History:
         self.leases = running
 
     def _check_order(self, found: list[bytes]) -> None:
-        """Each writer awaits its reply before it writes again, so its values stand in the order written."""
+        """Check that each writer's values are in order.  A writer awaits its reply before it writes again."""
         last: dict[bytes, list[int]] = {}
         for value in found:
             writer, *serial = value.split(b"-")
@@ -260,7 +265,7 @@ class History:
 
 
 def matching_cuts(units: list[Unit], prefix: bytes, read: list[Reply], floor: int) -> list[int]:
-    """The numbers, `floor` and up, of units after which the model answers what was read."""
+    """Return each n, from `floor` up, for which the model answers `read` after the first n units."""
     model, cuts = Model(), []
     for place, unit in enumerate([None, *units]):
         for command in unit.commands if unit else ():

@@ -1,9 +1,14 @@
 """What the sharing writers do: one short exchange on keys that all of them use.
 
-    count   INCR                       look     read the newest of what `count` and `push` wrote
-    push    MULTI SADD RPUSH EXEC      lease    a key with a deadline that comes while the run lasts
-    queue   RPUSH                      put      SADD a bag, RPUSH a stack: what others take out of
-    take    BLMOVE to a list of one's own       draw   SPOP from the bag;  consume   BLPOP from the stack
+    count     INCR
+    push      MULTI SADD RPUSH EXEC
+    look      read the newest values that `count` and `push` wrote
+    queue     RPUSH a job
+    take      BLMOVE a job to the writer's own list
+    lease     set a key that expires during the run
+    put       SADD to the bag, or RPUSH to the stack
+    draw      SPOP from the bag
+    consume   BLPOP from the stack
 
 Each writes down what it is about to do before it sends, and the reply when that has come: between the two the outcome
 is unknown.  Next: redis_checker.py compares the notes with what the server holds.
@@ -32,7 +37,7 @@ LEASES: dict[str, tuple[str, ...]] = {
     "RENAME": ("PSETEX {key}:new {ms} {value}", "RENAME {key}:new {key}"),
     "EVAL": ("EVAL return(redis.call('SET',KEYS[1],ARGV[1],'EX',ARGV[2])) 1 {key} {value} {s}",),
 }
-"""Ways to give a key `ms` milliseconds or `s` whole seconds to live, or until `at`: several commands are one transaction."""
+"""Ways to let a key expire after `ms` milliseconds, after `s` seconds, or at `at`.  Several commands form a transaction."""
 
 
 @dataclass
@@ -66,7 +71,7 @@ class Errands:
         claim.acknowledged_at = self.now()
 
     async def look(self, claim: Claim) -> None:
-        """A reply may only show what will stand, whoever wrote it."""
+        """Read shared keys.  A value that a reply has shown must survive like an acknowledged write."""
         count = cast(bytes | None, await self.client.call("GET", "shared:counter"))
         self.history.seen_counts.append((int(count or b"0"), self.now()))
         newest = cast(list[bytes], await self.client.call("LRANGE", "shared:list", -1, -1))
@@ -123,6 +128,6 @@ class Errands:
 
     @property
     def all(self) -> tuple[Callable[[Claim], Awaitable[None]], ...]:
-        """Those that write and take twice: they meet each other more often."""
+        """The errands to draw from.  Some are listed twice, so that they race with each other more often."""
         often = (self.count, self.push, self.queue, self.take, self.look)
         return (*often, *often, self.lease, self.put, self.put, self.draw, self.consume)

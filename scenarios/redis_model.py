@@ -1,12 +1,13 @@
-"""The obvious twin: a dozen Redis commands on plain dicts, to say what a reply and a key ought to be.
+"""A model of fifteen Redis commands on plain dicts, which says what a reply and a key ought to be.
 
-A client that owns its keys can predict every reply, and after a crash the keys must look like the model after some
-number of its commands: no fewer than were acknowledged, no more than were sent.  That number is the *cut*, and one cut
-must explain all keys of a connection at once, since a log that is a prefix has only one end.
+A client that owns its keys can predict every reply.  After a crash, the keys must look like the model after some number
+of its commands: no fewer than were acknowledged, no more than were sent.  That number is the *cut*.  One cut must
+explain all keys of a connection at once, because recovery replays a prefix of the log.
 
-    draw(random, prefix)  ->  a command on one of six keys, one per data type
-    model.apply(command)  ->  the reply, as scenarios.resp reads it
-    READS(prefix)         ->  the commands that read all six keys back;  model.reading(prefix): what they must answer
+    draw(random, prefix, unique)   a command on one of six keys, one per data type
+    model.apply(command)           the reply, as scenarios.resp reads it
+    reads(prefix)                  the commands that read all six keys back
+    model.reading(prefix)          what those commands must answer
 """
 
 from collections.abc import Callable
@@ -21,7 +22,7 @@ Hash = dict[bytes, bytes]
 Scores = dict[bytes, int]
 
 
-# Two writes that stand or fall together, as those of a transaction do.
+# Two writes that must be atomic, like those of a transaction.
 SCRIPT = b"redis.call('SET', KEYS[1], ARGV[1]) return redis.call('RPUSH', KEYS[2], ARGV[1])"
 
 
@@ -127,7 +128,7 @@ class Model:
         return self.keys.pop(key, None) is not None
 
     def reading(self, prefix: bytes) -> list[Reply]:
-        """The replies to `reads(prefix)`, brought into one order by `in_order`."""
+        """Return the expected replies to `reads(prefix)`, sorted as `in_order` sorts them."""
         value = self.keys.get
         scores = cast(Scores, value(prefix + b"zset", {}))
         ranked = sorted(scores.items(), key=lambda item: (item[1], item[0]))
@@ -147,7 +148,7 @@ KINDS = (b"string", b"counter", b"list", b"set", b"hash", b"zset")
 
 
 def reads(prefix: bytes) -> list[Command]:
-    """Commands that read everything under `prefix`: the six values, then their six deadlines."""
+    """Return the commands that read everything under `prefix`: the six values, then their six deadlines."""
     return [
         (b"GET", prefix + b"string"),
         (b"GET", prefix + b"counter"),
@@ -160,7 +161,7 @@ def reads(prefix: bytes) -> list[Command]:
 
 
 def in_order(replies: list[Reply]) -> list[Reply]:
-    """Replies to `reads` with sets and hashes sorted: their order is the server's own affair."""
+    """Return the replies to `reads` with the set and the hash sorted, since the server may send them in any order."""
     members, fields = replies[3], replies[4]
     if isinstance(members, list):
         replies[3] = sorted(members)
@@ -171,7 +172,7 @@ def in_order(replies: list[Reply]) -> list[Reply]:
 
 
 def draw(random: Random, prefix: bytes, unique: bytes) -> Command:
-    """A command on a key under `prefix`; whatever it stores holds `unique`, so no two writes look alike."""
+    """Return a random command on a key under `prefix`.  Its value holds `unique`, so no two writes look alike."""
     slot = b"%d" % random.randrange(8)  # few names, so that later writes meet earlier ones
     small = b"%d" % random.randrange(1, 100)
     return random.choices(

@@ -10,7 +10,7 @@ keeps them apart.
     pending     an entry that the group has passed is pending until XACK, and not after it; every claim is counted
     functions   a loaded library is there, and the two writes of its function are both there or both missing
 
-A crash may take what the appendfsync window covers.  `must_stand` says which replies that cannot concern.
+A crash may take what the appendfsync window covers.  `must_stand` says whether a change is outside that window.
 """
 
 from collections import Counter
@@ -23,7 +23,7 @@ from scenarios.resp import Client, ReplyError, as_bytes
 
 JOBS, TICKS, MIRROR = b"stream:jobs", b"stream:ticks", b"stream:mirror"
 WORKERS, AUDIT = b"workers", b"audit"
-BY_FUNCTION = b"function:"  # how the values begin that a function has added, to JOBS and to the set MIRROR
+BY_FUNCTION = b"function:"  # the prefix of the values that a function has added to JOBS and to the set MIRROR
 LIBRARY = b"""#!lua name=%b
 redis.register_function{function_name = '%b', description = '%d', callback = function(keys, args)
     local id = redis.call('XADD', keys[1], '*', 'job', args[1])

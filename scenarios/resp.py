@@ -1,7 +1,7 @@
 """The smallest Redis client: RESP2 on asyncio streams.
 
 Scenarios must not share code with the server they judge, so they bring a client of their own: requests are always
-arrays of bulk strings, replies are read token by token.  It is slow and obvious, which is its merit.
+arrays of bulk strings, replies are read token by token.  It is slow, but easy to verify.
 
     simple and bulk strings -> bytes       integers -> int       arrays -> list       nulls -> None
     errors -> a ReplyError, returned inside pipelines and raised by `call`
@@ -34,7 +34,7 @@ class ReplyError(Exception):
 
 
 def encode(command: Sequence[bytes]) -> bytes:
-    """One request as an array of bulk strings."""
+    """Encode one request as an array of bulk strings."""
     parts = [b"*%d\r\n" % len(command)]
     for argument in command:
         parts += (b"$%d\r\n" % len(argument), argument, b"\r\n")
@@ -52,7 +52,7 @@ class Client:
         return cls(await connect())
 
     async def call(self, *command: bytes | str | int) -> Reply:
-        """The reply to one command.  Raises ReplyError, and OSError or EOFError when the connection is lost."""
+        """Send one command and return its reply.  Raises ReplyError, and OSError or EOFError if the connection is lost."""
         self.send([as_bytes(command)])
         reply = await self.receive()
         if isinstance(reply, ReplyError):
@@ -60,7 +60,7 @@ class Client:
         return reply
 
     async def pipeline(self, commands: Iterable[Command]) -> list[Reply]:
-        """All commands in one write, then all their replies; errors stand in the list."""
+        """Send all commands in one write, and return their replies.  Errors are returned in the list, not raised."""
         commands = list(commands)
         self.send(commands)
         return [await self.receive() for _ in commands]
@@ -91,7 +91,7 @@ class Client:
 
 
 class PatientReader(Client):
-    """A client that only reads, and asks again when a script was in the way."""
+    """A client that only reads, and retries when a running script makes the server answer BUSY."""
 
     async def call(self, *command: bytes | str | int) -> Reply:
         (reply,) = await self.pipeline([as_bytes(command)])

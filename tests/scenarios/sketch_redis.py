@@ -66,7 +66,7 @@ class Sketch:
             self.disk.open(LOG, "a").truncate(whole)
 
     def make_durable_what_was_read(self):
-        """What a killed process left in the page cache was loaded and will be shown: it must not vanish later."""
+        """Sync what a killed process left in the page cache.  Clients will see it, so it must not vanish later."""
         self.file.fsync_now()
         self.disk.fsync_dir("")
 
@@ -128,6 +128,7 @@ class Sketch:
                 return b"PONG"
             case b"BGREWRITEAOF" | b"BGSAVE":
                 return ReplyError("ERR not in this sketch")
+            # Writes that the model does not have.
             case b"INCR":
                 return model.apply((b"INCRBY", arguments[0], b"1"))
             case b"BLMOVE":
@@ -146,6 +147,7 @@ class Sketch:
             case b"SET" if len(arguments) == 4:
                 keys[arguments[0]], self.leases[arguments[0]] = arguments[1], int(arguments[3])
                 return b"OK"
+            # Reads.
             case b"GET" if self.leases.get(arguments[0], math.inf) <= asyncio.get_running_loop().time() * 1000:
                 return None
             case b"KEYS":
@@ -167,7 +169,7 @@ class Sketch:
 
 
 def records(data):
-    """The whole records at the start of `data`."""
+    """Return the whole records at the start of `data`."""
     reader = Reader()
     return [record for piece in [data] if piece for record in reader.receive(piece)]
 

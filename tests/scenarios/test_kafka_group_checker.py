@@ -7,7 +7,7 @@ from scenarios.kafka_group_checker import GroupHistory
 from scenarios.kafka_wire import Stored
 
 ONE, OTHER = 1, 2
-"""Brokers."""
+"""The node ids of two brokers."""
 
 
 @pytest.fixture

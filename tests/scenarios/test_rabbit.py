@@ -1,4 +1,4 @@
-"""RabbitMQ's scenario against a real process of ours: it keeps quiet about an honest server and speaks up about another."""
+"""RabbitMQ's scenario against a real process of ours: it passes a correct server, and reports a faulty one."""
 
 from dataclasses import replace
 
@@ -25,7 +25,7 @@ def test_two_kills_take_nothing_that_was_confirmed():
 
 
 def test_a_server_that_ended_by_itself_is_a_violation(monkeypatch):
-    """Somebody else stops it, between two faults."""
+    """The server is stopped from outside, between two faults."""
 
     async def found_dead(server):
         server.child.kill()

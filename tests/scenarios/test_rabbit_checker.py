@@ -1,4 +1,4 @@
-"""The checker of RabbitMQ's scenario, told what clients might have seen: it keeps quiet about what is allowed."""
+"""The checker of RabbitMQ's scenario on made-up histories: it accepts what is allowed, and reports the rest."""
 
 import pytest
 
@@ -69,7 +69,7 @@ class Story:
 
 
 def verdict(story):
-    """What the checker says of it, or nothing; `story` is a function that tells it."""
+    """Return the checker's complaint, if any, about the history that the function `story` builds."""
     told = Story()
     try:
         story(told)
@@ -276,7 +276,7 @@ FORBIDDEN = {
     a_more_urgent_message_waits: "b'2' waits, and has priority 4 over 1",
     an_expired_message_is_delivered: "its time to live had ended",
     a_message_expires_too_early: "s too early",
-    a_message_is_buried_before_its_limit: "it was buried after 1 deliveries, and the limit is 2",
+    a_message_is_buried_before_its_limit: "it was dead-lettered after 1 deliveries, and the limit is 2",
     a_return_is_not_counted: "x-delivery-count is 0, after it was given back with 0",
     a_refused_message_is_delivered: "the queue had refused it",
     a_message_of_no_transaction_is_delivered: "its transaction was rolled back",

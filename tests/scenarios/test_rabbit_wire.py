@@ -36,7 +36,7 @@ def frames(*payloads, kind=wire.METHOD):
 
 
 async def client_of(said):
-    """A client to whom a server says this, octet by octet, and no more."""
+    """Connect a client to a server that sends only `said`, octet by octet."""
 
     async def serve(reader, writer):
         for octet in said:

@@ -1,4 +1,4 @@
-"""The checker's bounds: the algorithms keep them, and some of them are reached; and it tells when they are passed."""
+"""The checker's bounds: the algorithms stay within them and reach some, and the checker reports when one is exceeded."""
 
 from random import Random
 
@@ -12,7 +12,7 @@ RATE, PER_MS = 5, 1000
 
 
 def admitted(limit, moments):
-    """When a lone limiter lets somebody through, in milliseconds."""
+    """Return the moments, in milliseconds, at which a single limiter admits a hit."""
     rule, state, passed = algorithm(limit_of(limit)), None, []
     for now in moments:
         state, decision = rule.take(state, now)
@@ -21,7 +21,7 @@ def admitted(limit, moments):
 
 
 def greedy(dice):
-    """Quiet, then as much as possible at once, across the edge of a window; and again."""
+    """Yield the moments of a caller that rests, then sends a burst across the edge of a window, again and again."""
     now = 1_790_000_000_000
     for _ in range(40):
         now += dice.choice((0, 1, 90, 199, 200, 201, 499, 950, 1000, 2500))
@@ -41,7 +41,7 @@ def test_the_algorithms_keep_the_bounds(name, burst):
             for last, until in enumerate(passed[first:], first)
         ]
     assert min(slack) >= 0
-    assert min(slack) == 0 or name == "sliding_window_counter"  # whose worst case takes a trickle
+    assert min(slack) == 0 or name == "sliding_window_counter"  # its worst case needs a trickle of hits
 
 
 def hit(asked, answered, **changed):
@@ -49,7 +49,7 @@ def hit(asked, answered, **changed):
 
 
 async def verdict(hits, **plan):
-    """What the checker says of hits on a limit of 2 a second, a burst of 2."""
+    """Return the checker's violations for hits on a limit of 2 a second, with a burst of 2."""
     arena = Arena(None, Plan((Limit("gcra", 2, 1.0, 2),), **plan), Random(1))
     arena.hits = hits
     arena.power_failures = [1.0]

@@ -1,4 +1,4 @@
-"""The scenario keeps quiet about an honest server and speaks up about a dishonest one."""
+"""The scenario passes a correct server, and reports a faulty one."""
 
 import asyncio
 import shutil
@@ -19,7 +19,7 @@ PLAN = Plan(
 
 
 class Redis(RealServer):
-    """Debian's redis-server on files in `folder`, with a hand for mischief between death and restart."""
+    """Debian's redis-server on files in `folder`, which a test may damage between a kill and the restart."""
 
     def __init__(self, folder, *directives):
         port = free_port()
@@ -47,7 +47,7 @@ async def test_redis_with_an_aof_keeps_its_promises(tmp_path):
 
 async def test_a_server_without_an_aof_is_caught(tmp_path):
     report = await outcome(Redis(tmp_path, "--appendonly", "no"))
-    assert any("must stand" in text for text in report.violations)
+    assert any("must survive" in text for text in report.violations)
     with pytest.raises(Violated):
         report.verify()
 

@@ -6,7 +6,7 @@ from scenarios.redis_cache import Cache, Cell, State
 
 
 def everything(at):
-    """No fault may have taken what was acknowledged."""
+    """Return True for every acknowledged write: no fault may have lost one."""
     return at is not None
 
 

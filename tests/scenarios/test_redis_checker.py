@@ -6,7 +6,7 @@ from scenarios.redis_checker import Claim, History, Session, Unit
 
 
 def appended(*acknowledged_at):
-    """A session that appended 1, 2, 3, ... to its string, each acknowledged at the given time or not at all."""
+    """Return a session that appended 1, 2, 3, ... to its string, each acknowledged at the given time or not at all."""
     units = [
         Unit(((b"APPEND", b"p:string", b"%d" % number),), [number], at) for number, at in enumerate(acknowledged_at, 1)
     ]
@@ -26,7 +26,7 @@ def test_between_acknowledged_and_sent_any_cut_will_do_and_no_other(string, brok
 
 @pytest.mark.parametrize("string, lost, broken", [(b"1", 2, 0), (None, 0, 1), (b"123", 0, 0)])
 def test_a_power_failure_may_take_what_the_window_covers_and_no_more(string, lost, broken):
-    """appendfsync everysec: the two seconds before the failure."""
+    """With appendfsync everysec, the window is the two seconds before the failure."""
     judge = History(window_s=2.0, pin=False)
     judge.power_failures = [(4.0, 4.1)]
     judge.check_session(appended(1.0, 2.5, 3.0), reading(string), nothing_in_flight=True)
@@ -47,7 +47,7 @@ def test_missing_invented_and_doubled_values_are_told_apart():
     assert judge.violations == [
         "here: 1 acknowledged values are missing, b'a'",
         "here: 1 values that nobody wrote, b'c'",
-        "here: 1 values stand twice",
+        "here: 1 values appear twice",
     ]
 
 

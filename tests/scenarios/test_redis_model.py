@@ -1,4 +1,4 @@
-"""The model answers as the real server does: the same drawn commands to both."""
+"""The model and the real server give the same answers to the same random commands."""
 
 import asyncio
 from random import Random

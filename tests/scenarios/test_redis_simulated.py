@@ -14,7 +14,7 @@ SEEDS = range(1, 21)
 
 
 def plan_for(world, appendfsync):
-    """A drawn plan whose disk does not fail: the sketch knows no such thing."""
+    """Return a drawn plan without disk faults, which the sketch cannot handle."""
     plan = drawn_plan(world.random("plan"), appendfsync)
     return replace(plan, faults=tuple(fault for fault in plan.faults if fault not in DISK_FAULTS))
 
@@ -62,7 +62,7 @@ def test_a_torn_tail_that_is_not_cut_is_caught():
 
 
 def test_a_tail_that_was_read_and_never_fsynced_is_caught():
-    """Killed between write and fsync, started again and read by the checker; then the power fails."""
+    """The server is killed between write and fsync, restarted, and read by the checker.  Then the power fails."""
 
     class Trusting(Sketch):
         def make_durable_what_was_read(self):
@@ -96,7 +96,7 @@ def test_the_same_seed_takes_the_same_course():
 
 @pytest.mark.parametrize("seed", range(1, 11))
 def test_everysec_may_lose_what_its_window_covers(seed):
-    """A server that fsyncs once a second behind its clients' backs."""
+    """The server syncs once a second, and its replies do not wait for that."""
 
     class EverySecond(Sketch):
         async def when_durable(self, position):

@@ -1,9 +1,9 @@
-"""One course of events, step by step, where seeds would come by it too rarely: a leader loses a record, and leads again.
+"""A scripted run that random seeds reach too rarely: a leader loses a record, and then leads again.
 
-    one broker     leads, r0 is committed          cut off: it takes r1, which nobody else has
-    another        leads in its place, and takes the record of another producer at the offset that r1 had
-    the first      copies that: r1 is cut off its log, and must be forgotten in what it remembers of producers as well
-    the first      leads again, the preferred leader; r1 comes again: news to it, not a retry
+    one broker     leads, and r0 is committed.  Then it is cut off and accepts r1, which no other broker gets
+    another        takes over, and accepts the record of another producer at the offset that r1 had
+    the first      copies that record.  It truncates r1 from its log, and must drop it from its producer state as well
+    the first      leads again, as the preferred leader.  r1 is sent again, and must count as new, not as a duplicate
 
 Source: KIP-98, "Idempotent Producer Guarantees"; KIP-101.
 """
@@ -31,7 +31,7 @@ PRODUCE_MS, ANSWER_S, STEP_S, LOOK_S = 300, 10.0, 30.0, 0.05
 
 
 class Producer(NamedTuple):
-    """An idempotent one; of its records each is a batch."""
+    """An idempotent producer that sends each record in a batch of its own."""
 
     sent: Sent
     identity: tuple[int, ...]
@@ -49,7 +49,7 @@ class Course:
         end = loop.time() + STEP_S
         while not reached():
             if loop.time() > end:
-                raise Violated(f"waited {STEP_S:g} s for {what}, in vain")
+                raise Violated(f"timed out after {STEP_S:g} s of waiting for {what}")
             await asyncio.sleep(LOOK_S)
 
     async def in_sync(self) -> None:
@@ -65,12 +65,12 @@ class Course:
     async def create_topic(self) -> None:
         body = wire.create_topics_request(TOPIC, 1, len(NODES), {"min.insync.replicas": "2"}, 1000)
         error, message = wire.create_topics(await self.ask(NODES[0], wire.CREATE_TOPICS, body))
-        if error not in (0, TOPIC_EXISTS):  # whose answer was lost among the brokers
+        if error not in (0, TOPIC_EXISTS):  # the topic exists already if an answer was lost between the brokers
             raise Violated(f"the topic could not be created: {error} {message}")
         await self.in_sync()
 
     async def producer(self, name: str) -> Producer:
-        """A new one."""
+        """Return a new producer with an id."""
         for _ in range(int(STEP_S / LOOK_S)):
             error, *identity = wire.init_producer_id(
                 await self.ask(NODES[0], wire.INIT_PRODUCER_ID, wire.init_producer_id_request())
@@ -81,7 +81,7 @@ class Course:
         raise Violated(f"producer {name} is not given an id")
 
     async def produce(self, node: int, producer: Producer, number: int) -> int:
-        """Send record `number`, made if it is new, to broker `node`; the error it answers with."""
+        """Send record `number` to broker `node`, creating it if it is new.  Return the error of the answer."""
         sent = producer.sent
         if number == len(sent.values):
             sent.values.append(f"{sent.name}:{number}".encode())
@@ -93,7 +93,7 @@ class Course:
         return error
 
     async def served(self, producer: Producer, number: int) -> None:
-        """The same, to whoever leads, until it is taken."""
+        """Send record `number` to the current leader until it is acknowledged."""
         for _ in range(int(STEP_S / LOOK_S)):
             leader = self.cluster.leader()
             if leader is not None and not await self.produce(leader, producer, number):
@@ -103,7 +103,7 @@ class Course:
 
 
 async def judge_course(world: World) -> None:
-    """Raises Violated."""
+    """Run the steps, and check the logs.  Raises Violated."""
     shape = Shape(world.random("shape"), flushed=False)
     shape.settings |= SETTINGS
     cluster = SimulatedCluster(world, shape)

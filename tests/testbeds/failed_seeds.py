@@ -1,12 +1,12 @@
 """Seeds of `mini simulate redis` that once failed, and why.
 
-A seed takes another course as soon as the plan or the workload draws one time more, so what each has found is also a
-test of its own, beside the chapter that was wrong; here they stay as seeds that are known to lead somewhere.
+One more random draw in the plan or the workload changes the whole run of a seed.  So each of these bugs also has a test
+of its own, beside the module that was wrong.  The seeds stay here because they are known to have reached rare cases.
 """
 
 FAILED = [
     # seed, appendfsync
-    (96, "always"),  # a connection reset during its handshake: the client was never told of its end
-    (33, "everysec"),  # MISCONF to clients told more than the system's own words for a full disk
-    (250, "everysec"),  # a log with a failed fsync is cured by a rewrite, and that was put off for minutes
+    (96, "always"),  # a connection was reset during its handshake, and the client was never told
+    (33, "everysec"),  # the MISCONF reply for a full disk held more than the operating system's error text
+    (250, "everysec"),  # the rewrite that repairs a log after a failed fsync was put off for minutes
 ]

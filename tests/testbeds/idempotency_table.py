@@ -1,4 +1,4 @@
-"""How often a key is executed twice, by who may take over and by what the store forgets: the README's table.
+"""Prints the table of ratelimit/idempotency/README.md: how often a key is executed twice under each configuration.
 
     python -m tests.testbeds.idempotency_table [SEEDS]
 
@@ -25,7 +25,7 @@ ROWS = {
 
 
 async def judge(world: World, appendfsync: str, pushed: dict[str, object]) -> Report:
-    """One seed, whatever it leads to."""
+    """Run one seed, and return its report even if a promise was broken."""
     faults = WORKER_FAULTS + STORE_FAULTS if appendfsync == "always" else (*WORKER_FAULTS, LOSES_POWER, LOSES_POWER)
     plan = replace(drawn_plan(world.random("plan")), faults=faults, **pushed)
     return await idempotency_run(world, partial(miniredis, appendfsync=appendfsync), plan, verify=False)

@@ -3,8 +3,8 @@
 Each bug is one function of the honest server, replaced while a seed runs.  The servers have no switch for it, and whoever
 adds a promise to the scenario adds here the bug that breaks it.
 
-    bug            a function that keeps or loses a promise, and what stands in its place
-    judge_planted  what the runner is handed: at the top of a module, as it goes to other processes
+    bug            registers a wrong function in place of one that keeps a promise
+    judge_planted  runs one seed with one bug; it is a top-level function, because the runner sends it to other processes
 """
 
 from collections.abc import Callable
@@ -31,10 +31,10 @@ from testbeds.simulate_redis import judge_miniredis
 class Bug:
     """`owner.name` is replaced by `wrong`.
 
-    appendfsync  the policy under which the broken promise is one
+    appendfsync  the policy under which the bug breaks a promise
     seeds        how many of the first seeds are enough to catch it
-    told         what the failure says: the reason is the bug, not a slip in planting it
-    stress       what the seeds put the server under
+    told         words that the failure must contain, to show that it comes from this bug
+    stress       one of STRESSES
     """
 
     owner: object
@@ -50,7 +50,7 @@ BUGS: dict[str, Bug] = {}
 
 
 def bug(owner, name, *, seeds, told, appendfsync="always", stress="crashes"):
-    """The decorated function takes the place of `owner.name`; its own name is the name of the bug."""
+    """Return a decorator that registers a replacement for `owner.name`.  The function's name becomes the bug's."""
 
     def plant(wrong):
         title = wrong.fget.__name__ if isinstance(wrong, property) else wrong.__name__
@@ -62,7 +62,7 @@ def bug(owner, name, *, seeds, told, appendfsync="always", stress="crashes"):
 
 @contextmanager
 def planted(*names):
-    """The server with these bugs, until the end of the block."""
+    """Plant these bugs in the server, until the end of the block."""
     with ExitStack() as stack:
         for name in names:
             entry = BUGS[name]
@@ -71,7 +71,7 @@ def planted(*names):
 
 
 async def judge_planted(world, name, appendfsync):
-    """`judge_miniredis` with one bug."""
+    """Run `judge_miniredis` with one bug."""
     with planted(name):
         return await judge_miniredis(world, appendfsync, BUGS[name].stress)
 
@@ -79,7 +79,7 @@ async def judge_planted(world, name, appendfsync):
 # Replies and fsync
 
 
-@bug(FilePersistence, "gating", seeds=20, told="must stand")
+@bug(FilePersistence, "gating", seeds=20, told="must survive")
 @property
 def a_reply_does_not_wait_for_its_fsync(self):
     return False
@@ -137,7 +137,7 @@ def a_base_is_named_before_it_is_durable(self):
     self._end(None)
 
 
-@bug(LogFolder, "commit", seeds=40, told="must stand")
+@bug(LogFolder, "commit", seeds=40, told="must survive")
 def a_rewrite_drops_what_was_written_meanwhile(self, written, *, kept=1, waiting=False):
     base = self.manifest.next_base(self.prefix)
     self.disk.rename(written, self.path_of(base))
@@ -154,7 +154,7 @@ def a_manifest_is_written_over_in_place(self, manifest):
     self.manifest = manifest
 
 
-# What is written down
+# What goes into the append-only file
 
 
 @bug(Engine, "propagate_instead", seeds=60, told="taken and is there again")
@@ -209,10 +209,10 @@ def half_of_a_script_is_kept_at_the_end(self):
     self.stop_scripts()
 
 
-# Now and then
+# The fsync of every second
 
 
-@bug(Log, "every_second", seeds=20, told="must stand", appendfsync="everysec")
+@bug(Log, "every_second", seeds=20, told="must survive", appendfsync="everysec")
 def everysec_never_comes(self):
     pass
 

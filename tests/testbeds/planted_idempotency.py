@@ -20,11 +20,11 @@ from testbeds.simulate_idempotency import judge_idempotency
 
 @dataclass(frozen=True)
 class Bug:
-    """`owner.name` is replaced by `wrong`; or lines of the script, by others.
+    """Either `owner.name` is replaced by `wrong`, or the first of `lines` by the second in the script.
 
     seeds    how many of the first seeds are enough to catch it
-    told     what the failure says: the reason is the bug, not a slip in planting it
-    pushed   what of the plan is not drawn: the promise that is broken is one for these workers
+    told     words that the failure must contain, to show that it comes from this bug
+    pushed   fields of the plan that are fixed instead of drawn, so that the broken promise applies
     """
 
     seeds: int
@@ -68,7 +68,7 @@ BUGS: dict[str, Bug] = {
 
 
 def bug(owner, name, *, seeds, told, **pushed):
-    """The decorated function takes the place of `owner.name`; its own name is the name of the bug."""
+    """Return a decorator that registers a replacement for `owner.name`.  The function's name becomes the bug's."""
 
     def plant(wrong):
         BUGS[wrong.__name__] = Bug(seeds, told, pushed, owner, name, wrong)
@@ -127,7 +127,7 @@ async def a_store_that_is_not_there_at_the_start_is_given_up(self):
 
 @contextmanager
 def planted(name):
-    """The handler with this bug, until the end of the block."""
+    """Plant this bug in the handler, until the end of the block."""
     entry = BUGS[name]
     if entry.owner is not None:
         with patch.object(entry.owner, entry.name, entry.wrong):
@@ -141,6 +141,6 @@ def planted(name):
 
 
 async def judge_planted(world, name):
-    """`judge_idempotency` with one bug."""
+    """Run `judge_idempotency` with one bug."""
     with planted(name):
         return await judge_idempotency(world, **BUGS[name].pushed)

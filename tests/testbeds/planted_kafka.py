@@ -1,7 +1,7 @@
 """Kafka's protocol, broken in one place each: what the simulation must notice.
 
-Each mistake stands in the place of a function of the honest brokers while a seed runs; they have no switch for it.  Some
-were mistakes of this very broker, found by the first seeds that it ran.
+Each bug replaces a function of the honest brokers while a seed runs; the brokers have no switch for it.  Some are real
+bugs of this broker that the simulation has found.
 """
 
 from __future__ import annotations
@@ -45,12 +45,11 @@ class Bug:
     """Each `owner.name` is replaced by its `wrong`.
 
     seeds    where it is caught; a change of the scenario moves them
-    told     what the failure says: the reason is the bug, not a slip in planting it
-    faults   where to look for it; empty: as the seed draws them
-    flushed  with an fsync for each write, or without; None: as the seed draws it
-    group    whether it is about consumer groups; the others do without, and are the quicker for it
-    course   what is run instead of faults at random, where only a course of events set out step by step leads to it, or
-             somebody at the data folders
+    told     words that the failure must contain, to show that it comes from this bug
+    faults   the faults to use; if empty, the seed draws them
+    flushed  whether each write gets an fsync; if None, the seed draws it
+    group    whether it needs a consumer group; runs without one are faster
+    course   what runs instead of random faults, for a bug that needs scripted steps or changes to the data folders
     """
 
     replaced: list[tuple[object, str, object]]
@@ -66,11 +65,11 @@ Course = Callable[[World], Awaitable[object]]
 BUGS: dict[str, Bug] = {}
 SEEDS_EACH = 60
 SET_BY_EACH = ("under_min_isr",)
-"""Attributes that each object sets for itself: a property in their place takes no notice."""
+"""Attributes that each instance sets for itself.  The property that replaces one ignores those assignments."""
 
 
 def bug(owner, name, *, told, faults=(), first=1, flushed=None, group=False, course=None, tries=1):
-    """The decorated function takes the place of `owner.name`; its own name is the name of the bug."""
+    """Return a decorator that registers a replacement for `owner.name`.  The function's name becomes the bug's."""
 
     def plant(wrong):
         title = wrong.fget.__name__ if isinstance(wrong, property) else wrong.__name__
@@ -85,10 +84,11 @@ def bug(owner, name, *, told, faults=(), first=1, flushed=None, group=False, cou
 
 
 async def judge_planted(world, name):
-    """A seed with one bug."""
+    """Run one seed with one bug."""
     entry = BUGS[name]
     with ExitStack() as stack:
-        # These bugs need no transactions, and their seeds were found without the feature, whose bytes move the dice.
+        # These bugs need no transactions.  Their seeds assume that the feature is off, since its bytes shift the random
+        # draws.
         stack.enter_context(patch.dict(FEATURES))
         del FEATURES[TRANSACTION_VERSION]
         for owner, attribute, wrong in entry.replaced:
@@ -182,7 +182,7 @@ def what_was_sent_counts_as_received(self, offset, log_start, leader_end, broker
 # Who may lead
 
 
-@bug(elections, "elect", told="in vain", faults=KILLS)
+@bug(elections, "elect", told="timed out after", faults=KILLS)
 def whoever_lives_may_lead(partition, may_lead, election):
     for replica in partition.replicas[::-1]:
         if may_lead(replica):
@@ -206,7 +206,7 @@ def a_proposal_from_an_earlier_reign_is_taken(state, broker_id, partition, propo
     return None
 
 
-# Reigns
+# Leader epochs
 
 
 @bug(Registered, "merge", told="one", faults=KILLS)
@@ -231,7 +231,7 @@ def a_follower_cuts_its_log_at_its_watermark(self, registration, now_ms):
     MetadataFollower,
     "catch_up",
     first=2,
-    told="in vain",
+    told="timed out after",
     faults=("power_loss", "kill_all", "kill", "power_loss_of_all"),
     flushed=True,
 )
@@ -246,7 +246,7 @@ def a_new_leader_tells_the_end_before_it_knows_it(self, now_ms):
     self.reign_start = 0
 
 
-@bug(Partition, "expand_isr", first=5, told="in vain", faults=KILLS)
+@bug(Partition, "expand_isr", first=5, told="timed out after", faults=KILLS)
 def nobody_is_proposed_twice(self):
     pass
 
@@ -286,7 +286,7 @@ def a_commit_is_answered_before_the_watermark(self, end_offset):
 
 @bug(Coordinating, "load", first=9, told="the commit is lost", faults=(*KILLS, *CUTS), group=True)
 async def a_coordinator_begins_with_what_it_knows_to_be_committed(self):
-    """Its watermark lags behind: what the log holds above it may have been answered."""
+    """Load only up to the high watermark, although it lags and commits above it may have been acknowledged."""
     log = self.partition.log
     known = memoryview(log.read(log.log_start_offset, 1 << 30, log.high_watermark).records)
     for _ in (*self.coordinator.load(known), *self.coordinator.finish_loading(self.moment())):
@@ -317,11 +317,11 @@ def what_is_cut_off_a_log_stays_known_of_its_producers(self, offset):
         truncated(self, offset)
 
 
-# What lies in the data folders
+# Data folders
 
 
 def at_the_folders(incident):
-    """A course in which only this is done to them."""
+    """Return a course that runs only this incident on the data folders."""
 
     async def course(world):
         return await folders_run(world, world.random("folders"), (incident,), count=1)

@@ -3,10 +3,6 @@
 Each bug replaces a few words in the source of one function while a seed runs.
 """
 
-import __future__
-
-import inspect
-import textwrap
 from dataclasses import replace
 from typing import NamedTuple
 from unittest.mock import patch
@@ -27,6 +23,7 @@ from kvstore.requests.write import Write
 from kvstore.storage import merge
 from scenarios.kv_checker import SLOPPY, STRICT, WEAK
 from testbeds.simulate_kv import drawn_plan, kv_run
+from tests.testbeds.mutation import mutated
 
 
 class Bug(NamedTuple):
@@ -95,16 +92,6 @@ BUGS = {
         Membership, "hear", "rumour[0] + 1", "rumour[0]", "not settled", "crash", {"rounds": 1}),
 }
 # fmt: on
-
-
-def mutated(bug):
-    """Return the function of `bug` with the wrong words in it."""
-    honest = getattr(bug.owner, bug.function)
-    source = textwrap.dedent(inspect.getsource(honest))
-    assert source.count(bug.right) == 1, f"{bug.function} no longer says {bug.right!r} once"
-    code = compile(source.replace(bug.right, bug.wrong), "planted", "exec", __future__.annotations.compiler_flag)
-    exec(code, honest.__globals__, made := {})
-    return made[bug.function]
 
 
 async def judge_planted(world, name, planted=True):

@@ -3,8 +3,8 @@
 Each bug is one function of minirabbit, replaced while a seed runs; its docstring says which promise it breaks.  The server
 has no switch for it, and whoever adds a promise to the scenario adds here the bug that breaks it.
 
-    bug            a function that keeps or loses a promise, and what stands in its place
-    judge_planted  what the runner is handed: at the top of a module, as it goes to other processes
+    bug            registers a wrong function in place of one that keeps a promise
+    judge_planted  runs one seed with one bug; it is a top-level function, because the runner sends it to other processes
 """
 
 from collections.abc import Callable, Mapping
@@ -29,9 +29,9 @@ from testbeds.simulate_rabbit import drawn_plan, rabbit_run
 
 @dataclass(frozen=True)
 class Bug:
-    """`owner.name` is replaced by `wrong`, whose first argument is what stood there.
+    """`owner.name` is replaced by `wrong`, which gets the honest function as its first argument.
 
-    told     what the failure says: the reason is the bug, not a slip in planting it
+    told     words that the failure must contain, to show that it comes from this bug
     seeds    how many of the first seeds are enough to catch it
     plan     what the scenario must do for the promise to matter
     segment  octets in a segment of the message log
@@ -50,7 +50,7 @@ BUGS: dict[str, Bug] = {}
 
 
 def bug(owner, name, *, told, seeds=10, segment=16_000_000, **plan):
-    """The decorated function takes the place of `owner.name`; its own name is the name of the bug."""
+    """Return a decorator that registers a replacement for `owner.name`.  The function's name becomes the bug's."""
 
     def plant(wrong):
         BUGS[wrong.__name__] = Bug(owner, name, wrong, told, seeds, plan, segment)
@@ -61,7 +61,7 @@ def bug(owner, name, *, told, seeds=10, segment=16_000_000, **plan):
 
 @contextmanager
 def planted(entry):
-    """The server with this bug, until the end of the block."""
+    """Plant this bug in the server, until the end of the block."""
     honest = getattr(entry.owner, entry.name)
 
     def wrong(*arguments, **named):
@@ -75,7 +75,7 @@ def planted(entry):
 
 
 async def judge_planted(world, name):
-    """`judge_rabbit` with one bug."""
+    """Run `judge_rabbit` with one bug."""
     entry = BUGS[name]
     with planted(entry):
         plan = replace(drawn_plan(world.random("plan")), **entry.plan)
@@ -131,7 +131,7 @@ def a_note_goes_before_the_message_that_it_is_about(honest, self):
 
 @bug(MessageLog, "settle_many", told="had been taken out", faults=KILL)
 def a_purge_is_not_written(honest, self, numbers, queue):
-    """Settled: what was purged does not rise."""
+    """Settled: what was purged does not come back."""
 
 
 @bug(Broker, "forget", told="was deleted, and is there again", faults=KILL)
@@ -144,7 +144,7 @@ def a_deletion_is_not_written(honest, self, kind, key):
 
 @bug(Segment, "settle", told="is lost", segment=2000, routes=("news",), rounds=6)
 def a_body_is_freed_while_another_queue_holds_it(honest, self, queue, numbers):
-    """Kept: a message in several queues is there until the last of them has done with it."""
+    """Kept: a message in several queues is there until the last of them has settled it."""
     honest(self, queue, numbers)
     self.alive = self.held.get(queue, 0)
 

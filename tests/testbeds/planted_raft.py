@@ -1,7 +1,7 @@
 """Raft's frequent mistakes around the node: in what is saved, when it is sent, and who is told what.
 
-Each stands in the place of one or two functions while a seed runs (raft/ has no switch for it), and is found by the
-invariants, by what the clients saw, or by nobody being served any more.  The mistakes within the node itself are planted in
+Each replaces one or two functions while a seed runs (raft/ has no switch for it).  It is found by the invariants, by
+what the clients saw, or because no client is served any more.  The mistakes within the node itself are planted in
 tests/raft, under its own explorer.
 """
 
@@ -28,7 +28,7 @@ class Bug:
     """Each `owner.name` is replaced by its `wrong`.
 
     seeds  where it is caught; a change of the scenario moves them
-    told   what the failure says: the reason is the bug, not a slip in planting it
+    told   words that the failure must contain, to show that it comes from this bug
     faults, snapshot_entries, segment_bytes  where to look for it; empty or 0: as the seed draws them
     """
 
@@ -44,7 +44,7 @@ BUGS: dict[str, Bug] = {}
 
 
 def bug(owner, name, *, first=1, told, faults=(), snapshot_entries=0, segment_bytes=0):
-    """The decorated function takes the place of `owner.name`; its own name is the name of the bug."""
+    """Return a decorator that registers a replacement for `owner.name`.  The function's name becomes the bug's."""
 
     def plant(wrong):
         BUGS.setdefault(
@@ -56,7 +56,7 @@ def bug(owner, name, *, first=1, told, faults=(), snapshot_entries=0, segment_by
 
 
 async def judge_planted(world, name):
-    """A seed with one bug."""
+    """Run one seed with one bug."""
     with ExitStack() as stack:
         for owner, attribute, wrong in BUGS[name].replaced:
             stack.enter_context(patch.object(owner, attribute, wrong))
@@ -95,7 +95,7 @@ def term_and_vote_are_not_saved(self, hard_state, entries):
 
 @bug(Journal, "_recover", told="memory", faults=("strike",), first=18)
 def what_was_read_is_taken_for_durable(self, segment, last, replay):
-    """A torn tail is cut, but what a killed process left in the page cache is believed."""
+    """Truncate a torn tail, but do not sync what a killed process left in the page cache."""
     content = self._disk.read(segment.path)
     whole = len(MAGIC)
     for position, data in whole_records(segment.path, content, may_be_torn=last):

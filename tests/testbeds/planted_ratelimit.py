@@ -1,6 +1,6 @@
 """Limiters that are wrong in one place: to show that the simulation would have noticed.
 
-Most bugs are other lines in what Redis is sent; the rest replace one function while a seed runs.
+Most bugs change lines of the scripts that Redis is sent.  The rest replace one function while a seed runs.
 """
 
 import asyncio
@@ -26,17 +26,17 @@ from testbeds.simulate_ratelimit import drawn_plan, ratelimit_run
 from testbeds.simulate_redis import miniredis
 
 SEEDS = range(1, 6)
-"""One of these at least catches each bug."""
+"""At least one of these seeds catches each bug."""
 TOO_MANY, LOCKED_OUT = "admitted within", "when all is well again"
 
 
 @dataclass(frozen=True)
 class Bug:
-    """`owner.name` is replaced by `wrong`; or lines of the scripts, by others.
+    """Either `owner.name` is replaced by `wrong`, or the scripts are changed by the (right, wrong) pairs in `lines`.
 
-    algorithm  of the only limit while it is sought
-    pushed     what else of the plan is not drawn
-    told       what the failure says: the reason is the bug, not a slip in planting it
+    algorithm  the algorithm of the run's only limit
+    pushed     further fields of the plan that are fixed instead of drawn
+    told       words that the failure must contain, to show that it comes from this bug
     """
 
     algorithm: str
@@ -79,7 +79,7 @@ BUGS: dict[str, Bug] = {
 
 
 def bug(owner, name, *, told, **pushed):
-    """The decorated function takes the place of `owner.name`; its own name is the name of the bug."""
+    """Return a decorator that registers a replacement for `owner.name`.  The function's name becomes the bug's."""
 
     def plant(wrong):
         BUGS[wrong.__name__] = Bug("gcra", told, (), owner, name, wrong, pushed)
@@ -95,14 +95,14 @@ links: dict[RedisLink, int] = {}
 
 @bug(RedisStore, "_at", told=TOO_MANY)
 def each_limiter_has_its_own_clock(self, now_ms):
-    """A clock that is wrong by minutes, and by other minutes on another node."""
+    """Return a time that is wrong by minutes, and by a different amount on each node."""
     off_by_ms = links.setdefault(self.link, len(links)) % 8 * 60_000
     return 1_700_000_000_000 + round(asyncio.get_running_loop().time() * 1000) + off_by_ms
 
 
 @bug(RedisStore, "hit", told=TOO_MANY)
 async def look_first_and_take_then(self, asks, now_ms=None):
-    """The race of the textbook: between the two steps others look as well."""
+    """Check first and count afterwards.  This is the textbook race: others can check between the two steps."""
     decisions = await self.peek(asks, now_ms)
     if all(decision.allowed for decision in decisions):
         await honest_hit(self, asks, now_ms)
@@ -165,7 +165,7 @@ honest_script = redis_store.script
 
 
 def with_lines(lines):
-    """`script`, with wrong lines wherever the right ones stand."""
+    """Return a replacement for `script` that has the wrong lines in place of the right ones."""
 
     def script(algorithms, mode, client_time):
         text = honest_script(algorithms, mode, client_time).text
@@ -178,7 +178,7 @@ def with_lines(lines):
 
 @contextmanager
 def planted(name):
-    """The limiter with this bug, until the end of the block."""
+    """Plant this bug in the limiter, until the end of the block."""
     entry = BUGS[name]
     links.clear()
     if entry.owner is not None:
@@ -192,7 +192,7 @@ def planted(name):
 
 
 async def judge_planted(world, name):
-    """`judge_ratelimit` with one bug, and one limit that is much asked for."""
+    """Run `judge_ratelimit` with one bug, and with one limit under heavy load."""
     limit = scenario.Limit(BUGS[name].algorithm, 10, 1.0, 10)
     plan = replace(drawn_plan(world.random("plan"), "always"), limits=(limit,), on_failure="closed", think_s=0.02)
     plan = replace(plan, **BUGS[name].pushed)

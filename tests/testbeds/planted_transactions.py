@@ -3,10 +3,6 @@
 Each bug replaces a few words in the source of one function while a seed runs.
 """
 
-import __future__
-
-import inspect
-import textwrap
 from typing import NamedTuple
 from unittest.mock import patch
 
@@ -22,6 +18,7 @@ from minikafka.transactions.coordinator import TransactionCoordinator
 from minikafka.transactions.markers import Delivery
 from minikafka.transactions.verification import Verification
 from testbeds.kafka_transactions import judge_transactions
+from tests.testbeds.mutation import mutated
 
 
 class Bug(NamedTuple):
@@ -59,7 +56,7 @@ BUGS = {
         PendingOffsets, "end", "commit and value", "value", "once:", seed=2),
     "a new coordinator does not send the markers again": Bug(
         TransactionCoordinator, "finish_loading", "self.phase = Phase.ACTIVE",
-        "self.phase = Phase.ACTIVE; self.decided.clear()", "in vain", seed=1),
+        "self.phase = Phase.ACTIVE; self.decided.clear()", "timed out after", seed=1),
     "a marker that fails is not sent again": Bug(
         Delivery, "_written", "error is ErrorCode.NONE", "True", "once:|table:|hanging|went back", seed=8),
     "an abandoned transaction never times out": Bug(
@@ -83,10 +80,5 @@ BUGS = {
 async def judge_planted(world, name):
     """Run one seed with the bug `name` in all brokers."""
     bug = BUGS[name]
-    honest = getattr(bug.owner, bug.function)
-    source = textwrap.dedent(inspect.getsource(honest))
-    assert source.count(bug.right) == 1, f"{bug.function} no longer says {bug.right!r} once"
-    code = compile(source.replace(bug.right, bug.wrong), "planted", "exec", __future__.annotations.compiler_flag)
-    exec(code, honest.__globals__, made := {})
-    with patch.object(bug.owner, bug.function, made[bug.function]):
+    with patch.object(bug.owner, bug.function, mutated(bug)):
         await judge_transactions(world, tuple(bug.faults.split()))

@@ -1,4 +1,4 @@
-"""Seeds of `mini simulate idempotency`: nobody is sold a book twice, and with a bug planted somebody is."""
+"""Seeds of `mini simulate idempotency`: the handler passes them, and with a planted bug it does not."""
 
 import io
 

@@ -1,4 +1,4 @@
-"""Seeds of `mini simulate ratelimit`: never more is let through than allowed, and with a bug planted it is."""
+"""Seeds of `mini simulate ratelimit`: the limiters pass them, and with a planted bug they do not."""
 
 import io
 from dataclasses import replace
@@ -45,7 +45,7 @@ def test_a_planted_bug_is_caught(name):
 
 
 def test_the_honest_limiter_passes_where_bugs_are_sought():
-    """With each of the limits."""
+    """Each algorithm that has a planted bug is run without it."""
     for seed, algorithm in enumerate(sorted({bug.algorithm for bug in BUGS.values()}), 1):
         honest = next(name for name, bug in BUGS.items() if bug.algorithm == algorithm)
         with patch.dict(BUGS, {honest: replace(BUGS[honest], lines=(), owner=None)}):
