@@ -1,13 +1,14 @@
 """`mini learn raft`: an election and the repair of a log, played in the terminal.  `mini learn kafka`: a failover.
 `mini learn balancing`: the algorithms of the load balancer, side by side.  `hashing`, `quorums`, `siblings`: Dynamo.
 
-Raft has four scenes, with the sections of the paper that tell of them.  The servers are those of raft/; which of them
-leads, and how long each message takes, follows from the seed, and so do the lines: one of these performances is a test.
+The Raft lesson has four scenes, and each names its sections of the paper.  The servers are those of raft/.  The seed
+decides which of them leads and how long each message takes, so a test can compare the output of one seed line by line.
 
 [R] is Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm", extended version, 2014; [T] is Ongaro's
 thesis, 2014.
 """
 
+import textwrap
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -15,18 +16,18 @@ from pathlib import Path
 import click
 
 from raft.ready import Role
-from testbeds.lessons.raft_stage import Line, Stage
+from testbeds.lessons.raft_stage import WIDTH, Line, Stage
 
 PAUSE_S = (0.02, 1.2)  # between two lines, at speed 1
 
 
 def leader_of(stage: Stage, among: set[int]) -> int | None:
-    """Who leads, of those."""
+    """Return the leader among these servers, or None."""
     return next((id for id in sorted(among) if stage.nodes[id].role is Role.LEADER), None)
 
 
 def perform(seed: int) -> Iterator[Line]:
-    """The whole play, line by line."""
+    """Yield the lines of all four scenes."""
     stage, shown = Stage(seed), 0
     for scene in (election, replication, cut_off, repair):
         scene(stage)
@@ -36,19 +37,19 @@ def perform(seed: int) -> Iterator[Line]:
 
 def election(stage: Stage) -> None:
     stage.tell(
-        "1  Somebody must lead                                              [R] §5.2, [T] §9.6",
+        "1  A leader is elected                                      [R] §5.2, [T] §9.6",
         "",
-        "Three servers with empty logs, all followers │.  Each waits for a leader, as long as its own dice say, so that",
-        "they do not all stand up at once.  The first whose time is over asks whether the others would vote for it ╎;",
-        "only then does it begin a new term and ask for votes.  With two of three it leads ┃.",
+        "Three servers start as followers │ with empty logs.  Each waits a random time for a leader, so that they do "
+        "not all start an election at once.  The first to time out asks whether the others would vote for it ╎.  "
+        "Only then does it begin a new term and ask for votes.  With two votes of three it leads ┃.",
     )
     stage.heads()
     everyone = set(stage.nodes)
     stage.run(lambda: (leader := leader_of(stage, everyone)) is not None and stage.nodes[leader].commit_index == 1)
     stage.wait(60)
     stage.tell(
-        "A leader's first entry ( · ) says nothing.  It is there because a leader may count copies only of entries of its",
-        "own term, and what stands below such an entry is committed with it ([R] §5.4.2, figure 8).",
+        "A leader's first entry ( · ) is empty.  A leader may count copies only for entries of its own term.  When "
+        "it commits such an entry, all earlier entries are committed with it ([R] §5.4.2, figure 8)."
     )
     stage.logs()
 
@@ -57,10 +58,11 @@ def replication(stage: Stage) -> None:
     leader = leader_of(stage, set(stage.nodes))
     assert leader is not None
     stage.tell(
-        "2  What a client asks goes into the log                                      [R] §5.3",
+        "2  A client's command goes into the log                               [R] §5.3",
         "",
-        "The leader appends it and sends it on, naming the entry before it.  Whoever has that entry takes the new one.",
-        "Once a majority has it, it is committed: nothing can undo it, and the client may be told.",
+        "The leader appends the command and sends it on, naming the entry before it.  A follower that has that entry "
+        "accepts the new one.  Once a majority has it, it is committed: nothing can undo it, and the client may be "
+        "told.",
     )
     stage.heads()
     for command in ("x=1", "y=2"):
@@ -68,7 +70,9 @@ def replication(stage: Stage) -> None:
         wanted = stage.nodes[leader].last_index
         stage.run(lambda wanted=wanted: stage.nodes[leader].commit_index >= wanted)  # type: ignore[misc]
         stage.wait(50)
-    stage.tell("[1 x=1] is committed, as that server knows; (1 x=1) would not be.  The 1 is the term.")
+    stage.tell(
+        "[1 x=1] is an entry of term 1 that this server knows to be committed.  Any other entry is shown as (1 x=1)."
+    )
     stage.logs()
 
 
@@ -77,12 +81,12 @@ def cut_off(stage: Stage) -> None:
     assert old is not None
     others = set(stage.nodes) - {old}
     stage.tell(
-        "3  The leader is cut off, and does not know it yet                     [R] §5.2, §5.4, [T] §3.10",
+        "3  The leader is cut off, and does not know it       [R] §5.2, §5.4, [T] §3.10",
         "",
-        f"Every message to or from S{old} is lost from here on.  Two clients still ask it: it takes their wishes into its",
-        "log, and waits for a majority that never comes.  When nobody answers it for long, it steps down: better no leader",
-        "than one that is alone ([T] §6.2).  The others hear no heartbeat, and elect a leader of their own, in a newer term.",
-        "In the end that leader hands over to the third server, which takes no time-out.",
+        f"From now on, every message to or from S{old} is lost ╳.  Two clients still send it commands.  It appends "
+        "them, and waits for a majority that never comes.  When it gets no answers for too long, it steps down ([T] "
+        "§6.2).  The others hear no heartbeat, and elect a leader in a newer term.  In the end that leader hands "
+        "over to the third server, without waiting for a timeout.",
     )
     stage.heads()
     stage.cut_off = {old}
@@ -100,18 +104,21 @@ def cut_off(stage: Stage) -> None:
     stage.run(lambda: stage.nodes[third].role is Role.LEADER)
     stage.run(lambda: stage.nodes[third].commit_index == stage.nodes[third].last_index)
     stage.wait(30)
-    stage.tell(f"Two histories: what S{old} took in is on one server of three, and nobody was told that it happened.")
+    stage.tell(
+        f"The logs have diverged.  The last two entries of S{old} are on only one server of three, and were never "
+        "acknowledged."
+    )
     stage.logs()
 
 
 def repair(stage: Stage) -> None:
     (old,) = stage.cut_off
     stage.tell(
-        "4  The link is back, and the logs become one                         [R] §5.3, figure 7",
+        "4  The link is back, and the logs are repaired              [R] §5.3, figure 7",
         "",
-        f"S{old} has asked for votes in vain, but only whether it would get them: its term has not grown, and it disturbs",
-        "nobody ([T] §9.6).  The leader sends it what comes next, is told that something else stands there, goes back to",
-        "where the two logs agree, and what does not fit is overwritten.",
+        f"While S{old} was cut off, it could only ask whether it would get votes.  So its term has not grown, and it "
+        "disturbs nobody ([T] §9.6).  The leader sends it the next entry, and learns that their logs differ.  The "
+        "leader goes back to where they agree, and the entries after that point are overwritten.",
     )
     stage.heads()
     stage.cut_off = set()
@@ -119,8 +126,8 @@ def repair(stage: Stage) -> None:
     stage.run(lambda: len({(node.commit_index, node.last_index) for node in nodes}) == 1)
     stage.wait(60)
     stage.tell(
-        "x=7 and y=8 never happened.  z=3 was on two servers of three, and no election could have been won without one of",
-        "them ([R] §5.4.3): what is committed stays.  That is all of Raft's promise.",
+        "x=7 and y=8 never took effect.  z=3 was on two servers of three, and no election can be won without one of "
+        "those two ([R] §5.4.3).  That is Raft's promise: a committed entry is never lost."
     )
     stage.logs()
 
@@ -131,11 +138,11 @@ def learn() -> None:
 
 
 @learn.command()
-@click.option("--seed", default=1, show_default=True, help="Another one is another course of things.")
+@click.option("--seed", default=1, show_default=True, help="Another seed gives another run.")
 @click.option("--speed", default=1.0, show_default=True, help="2 is twice as fast; 0 does not wait at all.")
 @click.option("--no-color", is_flag=True, help="Plain text, as for a file.")
 def raft(seed: int, speed: float, no_color: bool) -> None:
-    """An election and a log repair, by the servers of raft/ themselves."""
+    """An election and a log repair, played by the servers of raft/."""
     before = 0
     for line in perform(seed):
         if speed > 0:
@@ -146,10 +153,10 @@ def raft(seed: int, speed: float, no_color: bool) -> None:
 
 
 @learn.command()
-@click.option("--seed", default=1, show_default=True, help="Another one is another course of things.")
+@click.option("--seed", default=1, show_default=True, help="Another seed gives another run.")
 @click.option("--speed", default=1.0, show_default=True, help="2 is twice as fast; 0 does not wait at all.")
 def kafka(seed: int, speed: float) -> None:
-    """A leader dies and comes back, by three brokers of minikafka."""
+    """A leader dies and comes back, played by three brokers of minikafka."""
     from testbeds.lessons.kafka_stage import perform as perform_failover  # the brokers take a moment to import
 
     for line in perform_failover(seed):
@@ -160,7 +167,7 @@ def kafka(seed: int, speed: float) -> None:
 
 @learn.command()
 @click.argument("algorithms", nargs=-1)
-@click.option("--seed", default=1, show_default=True, help="Another one gives other arrivals.")
+@click.option("--seed", default=1, show_default=True, help="Another seed gives other arrivals.")
 @click.option(
     "--svg", type=click.Path(exists=True, file_okay=False, path_type=Path), help="Draw pictures into this folder."
 )
@@ -174,7 +181,8 @@ def balancing(algorithms: tuple[str, ...], seed: int, svg: Path | None) -> None:
     click.echo(balancing_plot.LEGEND)
     for name in algorithms or ALGORITHMS:
         outcomes = [balancing_stage.play(name, scene, seed) for scene in balancing_stage.SCENES]
-        click.echo(f"\n{name}: {ALGORITHMS[name].__doc__}\n{balancing_plot.as_text(outcomes)}")
+        heading = textwrap.fill(f"{name}: {ALGORITHMS[name].__doc__}", WIDTH)
+        click.echo(f"\n{heading}\n{balancing_plot.as_text(outcomes)}")
         if svg is not None:
             (svg / f"{name}.svg").write_text(balancing_plot.as_svg(name, outcomes), encoding="utf-8")
 
@@ -190,7 +198,7 @@ def hashing() -> None:
 
 @learn.command()
 def quorums() -> None:
-    """R + W > N against stale reads, by five nodes of kvstore; and why a sloppy quorum promises less."""
+    """How R + W > N prevents stale reads on five nodes of kvstore, and why a sloppy quorum promises less."""
     from testbeds.lessons import kv_stage
 
     click.echo("\n".join(kv_stage.perform(kv_stage.quorums)))
@@ -198,7 +206,7 @@ def quorums() -> None:
 
 @learn.command()
 def siblings() -> None:
-    """A shopping cart is changed on both sides of a partition, by five nodes of kvstore."""
+    """A shopping cart is changed on both sides of a partition, played by five nodes of kvstore."""
     from testbeds.lessons import kv_stage
 
     click.echo("\n".join(kv_stage.perform(kv_stage.siblings)))

@@ -1,10 +1,10 @@
-"""A shop behind the idempotency handler: an application, and just enough HTTP to be asked.
+"""A shop behind the idempotency middleware: an ASGI application, and just enough HTTP to serve it.
 
     HTTP/1.1, one request a connection ─▶ ASGI ─▶ IdempotencyMiddleware ─▶ Shop ─▶ ledger
 
-For simulations and tests: any ASGI server would do, but none of them runs on virtual time.  The shop thinks, looks
-whether it is still the one, writes its line into the ledger, and thinks again, so that a fault may strike on both sides
-of the deed.  What stands in the ledger no fault undoes: it is a database with a transaction.
+Any ASGI server would do, but none of them runs on virtual time.  The shop sleeps, may check that it still holds the
+key, writes the order into the ledger, and sleeps again.  So a fault may strike before or after the deed.  No fault
+changes the ledger, which models a database with transactions.
 """
 
 import asyncio
@@ -24,7 +24,7 @@ HEAD_BYTES_MAX = 8192
 
 @dataclass
 class Ledger:
-    """What was done.  A fenced one does an order once, and none for a worker that has been succeeded."""
+    """The orders that were executed.  A fenced ledger executes each once, and refuses a worker that was replaced."""
 
     fenced: bool
     now: Callable[[], float]
@@ -33,7 +33,7 @@ class Ledger:
     _fences: dict[str, int] = field(default_factory=dict)
 
     def carry_out(self, execution: Execution, worker: int) -> str | None:
-        """The order's number; None for a worker that came too late."""
+        """Execute an order and return its number.  Return None if the worker's fence is old."""
         key = execution.key.decode()
         if self.fenced:
             if key in self._orders:
@@ -83,12 +83,12 @@ def text(status: int, body: str) -> Answer:
 
 
 async def serve(app: Application, host: str | None, port: int) -> asyncio.Server:
-    """`app` over HTTP/1.1."""
+    """Serve `app` over HTTP/1.1."""
     return await asyncio.start_server(partial(answer_one, app), host, port, limit=HEAD_BYTES_MAX)
 
 
 async def answer_one(app: Application, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """One request of a well-behaved client, and the end of the connection."""
+    """Answer one request of a well-behaved client, and close the connection."""
 
     async def send(message: Message) -> None:
         if message["type"] == "http.response.start":

@@ -1,10 +1,11 @@
-"""A Kafka cluster of the simulator: three hosts that run minikafka.node.Node, unmodified, as brokers and controllers.
+"""A simulated Kafka cluster: three hosts that run minikafka.node.Node, unmodified, as brokers and controllers.
 
     shape = Shape(random, flushed=False)            the settings of all nodes
     cluster = SimulatedCluster(world, shape)        start, kill, cut, ... by the number of a node
     await watch(cluster)                            looks into all nodes while they run: kafka_invariants.py
 
-Next: simulate_kafka.py lets faults come at random, kafka_stage.py tells one story, kafka_folders.py handles data folders.
+Next: simulate_kafka.py adds random faults, lessons/kafka_stage.py plays one failover, and kafka_folders.py changes data
+folders.
 """
 
 import asyncio
@@ -55,7 +56,7 @@ class Shape:
         }
 
     def of(self, node: int) -> Any:
-        """The settings of one node."""
+        """Return the settings of one node."""
         name = name_of(node)
         given = {
             "node.id": node,
@@ -70,11 +71,11 @@ class Shape:
 
 
 class SimulatedCluster:
-    """The hosts of a world as `scenarios.kafka.Cluster` wants them."""
+    """Implements `scenarios.kafka.Cluster` on simulated hosts."""
 
     def __init__(self, world: World, shape: Shape) -> None:
         self.world, self.shape = world, shape
-        self.running_nodes: dict[int, Node] = {}  # those that run, or ran last
+        self.running_nodes: dict[int, Node] = {}  # the newest Node of each host, even if it is dead
 
     def nodes(self) -> list[int]:
         return list(NODES)
@@ -86,7 +87,7 @@ class SimulatedCluster:
         self.world.start(name_of(node), partial(self.software, node))
 
     async def software(self, number: int, host: Host) -> None:
-        """One node: nothing in it knows that it is simulated."""
+        """Run one node.  Nothing in it knows that it is simulated."""
         loop = asyncio.get_running_loop()
         ending: asyncio.Future[int] = loop.create_future()
 
@@ -198,12 +199,12 @@ class SimulatedCluster:
 
 
 def name_of(node: int) -> str:
-    """The host of a node."""
+    """Return the host name of a node."""
     return f"n{node}"
 
 
 async def watch(cluster: SimulatedCluster, every_s: float = WATCH_S) -> None:
-    """For ever.  Raises InvariantViolated."""
+    """Check the invariants every `every_s` seconds, forever.  Raises InvariantViolated."""
     invariants = Invariants()
     while True:
         invariants.look(cluster.live())

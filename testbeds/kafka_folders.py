@@ -1,6 +1,6 @@
-"""Simulated brokers with two data folders each, whose disks somebody handles while a broker is stopped.
+"""Simulated brokers with two data folders each, which an operator changes while a broker is stopped.
 
-The scenario is scenarios/kafka_folders.py; here is what its hands do to simulated disks.
+The scenario is scenarios/kafka_folders.py.  This module carries out its steps on simulated disks.
 """
 
 import asyncio
@@ -27,7 +27,7 @@ SETTINGS: dict[str, str | int] = {
 
 
 class FolderShape(Shape):
-    """Settings with two data folders, of which some brokers do without one for a while.
+    """Settings with two data folders.  A broker may run without one of them for a while.
 
     left_out   by broker: the folder that its log.dirs does not name now
     """
@@ -38,13 +38,13 @@ class FolderShape(Shape):
         self.left_out: dict[int, str] = {}
 
     def of(self, node: int) -> Any:
-        """The settings of one node."""
+        """Return the settings of one node."""
         self.settings["log.dirs"] = ",".join(folder for folder in FOLDERS if folder != self.left_out.get(node))
         return super().of(node)
 
 
 class HandledCluster(SimulatedCluster):
-    """The hosts of a world as `scenarios.kafka_folders.Cluster` wants them."""
+    """Implements `scenarios.kafka_folders.Cluster` on simulated hosts."""
 
     def __init__(self, world: World, shape: FolderShape) -> None:
         super().__init__(world, shape)
@@ -54,7 +54,7 @@ class HandledCluster(SimulatedCluster):
         return self.world.host(name_of(node)).disk
 
     def logs(self, topic: str, partition: int) -> dict[int, bytes]:
-        """The bytes of a partition's segments, one after the other, on every broker."""
+        """Return for each broker the concatenated segments of partition 0."""
         found = {}
         for node in NODES:
             files = self.read(node, self.folder_of(node, topic), topic)
@@ -75,7 +75,7 @@ class HandledCluster(SimulatedCluster):
             self.left_out[node] = folder
 
     def put_back(self, node: int, folder: str) -> None:
-        """What a broker has made in the meantime, in the empty folder, is on another disk, and is not looked at again."""
+        """Put a folder back.  Files that the broker has created in its empty place are hidden, as by a mount."""
         disk = self.disk(node)
         if self.left_out.pop(node, None) is not None:
             return
@@ -111,7 +111,7 @@ class HandledCluster(SimulatedCluster):
 
 
 def is_folder(disk: SimulatedDisk, path: str) -> bool:
-    """A simulated disk lists only folders."""
+    """Return whether `path` is a folder.  A simulated disk can list nothing else."""
     try:
         disk.listdir(path)
     except FileNotFoundError:
@@ -122,7 +122,7 @@ def is_folder(disk: SimulatedDisk, path: str) -> bool:
 async def folders_run(
     world: World, random: Random, incidents: tuple[str, ...] = scenario.INCIDENTS, count: int = 2
 ) -> scenario.Report:
-    """One seed.  Raises Violated, or what the invariants raise."""
+    """Run one seed.  Raises Violated, InvariantViolated."""
     cluster = HandledCluster(world, FolderShape(random))
     for node in NODES:
         cluster.start(node)
@@ -143,5 +143,5 @@ async def folders_run(
 
 
 async def judge_folders(world: World) -> object:
-    """What the runner runs: at the top of a module, as it goes to other processes."""
+    """Run the incidents that the seed of `world` draws."""
     return await folders_run(world, world.random("folders"))

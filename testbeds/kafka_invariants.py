@@ -1,13 +1,13 @@
 """What must be true of a Kafka cluster at every moment, read from the nodes' own memory while they run.
 
-    one leader     of a partition in a leader epoch no more than one broker ever leads
-    one registrar  of a leader epoch the controllers name one leader only, and epochs only rise
-    in sync        whoever the controller counts as in sync has every record that was ever committed: below the highest
-                   watermark that any leader of the partition has had
-    watermark      a leader's never sinks within its epoch, and never passes the end of its own log
+    one leader     at most one broker ever leads a partition in a leader epoch
+    one registrar  the controllers name only one leader for a leader epoch, and epochs only rise
+    in sync        every replica in the controller's ISR has every record that was ever committed, which means below the
+                   highest high watermark that any leader of the partition has had
+    watermark      a leader's high watermark never falls within its epoch, and never passes the end of its log
 
-Clients see the loss that follows from breaking one of these only sometimes, and later; here it is told on the spot.
-Nothing is changed by looking.
+If one of these is broken, clients see the loss only sometimes, and later.  Here it is reported at once.  The checks
+change no state.
 
 Source: KIP-966 (what it means to be in the ISR), KIP-101.
 """
@@ -24,14 +24,14 @@ Key = tuple[bytes, int]
 
 
 class InvariantViolated(AssertionError):
-    """One does not hold; the text names it."""
+    """An invariant does not hold; the text names it."""
 
 
 class Invariants:
-    """Of one cluster, over its whole life."""
+    """Checks the invariants of one cluster over a whole run."""
 
     def __init__(self) -> None:
-        self._leaders: dict[tuple[Key, int], int] = {}  # partition and epoch -> who leads, as it believes itself
+        self._leaders: dict[tuple[Key, int], int] = {}  # (partition, epoch) -> the broker that acts as leader
         self._named: dict[tuple[Key, int], int] = {}  # the same, as the controllers committed it
         self._epochs: dict[Key, int] = {}
         self._watermarks: dict[tuple[Key, int, bytes], int] = {}  # partition, epoch, life of the broker
@@ -39,7 +39,7 @@ class Invariants:
         self._offset = -1
 
     def look(self, nodes: Mapping[int, Node]) -> None:
-        """At all nodes that run.  Raises InvariantViolated."""
+        """Check all running nodes.  Raises InvariantViolated."""
         brokers = {number: node for number, node in nodes.items() if node.broker is not None}
         for number, node in brokers.items():
             assert node.broker is not None
@@ -83,13 +83,14 @@ class Invariants:
                 for node in brokers.values()
                 if node.broker is not None and key in node.broker.partitions
             ):
-                continue  # a controller told a broker of a later set, and died before another had applied it
+                continue  # a controller told a broker of a newer ISR, and died before another had applied it
+            # Every member of the ISR must hold all committed records.
             for member in registration.isr:
                 node, registered = brokers.get(member), image.brokers.get(member)
                 if node is None or node.lifecycle is None or node.broker is None or registered is None:
                     continue
                 if node.lifecycle.epoch != registered.epoch:
-                    continue  # another life of it than the one that is counted
+                    continue  # the broker has restarted, and the ISR refers to its earlier run
                 partition = node.broker.partitions.get(key)
                 if partition is not None and partition.log.log_end_offset < self._committed.get(key, 0):
                     raise InvariantViolated(
@@ -99,6 +100,6 @@ class Invariants:
 
 
 def newest_image(nodes: Mapping[int, Node]) -> MetadataImage | None:
-    """What has been committed, as far as any controller knows."""
+    """Return the newest image that any running controller has."""
     images = [node.quorum.image for node in nodes.values() if node.quorum is not None]
     return max(images, key=lambda image: image.offset, default=None)

@@ -21,7 +21,7 @@ WATCH_S = 0.1
 
 
 class CleanedCluster(SimulatedCluster):
-    """The hosts of a world as `scenarios.kafka_exactly_once.Cluster` wants them."""
+    """Implements `scenarios.kafka_exactly_once.Cluster` on simulated hosts."""
 
     def wall_ms(self) -> int:
         return min(self.world.host(name_of(node)).clock.now_ms() for node in NODES)
@@ -36,7 +36,7 @@ class CleanedCluster(SimulatedCluster):
 
 
 async def watch_decisions(cluster: SimulatedCluster) -> None:
-    """Check for ever that coordinators only write markers for committed decisions.  Raises InvariantViolated."""
+    """Check forever that coordinators only write markers for committed decisions.  Raises InvariantViolated."""
     while True:
         await asyncio.sleep(WATCH_S)
         brokers = [node.broker for node in cluster.live().values() if node.broker is not None]
@@ -51,6 +51,7 @@ async def watch_decisions(cluster: SimulatedCluster) -> None:
 
 async def judge_transactions(world: World, faults: tuple[str, ...] = ()) -> Counter[str]:
     """Run one seed, with `faults` or with those that it draws.  Raises Violated, InvariantViolated."""
+    # Draw the settings of the brokers.
     random = world.random("transactions")
     flushed = random.random() < 0.5
     shape = Shape(random, flushed)
@@ -64,6 +65,7 @@ async def judge_transactions(world: World, faults: tuple[str, ...] = ()) -> Coun
         "log.cleaner.delete.retention.ms": DELETE_RETENTION_MS,
         "log.segment.delete.delay.ms": 100,
     }
+    # Draw the faults and the pace of the clients.
     drawn = random.sample(FAULTS + FLUSHED_FAULTS if flushed else FAULTS, random.randint(2, 5))
     weather = Weather(
         faults=faults or ("crash_in_swap", *drawn),
@@ -77,7 +79,7 @@ async def judge_transactions(world: World, faults: tuple[str, ...] = ()) -> Coun
     pace = Pace(think_s=random.choice(((0.02, 0.1), (0.05, 0.3))), fetch_wait_ms=500)
     world.note(f"plan {weather} {pace}")
 
-    # The invariants of replication are watched here too.
+    # Run the scenario.  The invariants of replication are watched here too.
     cluster = CleanedCluster(world, shape)
     for node in NODES:
         disk = world.host(name_of(node)).disk.options

@@ -110,7 +110,7 @@ class SimulatedCluster:
         with suppress(KvError):
             await self.nodes[asked].changes.remove((name,))
 
-    # For stories and tests
+    # For lessons and tests
 
     async def until(self, condition: Callable[[], object]) -> None:
         """Return when `condition()` is true.  The world's end time is the deadline."""

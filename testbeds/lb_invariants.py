@@ -58,7 +58,7 @@ class Watcher:
         return None
 
     async def watch_memory(self) -> None:
-        """Check for ever that back pressure keeps the output of every connection small."""
+        """Check forever that backpressure keeps the output of every connection small."""
         while True:
             await asyncio.sleep(0.2)
             for leg in (*self._server.shared.clients, *self._server.shared.upstreams):

@@ -1,4 +1,4 @@
-"""minirabbit on a simulated host: its clock, its dice, its disk and its network are the host's."""
+"""minirabbit on a simulated host, which provides its clock, random generator, disk and network."""
 
 import asyncio
 import signal
@@ -14,17 +14,18 @@ from simulation.world import Host
 
 PORT = 5672
 FOLDER = "data"
-MEMORY_BYTES = 10**9  # more than any seed needs: publishers are held back by a full disk alone
+MEMORY_BYTES = 10**9  # more than any seed needs, so only a full disk blocks publishers
 SEGMENT_BYTES = 2_000, 20_000, 16_000_000
 LOOK_EVERY_S = 0.3, 10.0
 PAGING_RATIOS = 0.5, 1e-6
 DISK_LIMITS = 0, 300
-"""One of each at every start.  With small segments a short run sees the log delete them, copy them and join them; with a
-small ratio messages wait on the disk that would otherwise wait in memory."""
+"""Every start draws one value from each of these four.  With small segments, even a short run deletes, copies and joins
+some.  With a small ratio, messages are paged out to the disk.
+"""
 
 
 async def minirabbit(host: Host) -> None:
-    """The life of one process; a message log that cannot be made durable ends it with exit code 1."""
+    """Run one server process.  It exits with code 1 if its message log cannot be made durable."""
     directives = f"--dir {FOLDER} --loopback_users none --management.tcp.port none --prometheus.tcp.port none"
     choose = host.random.choice
     settings = OPTIONS.load(read_arguments(directives.split()).given)

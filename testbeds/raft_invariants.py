@@ -1,8 +1,8 @@
 """A Raft host that reports all it does to raft/invariants.py, and what its disk really holds.
 
-Nothing is taken on trust: that something is durable is said by the journal's own fsync, not by the driver, so that a driver
-which sends too early is found out.  A broken invariant leaves through `Report.broken`, as an exception within a node would be
-taken for a failed disk.
+Data counts as durable when the journal's fsync has returned, not when the driver says so.  That catches a driver which
+sends too early.  A broken invariant is passed to the `broken` callback of Report, because an exception inside a node
+would be taken for a failed disk.
 """
 
 from collections import deque
@@ -20,9 +20,9 @@ from raft.storage import GroupStorage
 
 
 class Report:
-    """The invariants of one group, told by all its nodes.
+    """The invariants of one group, to which all its nodes report.
 
-    broken  called with the first that does not hold
+    broken  is called with an invariant that does not hold
     """
 
     def __init__(self, broken: Callable[[InvariantViolated], None]) -> None:
@@ -30,7 +30,7 @@ class Report:
         self._states: dict[int, Hashable] = {}
 
     def tell(self, event: str, *arguments: Any) -> None:
-        """`event` is a method of Invariants."""
+        """Call the method of Invariants that is named `event`."""
         try:
             getattr(self._invariants, event)(*arguments)
         except InvariantViolated as violated:
@@ -38,7 +38,7 @@ class Report:
             raise
 
     def state(self, node: int, index: int, state: Hashable) -> None:
-        """The state machine of `node` is this after entry `index`, whether it was applied or came in a snapshot."""
+        """Check that all nodes have the same `state` after entry `index`, whether applied or restored from a snapshot."""
         if self._states.setdefault(index, state) != state:
             violated = InvariantViolated(f"state machines: node {node} is in another state after entry {index}")
             self._broken(violated)
@@ -68,7 +68,7 @@ class WatchedDriver(Driver):
 
 
 def state_of(machine: StateMachine) -> Hashable:
-    """All of it, whatever its own snapshot may leave out."""
+    """Return the whole state of the machine.  Its own snapshot is not used, since that might leave something out."""
     assert isinstance(machine, Table)
     return tuple(sorted(machine.values.items())), tuple(machine.sessions.items())
 
@@ -90,7 +90,7 @@ class WatchedHost(Host):
         founders: Membership | None = None,
         snapshot_entries: int = 10_000,
     ) -> Driver:
-        """As a host does, and reports the start."""
+        """Join a group as Host does, and report the start."""
         storage = self.store.group(group)
         take, found = storage.take, list[SavedState]()
 
@@ -114,7 +114,7 @@ class WatchedHost(Host):
 
 
 def watch_disk(report: Report, driver: WatchedDriver, storage: GroupStorage) -> None:
-    """Report what is durable, at the moment it is."""
+    """Report each save at the moment it becomes durable."""
     journal, node = storage.store.journal, driver.node
     save, save_snapshot, on_durable = storage.save, storage.save_snapshot, journal._on_durable
     pending: deque[tuple[int, HardState | None, tuple[Entry, ...]]] = deque()

@@ -1,11 +1,11 @@
-"""miniredis on a simulated host, with what the simulated world leaves out by nature.
+"""miniredis on a simulated host, with slow loading and busy scripts added.
 
-There computing takes no time.  So a script would never be too long, and nobody would come while the data is read in.  Both
-are where a server is most easily wrong, so both are made here, from outside:
+In the simulator, computing takes no time.  So no script would ever run too long, and no client would arrive while the
+data is loading.  Servers often have bugs in both situations, so this module causes them from outside:
 
-    reading in    rests for a moment every few commands, and clients are answered -LOADING
-    scripts       are declared busy between two of their commands, now and then; what others have under way to the server
-                  arrives in that moment, and is served as `serving/rescue.py` serves real sockets
+    loading       rests for a moment every few commands, and clients are answered -LOADING
+    scripts       are now and then declared busy between two of their commands; the requests that other clients have in
+                  flight arrive at that moment, and are served as `serving/rescue.py` serves real sockets
 """
 
 import asyncio
@@ -29,7 +29,7 @@ from simulation.transport import SimulatedTransport
 from simulation.world import Host
 
 PORT = 6379
-REST_S = 0.01  # of virtual time, between two slices of reading in
+REST_S = 0.01  # of virtual time, between two slices of loading
 BUSY_CHANCE = 0.3  # that a script is found to be busy after one of its commands
 
 
@@ -40,7 +40,7 @@ def streaming_plan(plan: Plan, random: Random) -> Plan:
 
 
 class Interruption:
-    """What is to happen in the middle of the next script that is found to be busy; the scenario puts it here."""
+    """An action that the testbed schedules for the middle of the next script."""
 
     def __init__(self) -> None:
         self.deed: Callable[[], None] | None = None
@@ -52,7 +52,7 @@ class Interruption:
 
 
 class SimulatedRescue:
-    """`serving.rescue.Rescue` where connections have no sockets."""
+    """Replaces `serving.rescue.Rescue`, since simulated connections have no sockets."""
 
     def __init__(self, connections: OpenConnections) -> None:
         self.connections = connections
@@ -64,7 +64,7 @@ class SimulatedRescue:
                 cast(SimulatedTransport, connection.transport).read_now()
 
     def hand_over(self) -> None:
-        """New connections are the loop's own affair here."""
+        """Do nothing: the simulated loop accepts new connections itself."""
 
 
 class EndedByClients(NoHost):
@@ -81,10 +81,10 @@ class EndedByClients(NoHost):
 async def miniredis(
     host: Host, appendfsync: str, maxmemory: Callable[[], int] | None = None, interruption: Interruption | None = None
 ) -> None:
-    """Our server: its clock, its dice and its disk are the host's.
+    """Run miniredis with the clock, random generator and disk of `host`.
 
-    maxmemory      asked at each start, in bytes
-    interruption   with it reading in takes time, and scripts are busy now and then
+    maxmemory      is called at each start, and returns bytes
+    interruption   if given, loading takes time, and scripts are busy now and then
     """
     directives = f"--port {PORT} --bind * --protected-mode no --appendonly yes --appendfsync {appendfsync}"
     if maxmemory is not None:
@@ -113,7 +113,7 @@ async def miniredis(
 
 
 def make_scripts_busy(server: Server, random: Random, interruption: Interruption) -> None:
-    """Let others in after some of the commands of scripts.  A script that is then to end, ends there."""
+    """Serve other clients after some commands of a script.  If one of them kills the script, it ends there."""
     server.rescue = SimulatedRescue(server.connections)  # type: ignore[assignment]
     engine = server.engine
     scripts = engine.scripts

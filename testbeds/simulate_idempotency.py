@@ -1,11 +1,11 @@
-"""`mini simulate idempotency`: four workers and one miniredis under virtual time, and nobody may be sold a book twice.
+"""`mini simulate idempotency`: four workers and one miniredis under virtual time.  Is any order executed twice?
 
     World ─┬─ worker-0 .. worker-3   the ASGI middleware around a shop, on a RedisStore
            ├─ store                  miniredis, appendfsync always
            └─ shoppers, nemesis      scenarios/idempotency.py
 
-A seed draws whether workers succeed each other, whether the shop is fenced, how long leases last (often shorter than the
-shop thinks), the faults and the weather.
+A seed draws whether workers take over from each other, whether the shop is fenced, how long leases last (often less
+than the shop needs), the faults, and how the network and the disks behave.
 """
 
 import asyncio
@@ -34,7 +34,7 @@ logging.getLogger("ratelimit.idempotency").addHandler(logging.NullHandler())  # 
 
 
 class SimulatedStage:
-    """The hosts of a world as `scenarios.idempotency.Stage` wants them."""
+    """Implements `scenarios.idempotency.Stage` on simulated hosts."""
 
     def __init__(self, world: World, software: dict[int | None, Software], ledger: Ledger) -> None:
         self._world, self._software, self._ledger = world, software, ledger
@@ -73,7 +73,7 @@ def name_of(worker: int | None) -> str:
 
 
 def drawn_plan(random: Random) -> scenario.Plan:
-    """How hard this seed pushes."""
+    """Return the plan of one seed."""
     faults: tuple[str, ...] = random.choice(
         (
             (),
@@ -101,7 +101,7 @@ def drawn_plan(random: Random) -> scenario.Plan:
 
 
 async def worker(number: int, host: Host, plan: scenario.Plan, ledger: Ledger, dice: Random) -> None:
-    """A node of the shop; nothing in it knows that it is simulated.  All draw the same from `dice`."""
+    """Run one worker, which does not know that it is simulated.  All workers draw the same settings from `dice`."""
     link = RedisLink(f"redis://{STORE}:{STORE_PORT}", timeout_ms=dice.choice((500, 2000)), random=host.random)
     policy = Policy(lease_ms=round(plan.lease_s * 1000), hold_ms=round(plan.lease_s * 20_000), takeover=plan.takeover)
     shop = Shop(
@@ -118,13 +118,13 @@ async def worker(number: int, host: Host, plan: scenario.Plan, ledger: Ledger, d
 
 
 async def idempotency_run(world: World, store: Software, plan: scenario.Plan, verify: bool = True) -> scenario.Report:
-    """One seed.  Raises scenarios.idempotency.Violated when a promise was broken, if it is to `verify`."""
+    """Run one seed.  If `verify`, raises scenarios.idempotency.Violated for a broken promise."""
     world.note(f"plan {plan}")
     ledger = Ledger(plan.fenced, lambda: world.loop.now)
-    dice = world.random("shop").getrandbits(64)
+    shop_seed = world.random("shop").getrandbits(64)
 
     async def node(number: int, host: Host) -> None:
-        await worker(number, host, plan, ledger, Random(dice))
+        await worker(number, host, plan, ledger, Random(shop_seed))
 
     software: dict[int | None, Software] = {None: store}
     software |= {number: partial(node, number) for number in range(plan.workers)}
@@ -138,7 +138,7 @@ async def idempotency_run(world: World, store: Software, plan: scenario.Plan, ve
 
 
 async def judge_idempotency(world: World, **pushed: Any) -> object:
-    """What the runner runs: at the top of a module, as it goes to other processes.  `pushed` is of the plan, not drawn."""
+    """Run the plan that the seed of `world` draws.  `pushed` overrides fields of that plan."""
 
     plan = replace(drawn_plan(world.random("plan")), **pushed)
     return await idempotency_run(world, partial(miniredis, appendfsync="always"), plan)

@@ -4,8 +4,8 @@
            ├─ clients, nemesis   scenarios/kafka.py
            └─ Invariants         testbeds/kafka_invariants.py: looks into all nodes again and again while they run
 
-A seed draws the weather, the faults, when records are flushed, and times so short that a whole life of a cluster, with
-its elections, fits into some seconds.  One seed in four leaves the brokers in peace and handles their data folders instead:
+A seed draws the faults, how the network and the disks behave, and when records are flushed.  Its timeouts are so short
+that a run with several elections fits into a few seconds.  One seed in four changes the brokers' data folders instead:
 kafka_folders.py.  Another one in four runs transactions and the log cleaner: kafka_transactions.py.
 """
 
@@ -29,12 +29,12 @@ from testbeds.kafka_transactions import judge_transactions
 
 UNTIL_S = 600.0
 AT_THE_FOLDERS = WITH_TRANSACTIONS = 0.25
-LONGEST_S = 12.0  # after which no further fault begins: a seed takes no more than two seconds of a quiet machine
-STALL_S = 0.05, 0.3  # of an fsync now and then; a slow disk's stall is this many times longer
+LONGEST_S = 12.0  # no fault begins after this, so a seed takes at most two real seconds on a quiet machine
+STALL_S = 0.05, 0.3  # how long an fsync sometimes stalls; a slow disk multiplies this
 
 
 def drawn_plan(random: Random, flushed: bool) -> scenario.Plan:
-    """How hard this seed pushes."""
+    """Return the plan of one seed."""
     faults = FAULTS + FLUSHED_FAULTS if flushed else FAULTS
     return scenario.Plan(
         partitions=random.choice((1, 2)),
@@ -66,7 +66,7 @@ def drawn_plan(random: Random, flushed: bool) -> scenario.Plan:
 
 
 async def kafka_run(world: World, plan: scenario.Plan, shape: Shape) -> scenario.Report:
-    """One seed.  Raises Violated, or what the invariants raise."""
+    """Run one seed.  Raises Violated, InvariantViolated."""
     world.note(f"plan {plan}")
     cluster = SimulatedCluster(world, shape)
     for node in NODES:
@@ -89,7 +89,7 @@ async def kafka_run(world: World, plan: scenario.Plan, shape: Shape) -> scenario
 
 
 async def judge_kafka(world: World) -> object:
-    """What the runner runs: at the top of a module, as it goes to other processes."""
+    """Run the scenario and the plan that the seed of `world` draws."""
     course = world.random("course").random()
     if course >= 1 - WITH_TRANSACTIONS:
         return await judge_transactions(world)
@@ -101,7 +101,7 @@ async def judge_kafka(world: World) -> object:
 
 
 async def judge_only_transactions(world: World) -> object:
-    """Run a seed with transactions.  It stands here so that workers import campaign.py, which mutes the logs."""
+    """Run a seed with transactions.  It is defined here so that workers import campaign.py, which mutes the logs."""
     return await judge_transactions(world)
 
 

@@ -3,8 +3,8 @@
     World ─┬─ rabbit    a host that runs minirabbit/server.py, unmodified: rabbit_host.py
            └─ world     publishers, consumers, nemesis, checker: scenarios/rabbit.py
 
-A seed draws which queues are used, how hard clients push, and what strikes.  A process is also killed between two system
-calls of one turn, where no virtual time passes: between two steps of a log that is tidied up, for instance.
+A seed draws which queues are used, how hard clients push, and the faults.  The server may also be killed between two
+system calls of one turn, where no virtual time passes: for instance, between two steps of compacting its log.
 """
 
 import asyncio
@@ -29,16 +29,16 @@ from testbeds.rabbit_host import PORT, minirabbit
 HOST, CLIENTS = "rabbit", "world"
 UNTIL_S = 900.0
 STRIKES = ((0, ""), (0, ""), (8, ""), (4, "definitions"), (8, "messages"))
-"""How many changes of the disk ahead, and of which files."""
+"""When a crash strikes: within so many disk changes (0 means at once), counting only paths that contain the text."""
 STRIKE_WITHIN_S = 0.3
 SLOW_DISK_CHANCE, SLOWNESS = 0.3, 30.0
-LAST_BREATH_S = 5.0  # longer than a server takes to end; also than the slowest fsync
+LAST_BREATH_S = 5.0  # longer than a server takes to exit, and than the slowest fsync
 
 Software = Callable[[Host], Coroutine[Any, Any, object]]
 
 
 class SimulatedServer:
-    """A simulated host as `scenarios.rabbit.Server` wants it."""
+    """Implements `scenarios.rabbit.Server` on a simulated host."""
 
     def __init__(self, world: World, software: Software) -> None:
         self._world, self._software = world, software
@@ -62,11 +62,11 @@ class SimulatedServer:
         self._world.signal(HOST, signal.SIGTERM)
         with suppress(TimeoutError):
             async with asyncio.timeout(LAST_BREATH_S):
-                while self._world.host(HOST).running:  # noqa: ASYNC110  the world tells nobody of an end
+                while self._world.host(HOST).running:  # noqa: ASYNC110  an exit sets no event
                     await asyncio.sleep(0.01)
         host = self._world.host(HOST)
         if host.running or host.exit_code:
-            raise Violated(f"told to stop, the server did not end well: exit code {host.exit_code}")
+            raise Violated(f"the server did not stop cleanly after SIGTERM: exit code {host.exit_code}")
 
     async def _strike(self, deed: Callable[[str], None]) -> None:
         """Strike now, or a little later between two system calls, or while an fsync takes long."""
@@ -132,7 +132,7 @@ class SimulatedServer:
 
 
 def drawn_plan(random: Random) -> scenario.Plan:
-    """How hard this seed pushes.  Few clients and few queues: what is found, is found in how they interleave."""
+    """Return the plan of one seed.  Few clients and queues are enough, since bugs show in how they interleave."""
     crashes = random.choice(
         (("power_failure",), ("kill", "power_failure"), ("kill", "power_failure", "stop"), ("kill",), ("stop",))
     )
@@ -160,7 +160,7 @@ def drawn_plan(random: Random) -> scenario.Plan:
 
 
 async def rabbit_run(world: World, software: Software, plan: scenario.Plan) -> scenario.Report:
-    """One seed.  Raises Violated when the server broke a promise."""
+    """Run one seed.  Raises Violated if the server has broken a promise."""
     world.note(f"plan {plan}")
     server = SimulatedServer(world, software)
     await server.start()
@@ -170,7 +170,7 @@ async def rabbit_run(world: World, software: Software, plan: scenario.Plan) -> s
 
 
 async def judge_rabbit(world: World) -> object:
-    """What the runner runs: at the top of a module, as it goes to other processes."""
+    """Run the plan that the seed of `world` draws."""
     return await rabbit_run(world, minirabbit, drawn_plan(world.random("plan")))
 
 

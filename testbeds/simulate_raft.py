@@ -5,8 +5,8 @@
            ├─ Invariants       raft/invariants.py: looks at all nodes after each thing that happened to one of them
            └─ History          what the clients saw: one order of all calls must explain it
 
-A seed draws the size of the cluster, the weather, the faults, and the sizes: of snapshots, chunks and segments, so small
-that all of Raft's corners are visited within seconds.
+A seed draws the size of the cluster, the faults, and how the network and the disks behave.  It also draws the sizes of
+snapshots, chunks and segments, which are so small that Raft's rare cases occur within seconds.
 """
 
 import asyncio
@@ -35,11 +35,11 @@ from testbeds.raft_invariants import Report, WatchedHost
 PEERS, CLIENTS = 9093, 9092
 UNTIL_S = 600.0
 GROUP = 0
-IDS = range(1, 30)  # that a cluster may ever use
+IDS = range(1, 30)  # all node ids that a cluster may ever use
 
 
 class SimulatedCluster:
-    """The hosts of a world as `scenarios.raft.Cluster` wants them."""
+    """Implements `scenarios.raft.Cluster` on simulated hosts."""
 
     def __init__(self, world: World, nodes: int, shape: "Shape") -> None:
         self.world, self.shape = world, shape
@@ -47,8 +47,8 @@ class SimulatedCluster:
         self.founders = Membership.of(*self.members)
         self.broken: asyncio.Future[InvariantViolated] = asyncio.get_running_loop().create_future()
         self.report = Report(self._broken)
-        self.hosts: dict[int, RaftHost] = {}  # those that run, or ran last
-        self.disks_failed: set[int] = set()  # nodes that ended because of it
+        self.hosts: dict[int, RaftHost] = {}  # the newest of each node, even if it is dead
+        self.disks_failed: set[int] = set()  # the nodes that have exited because of a disk error
         self._used = nodes
 
     async def connect(self, node: int) -> Streams:
@@ -58,7 +58,7 @@ class SimulatedCluster:
         self.world.start(name_of(node), partial(self.software, node))
 
     async def software(self, node: int, host: Host) -> None:
-        """One node: nothing in it knows that it is simulated."""
+        """Run one node.  Nothing in it knows that it is simulated."""
         failed: asyncio.Future[BaseException] = asyncio.get_running_loop().create_future()
 
         def on_failed(error: BaseException) -> None:
@@ -140,7 +140,7 @@ class SimulatedCluster:
 
 
 class Shape:
-    """How large things are in this seed, and how a node is made."""
+    """The sizes and settings of one seed, from which nodes are created."""
 
     def __init__(self, random: Random) -> None:
         self.snapshot_entries = random.choice((5, 20, 100, 10_000))
@@ -171,12 +171,12 @@ class Shape:
 
 
 def name_of(node: int) -> str:
-    """The host of a node."""
+    """Return the host name of a node."""
     return f"n{node}"
 
 
 def drawn_plan(random: Random) -> scenario.Plan:
-    """How hard this seed pushes."""
+    """Return the plan of one seed."""
     return scenario.Plan(
         nodes=random.choice((3, 3, 5)),
         clients=random.randint(2, 4),
@@ -190,7 +190,7 @@ def drawn_plan(random: Random) -> scenario.Plan:
 
 
 def model(state: Any, operation: tuple[Any, ...]) -> tuple[Any, Any]:
-    """One key of the table, for the checker of histories."""
+    """Return the new state and the result of an operation on one key, for the linearizability checker."""
     match operation:
         case ("get",):
             return state, state
@@ -202,7 +202,7 @@ def model(state: Any, operation: tuple[Any, ...]) -> tuple[Any, Any]:
 
 
 async def raft_run(world: World, plan: scenario.Plan, shape: Shape | None = None) -> scenario.Report:
-    """One seed, which draws the shape when none is given.  Raises Violated, NotLinearizable, or what the invariants raise."""
+    """Run one seed, which draws the shape if none is given.  Raises Violated, NotLinearizable, InvariantViolated."""
     world.note(f"plan {plan}")
     cluster = SimulatedCluster(world, plan.nodes, shape or Shape(world.random("shape")))
     for node in cluster.members:
@@ -221,7 +221,7 @@ async def raft_run(world: World, plan: scenario.Plan, shape: Shape | None = None
 
 
 async def judge_raft(world: World) -> object:
-    """What the runner runs: at the top of a module, as it goes to other processes."""
+    """Run the plan that the seed of `world` draws."""
     return await raft_run(world, drawn_plan(world.random("plan")))
 
 

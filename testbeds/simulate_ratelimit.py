@@ -1,13 +1,13 @@
-"""`mini simulate ratelimit`: eight limiters and one miniredis under virtual time, and never more let through than allowed.
+"""`mini simulate ratelimit`: eight limiters and one miniredis under virtual time must never admit more than is allowed.
 
     World ─┬─ limiter-0 .. limiter-7   a GuardedStore on a RedisStore behind a socket
            ├─ store                    miniredis
            └─ callers, nemesis         scenarios/ratelimit.py
 
-Every limiter reads its limits from one file of rules, as a ConfigMap would bring it to all of them.
+All limiters read the same file of rules, as they would from a Kubernetes ConfigMap.
 
-A seed draws the limits and their algorithms, what happens without a store, the faults, the weather, and how far clocks
-drift: limiters leave the time to the store, so that they differ does not matter.
+A seed draws the limits and their algorithms, what happens without a store, the faults, how the network and the disks
+behave, and how far clocks drift.  Limiters use the store's clock, so it does not matter that their own clocks differ.
 """
 
 import asyncio
@@ -42,7 +42,7 @@ logging.getLogger("ratelimit").addHandler(logging.NullHandler())  # stores are l
 
 
 class Rules:
-    """The file of rules, whose limits are those of the plan; `version` tells of changes."""
+    """The file of rules, with the limits of the plan.  `version` grows with every change."""
 
     def __init__(self, plan: scenario.Plan) -> None:
         limits = ", ".join(map(written, plan.limits))
@@ -56,13 +56,13 @@ class Rules:
 
 
 def written(limit: scenario.Limit) -> str:
-    """A limit as a file of rules has it."""
+    """Return a limit in the syntax of a file of rules."""
     burst = f", burst = {limit.burst}" if limit.algorithm in scenario.BUCKETS else ""
     return f'{{ limit = "{limit.rate} per {round(limit.per_s * 1000)} ms", algorithm = "{limit.algorithm}"{burst} }}'
 
 
 class SimulatedStage:
-    """The hosts of a world as `scenarios.ratelimit.Stage` wants them."""
+    """Implements `scenarios.ratelimit.Stage` on simulated hosts."""
 
     def __init__(self, world: World, store: Software, limiter: Software, rules: Rules) -> None:
         self._world, self._store, self._limiter, self._rules = world, store, limiter, rules
@@ -100,7 +100,7 @@ def name_of(limiter: int | None) -> str:
 
 
 class FromRedis(Decision):
-    """A decision that Redis made: to be told from one that was made here."""
+    """A decision of Redis.  The type distinguishes it from a local decision."""
 
     __slots__ = ()
 
@@ -113,7 +113,7 @@ class Witness(RedisStore):
 
 
 async def limiter(host: Host, plan: scenario.Plan, rules: Rules) -> None:
-    """A node; nothing in it knows that it is simulated."""
+    """Run one limiter.  Nothing in it knows that it is simulated."""
     link = RedisLink(f"redis://{STORE}:{STORE_PORT}", timeout_ms=round(plan.timeout_s * 1000), random=host.random)
     guard = GuardedStore(
         Witness(link),
@@ -148,19 +148,19 @@ async def limiter(host: Host, plan: scenario.Plan, rules: Rules) -> None:
 
 
 def limit_of(limit: scenario.Limit) -> Limit:
-    """The same limit in the limiter's words."""
+    """Convert a limit of the scenario to the limiter's own type."""
     burst = limit.burst if limit.algorithm in scenario.BUCKETS else None
     return Limit(limit.rate, round(limit.per_s * 1000), burst, limit.algorithm)
 
 
 def asks_of(rules: RuleSet, key: str) -> Asked:
-    """What the rules ask about a caller: `key-7` has the address 10.0.0.7."""
+    """Return what the rules ask about a caller.  `key-7` has the address 10.0.0.7."""
     address = "" if key == scenario.NO_ADDRESS else f"10.0.0.{key.removeprefix('key-')}"
     return rules.asks(Request("GET", "/", address))
 
 
 def decided_by(decisions: Sequence[Decision]) -> str:
-    """Name the one who decided, in the scenario's words: store, blind, local or nobody."""
+    """Return what has decided, in the scenario's words: store, blind, local or nobody."""
     if not decisions:
         return "nobody"
     return {FromRedis: "store", Blind: "blind"}.get(type(decisions[0]), "local")
@@ -174,7 +174,7 @@ def drawn_limit(random: Random) -> scenario.Limit:
 
 
 def drawn_plan(random: Random, appendfsync: str) -> scenario.Plan:
-    """How hard this seed pushes."""
+    """Return the plan of one seed."""
     faults: tuple[str, ...] = random.choice(
         (
             (),
@@ -204,22 +204,22 @@ def drawn_plan(random: Random, appendfsync: str) -> scenario.Plan:
 
 
 async def ratelimit_run(world: World, store: Software, plan: scenario.Plan) -> scenario.Report:
-    """One seed.  Raises scenarios.ratelimit.Violated when a promise was broken."""
+    """Run one seed.  Raises scenarios.ratelimit.Violated if a promise was broken."""
     world.note(f"plan {plan}")
-    dice = world.random("clocks")
+    random = world.random("clocks")
     rules = Rules(plan)
     stage = SimulatedStage(world, store, partial(limiter, plan=plan, rules=rules), rules)
     for each in (None, *range(plan.limiters)):
         if each is not None or not plan.store_after_s:
             await stage.start(each)
-        world.clock_rate(name_of(each), dice.uniform(2 - plan.clock_rate, plan.clock_rate))
+        world.clock_rate(name_of(each), random.uniform(2 - plan.clock_rate, plan.clock_rate))
     report = await scenario.run(stage, plan, world.random("scenario"), world.note)
     world.note(f"{report}")
     return report.verify()
 
 
 async def judge_ratelimit(world: World, appendfsync: str = "always") -> object:
-    """What the runner runs: at the top of a module, as it goes to other processes."""
+    """Run the plan that the seed of `world` draws."""
 
     plan = drawn_plan(world.random("plan"), appendfsync)
     return await ratelimit_run(world, partial(miniredis, appendfsync=appendfsync), plan)
@@ -229,6 +229,6 @@ async def judge_ratelimit(world: World, appendfsync: str = "always") -> object:
 @seed_options(200)
 @click.option("--appendfsync", type=click.Choice(["always", "everysec"]), default="always", show_default=True)
 def ratelimit(appendfsync: str, **seeds: Any) -> None:
-    """Limiters and their store crash, stand still and lose each other: never more is let through than allowed."""
+    """Limiters and their store crash, freeze and lose each other.  They must never admit more than is allowed."""
     judge = partial(judge_ratelimit, appendfsync=appendfsync)
     sys.exit(campaign.run(f"ratelimit --appendfsync {appendfsync}", judge, until=UNTIL_S, **seeds))

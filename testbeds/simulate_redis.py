@@ -1,10 +1,9 @@
 """`mini simulate redis`: the Redis scenario under virtual time, seed after seed.
 
-A seed decides everything: how hard the clients push, which faults strike and when, what the network and the disk are
-like, and so which of its many possible courses the run takes.  The same seed takes the same course again, which is what
-`--replay` is for.
+A seed decides everything: how hard the clients push, which faults strike and when, and how the network and the disk
+behave.  The same seed gives the same run again, which is what `--replay` is for.
 
-Here, and nowhere below, the three meet: the simulated world, the scenario, and the server it is to judge.
+The simulator, the scenario and the server do not know each other.  This module joins them.
 """
 
 import asyncio
@@ -34,19 +33,19 @@ STRIKES = (
     (8, ""),
     (4, "manifest"),
     (8, "appendonlydir"),
-)  # how many changes ahead, and of which files
+)  # a crash strikes within so many disk changes (0 means at once), counting only paths that contain the text
 STRIKE_WITHIN_S = 0.3
 STRESSES = ("crashes", "scripts", "memory", "streams")
 """What a seed puts a server under: crashes alone; scripts that take too long, and SHUTDOWN as well; too little memory;
 and the faults of "scripts" while clients use streams, consumer groups and functions."""
-MEMORY = (4_000, 8_000, 12_000, 30_000, 0)  # bytes; one of them at each start, less than before or more
-LAST_BREATH_S = 5.0  # longer than a server takes to end; also than the slowest fsync
+MEMORY = (4_000, 8_000, 12_000, 30_000, 0)  # bytes; each start draws one, so the limit may shrink or grow
+LAST_BREATH_S = 5.0  # longer than a server takes to exit, and than the slowest fsync
 
 Software = Callable[[Host], Coroutine[Any, Any, object]]
 
 
 class SimulatedServer:
-    """A simulated host as `scenarios.redis.Server` wants it."""
+    """Implements `scenarios.redis.Server` on a simulated host."""
 
     def __init__(self, world: World, software: Software, interruption: Interruption) -> None:
         self._world, self._software, self._interruption = world, software, interruption
@@ -65,7 +64,7 @@ class SimulatedServer:
         await self._strike(self._world.power_loss)
 
     async def shut_down(self) -> None:
-        """SHUTDOWN NOSAVE, in the middle of a script if one runs soon.  A server that does not take it is killed."""
+        """Send SHUTDOWN NOSAVE, in the middle of a script if one runs soon.  Kill the server if it does not exit."""
         self._still_there()
         said = asyncio.Event()
         with suppress(OSError, TimeoutError):
@@ -84,14 +83,14 @@ class SimulatedServer:
                 if not said.is_set():
                     say()
                 await reader.read()
-                while self._world.host(HOST).running:  # noqa: ASYNC110  the world tells nobody of an end
+                while self._world.host(HOST).running:  # noqa: ASYNC110  an exit sets no event
                     await asyncio.sleep(0.01)
         self._interruption.deed = None
         if self._world.host(HOST).running:
             self._world.kill(HOST)
 
     async def _strike(self, deed: Callable[[str], None]) -> None:
-        """Now, or a little later between two system calls: the steps of a rewrite all fall into one moment."""
+        """Strike now, or soon between two system calls.  A timer cannot split a rewrite's steps, which take no time."""
         self._still_there()
         operation, where = self._random.choice(STRIKES)
         if operation:
@@ -147,7 +146,7 @@ class SimulatedServer:
 
 
 def drawn_plan(random: Random, appendfsync: str) -> scenario.Plan:
-    """How hard this seed pushes.  Few clients and few keys: what is found, is found in how their writes interleave."""
+    """Return the plan of one seed.  Few clients and keys are enough, since bugs show in how their writes interleave."""
     crashes = random.choice((("power_failure",), ("kill", "power_failure"), ("kill", "power_failure"), ("kill",)))
     disturbances = random.choice(((), ("pause",), ("cut",), ("pause", "cut")))
     disk_faults = random.choice(((), (), (random.choice(scenario.DISK_FAULTS),)))
@@ -169,7 +168,7 @@ def drawn_plan(random: Random, appendfsync: str) -> scenario.Plan:
 async def redis_run(
     world: World, software: Software, plan: scenario.Plan, interruption: Interruption | None = None
 ) -> scenario.Report:
-    """One seed.  Raises scenarios.redis.Violated when the server broke a promise."""
+    """Run one seed.  Raises scenarios.redis.Violated if the server has broken a promise."""
     world.note(f"plan {plan}")
     server = SimulatedServer(world, software, interruption or Interruption())
     await server.start()
@@ -178,7 +177,7 @@ async def redis_run(
 
 
 def evicting_plan(plan: scenario.Plan, random: Random) -> scenario.Plan:
-    """The same faults for a server that is short of memory: clients that can live with what it evicts."""
+    """Return `plan` for a server that is short of memory: without disk faults, and with clients that tolerate eviction."""
     faults = tuple(fault for fault in plan.faults if fault not in scenario.DISK_FAULTS)
     return replace(
         plan, faults=faults, private_writers=0, sharing_writers=0, cache_writers=random.randint(2, 4), think_s=0.03
@@ -186,7 +185,7 @@ def evicting_plan(plan: scenario.Plan, random: Random) -> scenario.Plan:
 
 
 async def judge_miniredis(world: World, appendfsync: str, stress: str | None = None) -> object:
-    """What the runner runs: at the top of a module, as it goes to other processes.
+    """Run the plan that the seed of `world` draws.
 
     stress   one of STRESSES; without it, the seed chooses one
     """
@@ -209,7 +208,7 @@ async def judge_miniredis(world: World, appendfsync: str, stress: str | None = N
 @click.command()
 @seed_options(200)
 @click.option("--appendfsync", type=click.Choice(["always", "everysec"]), default="always", show_default=True)
-@click.option("--stress", type=click.Choice(STRESSES), help="The same for every seed; each seed chooses if not given.")
+@click.option("--stress", type=click.Choice(STRESSES), help="Use this for every seed.  By default each draws one.")
 def redis(appendfsync: str, stress: str | None, **seeds: Any) -> None:
     """Crashes, power failures, pauses and cuts, and everything read back after each."""
     judge = partial(judge_miniredis, appendfsync=appendfsync, stress=stress)

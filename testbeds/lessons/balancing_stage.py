@@ -1,4 +1,4 @@
-"""The experiment behind `mini learn balancing`: the balancer's own Pool before four modelled backends.
+"""The experiment behind `mini learn balancing`: the balancer's own Pool in front of four modelled backends.
 
 Requests arrive at random from a thousand clients.  A backend has a few workers, and a request waits if all are busy.  There
 is no network here, so every difference between two runs is the algorithm's doing.

@@ -1,8 +1,8 @@
-"""A leader dies, another leads, the first comes back and cuts off what was never committed: three brokers, told line by line.
+"""`mini learn kafka`: a leader dies, another takes over, and the first comes back and truncates its uncommitted record.
 
-The brokers are those of minikafka, each on a host of the simulator and controller as well; what happens when follows from the
-seed.  Somebody looks at all of them every few virtual milliseconds and says what has changed: who leads in which epoch, who
-is in sync, how far each log reaches and how much of it is committed.
+Three nodes of minikafka run on simulated hosts, each as broker and controller.  The seed decides the timing.  A watcher
+looks at them every few virtual milliseconds and prints what has changed: the leader and its epoch, the ISR, and each
+log with its committed part.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ LEADER_ALONE, EVERYBODY = 1, -1
 
 
 class Settings(Shape):
-    """Kafka's way with our times, nothing drawn."""
+    """Fixed settings; the seed draws none of them."""
 
     def __init__(self) -> None:
         self.settings = {
@@ -48,7 +48,7 @@ class Stage:
         self._seen: dict[str, Any] = {}
 
     def tell(self, *lines: str) -> None:
-        """Words between the events."""
+        """Add narration between the events."""
         self.lines += ["", *lines, ""]
 
     def event(self, text: str) -> None:
@@ -56,7 +56,7 @@ class Stage:
         self.lines.append(f"{ms:7.0f} ms   {text}")
 
     def partitions(self) -> dict[int, Any]:
-        """The one partition, as each live broker has it."""
+        """Return each running broker's replica of the one partition."""
         found = {}
         for number, node in self.cluster.live().items():
             if node.broker is not None:
@@ -66,7 +66,7 @@ class Stage:
         return found
 
     async def watch(self) -> None:
-        """Say what changes, for ever."""
+        """Add a line for every change, forever."""
         while True:
             self._look()
             await asyncio.sleep(LOOK_S)
@@ -90,9 +90,9 @@ class Stage:
             self.event(text)
 
     async def until(self, reached: Callable[[], bool]) -> None:
-        """Wait until the cluster is so far."""
+        """Wait until `reached()` is true."""
         async with asyncio.timeout(PATIENCE_S):
-            while not reached():  # noqa: ASYNC110 — the cluster knows of no audience
+            while not reached():  # noqa: ASYNC110 — the brokers set no event
                 await asyncio.sleep(LOOK_S)
 
     def leader(self) -> int | None:
@@ -107,7 +107,7 @@ class Stage:
             connection.close()
 
     async def produce(self, value: str, acks: int = EVERYBODY) -> None:
-        """One record to whoever leads; told when it is acknowledged."""
+        """Send one record to the leader, and add a line for the request and one for the answer."""
         leader = self.leader()
         assert leader is not None
         batch = wire.batch_of([value.encode()], 0)
@@ -120,7 +120,7 @@ class Stage:
 
 
 def picture(number: int, partition: Any) -> str:
-    """A log as a row: committed records in brackets."""
+    """Return a log as one line, with the committed records in brackets."""
     log = partition.log
     data = bytes(log.read(log.log_start_offset, 1 << 20, log.log_end_offset).records) if log.log_end_offset else b""
     cells = [
@@ -131,7 +131,7 @@ def picture(number: int, partition: Any) -> str:
 
 
 async def play(world: World) -> list[str]:
-    """The whole story."""
+    """Play the three scenes, and return their lines."""
     stage = Stage(world)
     for node in NODES:
         stage.cluster.start(node)
@@ -149,8 +149,9 @@ async def play(world: World) -> list[str]:
 
 async def committed(stage: Stage) -> None:
     stage.tell(
-        "1  Three replicas, all in sync.  A record counts when each of them has it.",
-        "   [a] is committed, as that broker knows;  a  is not.  A follower learns the watermark with its next answer.",
+        "1  Three replicas are in sync.  A record is committed when all of them have it.",
+        "   A broker shows [a] if it knows that a is committed.  A follower learns the",
+        "   high watermark from the answer to its next fetch.",
     )
     await stage.ask(1, wire.CREATE_TOPICS, wire.create_topics_request(TOPIC, 1, 3, {}, 10_000))
     await stage.until(lambda: stage.leader() is not None and len(stage.partitions()) == len(NODES))
@@ -194,12 +195,12 @@ async def returned(stage: Stage, dead: int) -> None:
         )
 
     await stage.until(one)
-    await asyncio.sleep(2 * LOOK_S)  # for the last of it to be seen
+    await asyncio.sleep(2 * LOOK_S)  # let the watcher see the last change
     stage.tell("Three equal logs.  What was committed stayed, whoever led.")
 
 
 def perform(seed: int) -> Iterator[str]:
-    """The story of one seed."""
+    """Yield the lines of the lesson for one seed."""
     quiet = NetworkOptions(latency_min_s=0.0005, latency_mean_s=0.001)
     lines = World(seed, network=quiet).run(play, until=UNTIL_S)
     assert lines is not None

@@ -21,7 +21,7 @@ BUCKET = prefix_of(DEFAULT_TYPE, b"redis")
 
 
 def perform(play: Callable[[SimulatedCluster], AsyncIterator[str]]) -> list[str]:
-    """Return the lines of a play on a fresh cluster."""
+    """Return the lines of a lesson, played on a fresh cluster."""
 
     async def scenario(world: World) -> list[str]:
         cluster = SimulatedCluster(world, NODES)
@@ -64,6 +64,7 @@ async def quorums(cluster: SimulatedCluster) -> AsyncIterator[str]:
 
 async def siblings(cluster: SimulatedCluster) -> AsyncIterator[str]:
     """Change a shopping cart on both sides of a partition, and merge it again."""
+    # Each side of the partition gets at least one owner, and one fallback.
     key, network = BUCKET + b"cart", cluster.world.network
     owners, _, _, fallbacks = cluster.nodes["n1"].view.ring.preference(partition_of(key), 3)
     left, right = [owners[0], fallbacks[0]], [*owners[1:], fallbacks[1]]
@@ -86,6 +87,7 @@ async def siblings(cluster: SimulatedCluster) -> AsyncIterator[str]:
             lines.append(f"    {' '.join(names):13} seen {' '.join(seen):9} siblings {'  '.join(values)}")
         return "\n".join(lines)
 
+    # The four steps: write, split, heal, merge.  After each, every copy is shown.
     yield f"A phone puts milk into a cart.  Its owners are {' '.join(owners)}."
     context, _ = await cluster.call(left[0], "KV.PUT", "cart", "milk")
     yield await copies()

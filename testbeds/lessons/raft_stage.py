@@ -1,12 +1,12 @@
-"""Three Raft nodes on a stage: what they say to each other, drawn as it happens.
+"""Three Raft nodes, whose messages are drawn as they are sent.
 
-       ms    S1        S2        S3
-      214    │         ◆         │        a timer runs out
-      214    │◀────────●────────▶│        RequestPreVote ...
+             S1    S2    S3
+     214 ms  │     ◆     │  S2 has heard from no leader for too long
+     214 ms  │◀────●────▶│  RequestPreVote ...
 
-The nodes are raft.node.Node itself; only their surroundings are small here: disks that never wait, a network that takes some
-milliseconds or swallows what crosses a cut.  Everything follows from the seed, so a performance is also a trace that can be
-compared line by line.  What is performed is learn.py's matter.
+The nodes are the real raft.node.Node.  Only their surroundings are simple: disks never wait, and the network takes a
+few milliseconds or drops what crosses a cut.  Everything follows from the seed, so the output can be compared line by
+line.  cli/learn.py has the scenes.
 """
 
 from collections.abc import Callable, Iterator
@@ -15,6 +15,7 @@ from functools import partial
 from heapq import heappop, heappush
 from itertools import count, groupby
 from random import Random
+from textwrap import wrap
 from typing import Any
 
 import click
@@ -36,8 +37,10 @@ from raft.messages import (
 from raft.node import Node
 from raft.ready import Role, Settings
 
-LANE = 10  # columns from one server to the next
-LEFT, RIGHT = 11, 4  # columns before the first lane, and between the last and the words
+WIDTH = 80
+LANE = 6  # columns from one server to the next
+LEFT, RIGHT = 11, 3  # columns before the first lane, and between the last and the words
+NAME = 15  # columns for the name of a message
 TICK_MS = 20
 DELAY_MS = (4, 12)
 BARS = {Role.FOLLOWER: "│", Role.PRE_CANDIDATE: "╎", Role.CANDIDATE: "╎", Role.LEADER: "┃"}
@@ -49,12 +52,12 @@ def entries_as_words(entries: tuple[Entry, ...]) -> str:
 
 
 def content(entry: Entry) -> str:
-    """What stands in an entry; a leader's first one says nothing."""
+    """Return the command of an entry, or a dot for a leader's empty first entry."""
     return entry.data.decode() if entry.kind is EntryKind.COMMAND else "·"
 
 
 def append_as_words(message: AppendEntries) -> str:
-    return f"append {entries_as_words(message.entries)} behind entry {message.previous_index} of term {message.previous_term}"
+    return f"append {entries_as_words(message.entries)} after entry {message.previous_index} of term {message.previous_term}"
 
 
 def reply_as_words(message: AppendReply) -> str:
@@ -62,39 +65,39 @@ def reply_as_words(message: AppendReply) -> str:
         return f"I have everything up to entry {message.index}"
     if not message.hint_index:
         return f"no; I am in term {message.term}"
-    return f"no: my entry {message.index} is not yours; try {message.hint_index}, of term {message.hint_term}"
+    return f"no: my entry {message.index} is not yours;\ntry entry {message.hint_index} of term {message.hint_term}"
 
 
 WORDS: dict[type[Any], Callable[[Any], str]] = {
     RequestPreVote: lambda m: (
-        f"would you vote for me in term {m.term}?  My log ends at {m.last_index}, term {m.last_term}"
+        f"would you vote for me in term {m.term}?\nMy last entry is {m.last_index}, of term {m.last_term}"
     ),
     PreVoteReply: lambda m: "I would" if m.granted else f"no; I am in term {m.term}",
     RequestVote: lambda m: f"vote for me in term {m.term}",
     VoteReply: lambda m: "you have my vote" if m.granted else f"no; I am in term {m.term}",
     AppendEntries: append_as_words,
     AppendReply: reply_as_words,
-    TimeoutNow: lambda m: "you have all I have: do not wait for your timer",
+    TimeoutNow: lambda m: "you are up to date: start an election",
 }
-"""Messages that are shown; heartbeats are not: they would drown the rest."""
+"""The text for each kind of message that is shown.  Heartbeats are left out, because they would hide the rest."""
 
 
 @dataclass(frozen=True)
 class Line:
-    """One line of a performance; `ms` is virtual time."""
+    """One line of the lesson; `ms` is virtual time."""
 
     ms: int
     text: str
 
 
 class Stage:
-    """The nodes, the messages between them, and the pen.  `lines` grows as things happen."""
+    """The nodes, the network between them, and the drawing.  `lines` grows as things happen."""
 
     def __init__(self, seed: int, servers: int = 3) -> None:
-        self._dice = Random(seed)
+        self._random = Random(seed)
         ids = range(1, servers + 1)
         saved = SavedState.founding(Membership.of(*ids))
-        self.nodes = {id: Node(id, saved, Settings(), Random(self._dice.getrandbits(64))) for id in ids}
+        self.nodes = {id: Node(id, saved, Settings(), Random(self._random.getrandbits(64))) for id in ids}
         self.ms = 0
         self.lines: list[Line] = []
         self.cut_off: set[int] = set()
@@ -104,20 +107,20 @@ class Stage:
         self._events: list[tuple[int, int, Callable[[], None]]] = []
         self._numbers = count()
         for id in ids:
-            self._after(self._dice.randint(1, TICK_MS), partial(self._tick, id))
+            self._after(self._random.randint(1, TICK_MS), partial(self._tick, id))
 
     # -- time and messages --------------------------------------------------------------------------------------
 
     def run(self, until: Callable[[], bool], limit_ms: int = 5000) -> None:
-        """Let things happen until that is so."""
+        """Run events until `until()` is true."""
         end = self.ms + limit_ms
         while not until():
             self.ms, _, happen = heappop(self._events)
-            assert self.ms < end, "the play does not go on"
+            assert self.ms < end, "the lesson makes no progress"
             happen()
 
     def wait(self, ms: int) -> None:
-        """Let so much time pass."""
+        """Let `ms` milliseconds pass."""
         over: list[None] = []
         self._after(ms, lambda: over.append(None))
         self.run(lambda: bool(over), ms + 1)
@@ -131,13 +134,13 @@ class Stage:
         self._settle(id)
 
     def propose(self, id: int, command: str) -> None:
-        """A client asks that server."""
+        """Propose a client's command to server `id`."""
         self.nodes[id].propose(command.encode())
         self._draw({id: "◀"}, f"a client asks S{id} for {command}", fg="cyan")
         self._settle(id)
 
     def hand_over(self, id: int, to: int) -> None:
-        """That leader is told to make another one lead."""
+        """Ask the leader `id` to transfer its leadership to server `to`."""
         self.nodes[id].transfer_leadership(to)
         self._draw({id: "◆"}, f"S{id} is asked to hand over to S{to}", fg="cyan")
         self._settle(id)
@@ -151,7 +154,7 @@ class Stage:
         return (message.sender in self.cut_off) != (message.to in self.cut_off)
 
     def _settle(self, id: int) -> None:
-        """Do what the node wants done: save (at once, here), send, apply."""
+        """Handle each Ready of a node: save (which takes no time here), send, apply."""
         node = self.nodes[id]
         while node.has_ready():
             ready = node.ready()
@@ -166,12 +169,12 @@ class Stage:
             self._draw_arrows(list(group), text)
         for message in messages:
             if not self._is_cut(message):
-                self._after(self._dice.randint(*DELAY_MS), partial(self._deliver, message))
+                self._after(self._random.randint(*DELAY_MS), partial(self._deliver, message))
 
-    # -- the pen ------------------------------------------------------------------------------------------------
+    # -- drawing ------------------------------------------------------------------------------------------------
 
     def _is_worth_showing(self, message: Message) -> bool:
-        """Not heartbeats, not what only moves the commit index along, and no answer twice."""
+        """Return False for heartbeats, for appends that only move the commit index, and for repeated replies."""
         if isinstance(message, AppendReply):
             answer = (message.sender, message.term, message.agreed, message.index)
             told, self._told = answer in self._told, self._told | {answer}
@@ -179,9 +182,10 @@ class Stage:
         return type(message) in WORDS and (not isinstance(message, AppendEntries) or bool(message.entries))
 
     def tell(self, *paragraph: str) -> None:
-        """Words between the lines."""
+        """Add narration between the events.  Each argument is wrapped to WIDTH columns."""
         self.lines.append(Line(self.ms, ""))
-        self.lines += [Line(self.ms, click.style("  " + text, bold=True) if text else "") for text in paragraph]
+        lines = [line for text in paragraph for line in wrap(text, WIDTH - 2) or [""]]
+        self.lines += [Line(self.ms, click.style("  " + line, bold=True) if line else "") for line in lines]
         self.lines.append(Line(self.ms, ""))
 
     def _show_role(self, id: int) -> None:
@@ -202,7 +206,7 @@ class Stage:
         node = self.nodes[id]
         before, self._committed[id] = self._committed[id], node.commit_index
         if node.commit_index > before and node.role is Role.LEADER:
-            self._draw({id: "◆"}, f"a majority has entry {node.commit_index}: S{id} calls it committed", fg="green")
+            self._draw({id: "◆"}, f"a majority has entry {node.commit_index}: S{id} commits it", fg="green")
 
     def _draw_arrows(self, messages: list[Message], text: str) -> None:
         row = self._bars()
@@ -218,8 +222,12 @@ class Stage:
                 row[column] = "┼" if row[column] in BARS.values() else "─" if row[column] == " " else row[column]
             row[stop - step if stop == target else stop] = ("▶" if step > 0 else "◀") if stop == target else "╳"
         row[place] = "●"
-        name = type(messages[0]).__name__
-        self._add(row, click.style(f"{name:15}", dim=True) + text + ("  (lost)" if lost else ""))
+
+        # A long text continues on further lines, beside empty lanes.
+        first, *rest = (line for part in text.splitlines() for line in wrap(part, WIDTH - len(row) - NAME))
+        self._add(row, click.style(type(messages[0]).__name__.ljust(NAME), dim=True) + first)
+        for line in rest:
+            self._add(self._bars(), " " * NAME + line, timed=False)
 
     def _draw(self, marks: dict[int, str], text: str, **style: Any) -> None:
         row = self._bars()
@@ -237,20 +245,20 @@ class Stage:
     def _place(id: int) -> int:
         return LEFT + (id - 1) * LANE
 
-    def _add(self, row: list[str], words: str) -> None:
+    def _add(self, row: list[str], words: str, timed: bool = True) -> None:
         colored = list(row)
         for id, role in self._roles.items():
             colored[self._place(id)] = click.style(row[self._place(id)], fg=COLORS[role])
-        time = click.style(f"{self.ms:6} ms", dim=True)
+        time = click.style(f"{self.ms:6} ms", dim=True) if timed else " " * 9
         self.lines.append(Line(self.ms, time + "".join(colored[9:]) + words))
 
     def heads(self) -> None:
-        """The names above the lanes."""
+        """Draw the names above the lanes."""
         names = "".join(f"S{id}".ljust(LANE) for id in self.nodes)
         self.lines.append(Line(self.ms, " " * LEFT + click.style(names.rstrip(), bold=True)))
 
     def logs(self) -> None:
-        """All logs, a column for each index: [term content] is committed as that server knows, (term content) is not."""
+        """Draw all logs.  An entry is [term content] if its server knows it to be committed, or else (term content)."""
         width = 10
         last = max(node.last_index for node in self.nodes.values())
         head = "".join(f"{index}".ljust(width) for index in range(1, last + 1))

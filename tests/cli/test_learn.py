@@ -1,7 +1,7 @@
-"""`mini learn raft` is a trace too: the same seed plays the same play, and ends with three equal logs.
+"""`mini learn raft` is a trace too: the same seed prints the same lines, and ends with three equal logs.
 
-After a change of raft/ that is meant, `UPDATE_TRACES=1 pytest tests/cli/test_learn.py` writes the new lines down; then
-read the diff.
+After an intended change of raft/, `UPDATE_TRACES=1 pytest tests/cli/test_learn.py` records the new lines.  Then read
+the diff.
 """
 
 import os
@@ -44,7 +44,7 @@ def test_whatever_the_seed_the_logs_are_one_in_the_end(seed):
 @pytest.mark.parametrize("seed", range(1, 11))
 def test_somebody_is_refused_before_the_logs_agree(seed):
     lines = [click.unstyle(line.text) for line in perform(seed)]
-    assert any("is not yours; try" in line for line in lines)
+    assert any("is not yours" in line for line in lines)
 
 
 def test_colors_are_for_the_eye_only():
@@ -52,7 +52,7 @@ def test_colors_are_for_the_eye_only():
 
 
 def test_no_line_is_wider_than_a_wide_terminal():
-    assert max(map(len, play("--no-color").splitlines())) <= 120
+    assert max(len(click.unstyle(line.text)) for seed in range(1, 31) for line in perform(seed)) <= 80
 
 
 @pytest.mark.parametrize("seed", range(1, 6))
