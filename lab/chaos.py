@@ -1,8 +1,8 @@
 """Scenarios against real processes: the same workload, nemesis and checker as in the simulator, and real signals.
 
-What the simulator cannot show is here: the kernel, uvloop, real fsync, file locks, the time a start takes.  What real
-processes cannot show stays there: a power failure, since nobody pulls the plug, and the same run twice, since a seed
-fixes what is written and when we strike but not how the machine answers.
+Drills cover what the simulator cannot: the kernel, uvloop, real fsync, file locks, and the time a start takes.  They
+cannot cut the power.  Nor can they repeat a run exactly: a seed fixes what is written and when faults strike, but not
+the timing of the machine.
 
 `mini chaos run redis-kill9` kills our server with -9 at random moments, twenty times, starts it again on what it left,
 and reads everything.
@@ -51,7 +51,7 @@ DRILLS = {
         ),
         Drill(
             "redis-pause",
-            "SIGSTOP and SIGCONT between kills, clients lose patience: what was under way may happen late, never twice",
+            "SIGSTOP and SIGCONT between kills, so clients time out: a write in flight may happen late, never twice",
             redis.Plan(appendfsync="always", faults=("kill", "pause", "pause"), request_deadline_s=0.3),
             (*AOF, "always"),
         ),
@@ -66,9 +66,9 @@ DRILLS = {
 
 
 class RealServer:
-    """A child process as `scenarios.redis.Server` wants it; every start is on the same port and folder.
+    """Implements `scenarios.redis.Server` with a child process.  Every start uses the same port and folder.
 
-    `relay`, where there is one, stands between the clients and the server, and is what can be cut.
+    If there is a `relay`, clients connect through it, so that their connections can be cut.
     """
 
     def __init__(self, command: Sequence[str], port: int, log: Path, relay: Relay | None = None) -> None:
@@ -107,7 +107,7 @@ class RealServer:
 
 
 def server_command(real: bool) -> list[str]:
-    """What to start: Debian's redis-server when `real`, which shows that the checker asks for nothing unfair."""
+    """Return the command to start.  With `real` it is Debian's redis-server, which shows that the checker is fair."""
     return [redis_server_binary()] if real else mini_redis_command()
 
 
@@ -145,7 +145,7 @@ async def _run(
 
 
 def report_lines(report: redis.Report) -> list[str]:
-    """The report as it is printed."""
+    """Return the report as it is printed."""
     faults = ", ".join(f"{count} {name}" for name, count in sorted(report.faults.items())) or "none"
     lines = [
         f"faults                  {faults}; {report.restarts} restarts, {report.rewrites} rewrites begun",

@@ -1,4 +1,4 @@
-"""A small HTTP service that says who has answered: the backends behind the load balancer of `mini up`.
+"""A small HTTP service that answers with its own name: the backends behind the load balancer of `mini up`.
 
 It answers every request with one line, and reads a body to its end.  `/health` is answered without the delay.
 """

@@ -1,12 +1,14 @@
-"""Kafka under fire, with real processes: `mini chaos run kafka-kill-leader`, and two more.
+"""Kafka under faults, with real processes: `mini chaos run kafka-kill-leader`, and two more.
 
     create the topic ── load begins ── strike, mend, wait until all are in sync, strike ... ── load drains
         ── every replica in sync ── consumers at the end ── nodes stop ── every log is read from the disk
 
-What strikes is the simulator's nemesis (scenarios/kafka_nemesis.py) with real signals and relays, what judges is the
-simulator's checker (scenarios/kafka_checker.py), over the bytes that the brokers left.  What only is here: a real client,
-the kernel, and how long a partition stood still.  A second fault never meets a cluster that has not mended the first: with
-two of three replicas needed, two faults at once are allowed to stop a partition, and would tell us nothing of its speed.
+The nemesis is the simulation's (scenarios/kafka_nemesis.py), with real signals and relays.  So is the checker
+(scenarios/kafka_checker.py), which reads the files that the brokers left.  A drill adds a real client and the kernel,
+and measures how long a partition was unavailable.
+
+Faults never overlap.  A write needs two of three replicas, so two faults at once may stop a partition, and that would
+say nothing about the speed of a failover.
 """
 
 from __future__ import annotations
@@ -29,7 +31,7 @@ from scenarios.kafka_wire import Stored, records_of
 TOPIC = "chaos"
 PARTITIONS = 3
 UNAVAILABLE_MAX_S = 5.0
-"""The longest that a partition may take nothing: election, session, the client's retry."""
+"""The longest time for which a partition may accept nothing.  It covers an election, a session and the client's retry."""
 IN_SYNC_S = 30.0
 EVERY_S = 0.02
 WARM_S = 1.0
@@ -55,7 +57,7 @@ DRILLS = {
         ),
         Drill(
             "kafka-isolate-controller",
-            "the active controller, a broker too, is cut off from the other nodes; clients reach it still",
+            "the active controller, a broker too, is cut off from the other nodes; clients still reach it",
             ("isolate_controller", "silence_controller"),
         ),
         Drill(
@@ -69,7 +71,7 @@ DRILLS = {
 
 @dataclass
 class Striker(Nemesis):
-    """The simulator's nemesis for a given time, with one fault after the other, in random order but each in its turn."""
+    """The simulation's nemesis, run for `seconds`.  It causes one fault at a time, and each kind once in a shuffled round."""
 
     seconds: float = 120.0
 
@@ -92,7 +94,7 @@ class Striker(Nemesis):
         self.mend()
 
     async def in_sync(self) -> None:
-        """Raises Violated, ChildError."""
+        """Wait until all replicas are in sync.  Raises Violated, ChildError."""
         if not await self.real.until(self.real.all_in_sync, self.weather.in_sync_s):
             raise Violated(f"{self.weather.in_sync_s:g} s after a fault was mended: {'; '.join(self.real.missing())}")
 
@@ -119,11 +121,11 @@ class Striker(Nemesis):
         self.cluster.resume(node)
 
     async def isolate_controller(self) -> None:
-        """Its links are reset."""
+        """Reset the links of the active controller."""
         await self._apart(silent=False)
 
     async def silence_controller(self) -> None:
-        """Its links swallow what is sent, and deliver it late."""
+        """Hold back all bytes on the links of the active controller, and deliver them late."""
         await self._apart(silent=True)
 
     async def _apart(self, silent: bool) -> None:
@@ -177,13 +179,13 @@ def run(
 ) -> Report:
     """Run a drill in a temporary folder; `note` is given the timeline.  Raises ChildError, PeerMissing.
 
-    outage    longest unavailability of a partition that is no violation, in seconds
+    outage    the longest unavailability of a partition that is allowed, in seconds
     """
     with tempfile.TemporaryDirectory(prefix="mini-chaos-") as folder:
         report = asyncio.run(_run(drill, drill.seconds if seconds is None else seconds, seed, Path(folder), note))
     if report.longest_unavailability_s > outage:
         report.violations.append(
-            f"a partition took nothing for {report.longest_unavailability_s:.2f} s; {outage:g} s are allowed"
+            f"a partition was unavailable for {report.longest_unavailability_s:.2f} s; {outage:g} s are allowed"
         )
     return report
 
@@ -224,11 +226,11 @@ async def _run(drill: Drill, seconds: float, seed: int, folder: Path, note: Call
 
 
 async def _course(cluster: RealCluster, nemesis: Striker, load: Load) -> None:
-    """From the first record to the last.  Raises Violated, ChildError."""
+    """Run the nemesis under load, and wait until everything is acknowledged and read.  Raises Violated, ChildError."""
 
     async def reached(what: str, when: Callable[[], bool]) -> None:
         if not await cluster.until(when, IN_SYNC_S):
-            raise Violated(f"waited {IN_SYNC_S:g} s for {what}, in vain")
+            raise Violated(f"timed out after {IN_SYNC_S:g} s of waiting for {what}")
 
     await reached("the first records to be acknowledged", lambda: all(w.acknowledged for w in load.writers))
     await nemesis.in_sync()
@@ -241,7 +243,7 @@ async def _course(cluster: RealCluster, nemesis: Striker, load: Load) -> None:
 
 
 def _judge(load: Load, logs: dict[int, dict[int, bytes]], report: Report) -> None:
-    """Count, then let the checker look."""
+    """Fill in the figures of the report, and run the checker."""
     report.acknowledged, report.delivered = load.acknowledged, load.delivered
     report.slowest_s = max(writer.slowest_s for writer in load.writers)
     for partition, replicas in logs.items():
@@ -253,8 +255,7 @@ def _judge(load: Load, logs: dict[int, dict[int, bytes]], report: Report) -> Non
 
 
 def count(history: History, partition: int, log: list[Stored], report: Report) -> None:
-    """Adds what one partition's log says of what was sent: acknowledged and not there, there more than once, there
-    before what was sent just before it."""
+    """Add to the report how many records of one partition are lost, duplicated or out of order."""
     copies: dict[bytes, int] = {}
     first: dict[bytes, int] = {}
     for record in log:
@@ -276,7 +277,7 @@ def count(history: History, partition: int, log: list[Stored], report: Report) -
 
 
 def report_lines(report: Report) -> list[str]:
-    """The report as it is printed."""
+    """Return the report as it is printed."""
     faults = ", ".join(f"{count} {name.replace('_', ' ')}" for name, count in sorted(report.faults.items())) or "none"
     refused = ", ".join(f"{count} {name}" for name, count in sorted(report.refused.items())) or "none"
     lines = [

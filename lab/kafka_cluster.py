@@ -1,12 +1,13 @@
-"""Three brokers of ours as real processes, with a relay in every link between them: what a nemesis can break.
+"""Three of our brokers as real processes, with a relay in every link between them, so that a nemesis can cut it.
 
     clients ──────────────────────────────► node 1 ── relay ──► node 2         each ordered pair of nodes has two relays:
                                             node 1 ◄── relay ── node 2         one to the broker, one to the controller
 
-A node is told its relays by `mini.dial.<id>` for brokers and by its own `controller.quorum.voters` for controllers, so a
-node can be cut off from the others while clients reach it still.  Clients are not relayed.
+A node is told its relays by `mini.dial.<id>` for brokers and by its own `controller.quorum.voters` for controllers, so
+a
+node can be cut off from the others while clients still reach it.  Clients are not relayed.
 
-Source: scenarios/kafka_nemesis.py names what is asked of a cluster.  Next: kafka_watch.py, how it is looked at.
+scenarios/kafka_nemesis.py defines the interface of a cluster.  Next: kafka_watch.py observes the cluster.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ STOP_S = 15.0
 
 
 class RealCluster:
-    """Nodes by number.  `async with` starts them, until each sees all, and stops them.
+    """Nodes by number.  `async with` starts them, waits until each sees all, and kills them at the end.
 
     say        where the timeline goes, line by line
     settings   more properties for every node
@@ -40,16 +41,14 @@ class RealCluster:
         self.settings = settings or {}
         self.folder = folder
         self.say = say
-        self.silent = (
-            False  # how a cut shows: False resets connections and refuses new ones, True swallows what is sent
-        )
+        self.silent = False  # whether a cut holds bytes back, instead of resetting old and new connections
         self.ports = {node: free_port() for node in NODES}
         self._controller_ports = {node: free_port() for node in NODES}
         self._admin_ports = {node: free_port() for node in NODES}
         self._relays: dict[tuple[int, int], list[Relay]] = {}
         self._stack = AsyncExitStack()
         self._turn = 0
-        self._down: set[int] = set()  # those that ended because we wanted it
+        self._down: set[int] = set()  # the nodes that were ended on purpose
         self.children: dict[int, Child] = {}
         self.watch = Watch(*watched, self.ports, self._admin_ports, say)
 
@@ -79,7 +78,7 @@ class RealCluster:
         await self._stack.aclose()
 
     async def stop(self) -> None:
-        """All in good order, one after the other, so that each can hand over what it leads."""
+        """Stop the nodes cleanly, one after the other, so that each can hand over the partitions that it leads."""
         self.heal()
         self.watch.stop()
         for node, child in self.children.items():
@@ -103,7 +102,7 @@ class RealCluster:
                     ]
 
     def _properties(self, node: int) -> dict[str, str]:
-        """As `mini kafka cluster` sets them, but for who is dialled where."""
+        """Return the properties that `mini kafka cluster` would set, except that other nodes are dialled through relays."""
         voters = [f"{node}@127.0.0.1:{self._controller_ports[node]}"]
         dialled = {}
         for other in NODES:
@@ -167,10 +166,10 @@ class RealCluster:
                 relay.heal()
 
     def slow_disk(self, node: int, factor: float) -> None:
-        """Only the simulator has such disks; a mended one is all that is asked of us."""
+        """Do nothing.  Only the simulator has slow disks, but `Nemesis.mend` calls this."""
 
     def clock_rate(self, node: int, rate: float) -> None:
-        """Nor are clocks ours to change."""
+        """Do nothing.  Only the simulator can change clocks."""
 
     def power_loss(self, node: int) -> None:
         raise NotImplementedError("only the simulator can make the power fail")
@@ -184,7 +183,7 @@ class RealCluster:
         return self.watch.controller()
 
     def leader(self) -> int | None:
-        """Of each partition in turn."""
+        """Return the leader of a partition.  Each call takes the next partition."""
         self._turn += 1
         return self.watch.leader(self._turn)
 
@@ -192,18 +191,18 @@ class RealCluster:
         return not self.missing()
 
     def missing(self) -> list[str]:
-        """What keeps it from being whole, in words."""
+        """Return the reasons why the cluster is not healthy, if there are any."""
         down = [f"broker {node} does not run" for node, child in self.children.items() if not child.running]
         return down or self.watch.missing()
 
     def check_alive(self) -> None:
-        """Raises ChildError when a node ended that nobody had touched."""
+        """Raise ChildError if a node has exited by itself."""
         for node, child in self.children.items():
             if not child.running and node not in self._down:
                 raise ChildError(f"broker {node} ended by itself, exit code {child.exit_code}\n{child.last_lines()}")
 
     def logs(self, topic: str, partition: int) -> dict[int, bytes]:
-        """The bytes of a partition's segments, one after the other, in the data of every broker."""
+        """Return for each broker the concatenated segments of a partition."""
         return {
             node: b"".join(
                 path.read_bytes() for path in sorted((self.data(node) / f"{topic}-{partition}").glob("*.log"))
@@ -212,7 +211,7 @@ class RealCluster:
         }
 
     async def until(self, reached: Callable[[], bool], seconds: float, look_s: float = 0.05) -> bool:
-        """Whether it came to that in time.  Raises ChildError when a node ended by itself meanwhile."""
+        """Wait until `reached()` is true, and return False after `seconds`.  Raises ChildError if a node exits by itself."""
         loop = asyncio.get_running_loop()
         end = loop.time() + seconds
         while not reached():

@@ -94,7 +94,7 @@ class Course:
 
     async def _until(self, what: str, reached: Callable[[], bool]) -> None:
         if not await self.cluster.until(reached, PATIENCE_S):
-            raise Violated(f"waited {PATIENCE_S:g} s for {what}, in vain")
+            raise Violated(f"timed out after {PATIENCE_S:g} s of waiting for {what}")
 
     async def _feed_and_read(self) -> None:
         kafka, report, client = confluent(), self.report, CLIENT | {"bootstrap.servers": self.cluster.bootstrap}

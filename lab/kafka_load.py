@@ -1,18 +1,22 @@
-"""Producers and consumers of a chaos run: librdkafka, as programs use it, and a note of all that it was told.
+"""The producers and consumers of a drill.  They use librdkafka, as real programs do, and record every answer.
 
-    producers   acks=all; one idempotent with five batches on their way, one plain with one, each to every partition; the
-                plain one may repeat, and reorder: what is on its way to a frozen leader is sent again behind what went
-                to the new one meanwhile, as its one batch on the way is counted for each broker
+    producers   two, with acks=all, each to every partition.  The idempotent one has five batches in flight.  The plain one
+                has one for each broker, and may duplicate and reorder: a batch in flight to a frozen leader is sent
+                again after later batches have reached the new leader
     consumers   two in a group, which commit what they have read
-    outages     between two acknowledgements of a partition, the longest pause
+    outages     the longest pause between two acknowledgements of a partition
 
-The library has threads of its own, so one task of ours is enough: it hands over records and asks for news, and never waits.
+The library has threads of its own, so one task of ours is enough.  It hands over records and polls, and never blocks.
 
-What is set differs from librdkafka's defaults where a client that must not stand still for long would differ: an answer is
-waited for one second (not 30; a frozen broker closes no connection), a broker that is gone is tried every half second (not
-every ten), what failed is tried again after 0.3 s at most (not 1), and who leads is asked every 0.3 s (not every five minutes
-or after an error, of which a frozen broker sends none).  How long a partition stands still is election and
-session, which are the brokers', and after them one of these times, which are the client's.
+Some settings differ from librdkafka's defaults, as they would in any client that must fail over quickly:
+
+                                   here     default
+    wait for an answer             1 s      30 s     a frozen broker closes no connection
+    reconnect after at most        0.5 s    10 s
+    retry after at most            0.3 s    1 s
+    ask for the leaders every      0.3 s    5 min    and after an error, but a frozen broker sends none
+
+A partition is unavailable for the brokers' election and session timeout, plus one of these times of the client.
 
 Source: librdkafka's CONFIGURATION.md.  Next: scenarios/kafka_checker.py judges what is noted here.
 """
@@ -30,7 +34,7 @@ from scenarios.kafka_checker import History, Sent, Violated
 from scenarios.kafka_wire import Stored
 
 CLIENT: dict[str, Any] = {
-    "log_level": 0,  # lost connections are what is to be expected here
+    "log_level": 0,  # lost connections are expected here
     "socket.timeout.ms": 1000,
     "reconnect.backoff.max.ms": 500,
     "retry.backoff.max.ms": 300,
@@ -51,17 +55,17 @@ READ_AT_ONCE = 500
 
 
 def confluent() -> Any:
-    """The library, which only this drill needs.  Raises PeerMissing."""
+    """Import and return confluent_kafka, which only the Kafka drills need.  Raises PeerMissing."""
     try:
         import confluent_kafka
     except ImportError:
-        raise PeerMissing("the Python package confluent-kafka is not here; `make setup` installs it") from None
+        raise PeerMissing("the Python package confluent-kafka is missing; `make setup` installs it") from None
     return confluent_kafka
 
 
 @dataclass
 class Outages:
-    """How long each partition took nothing: per partition the last acknowledgement, the longest pause, and its end."""
+    """For each partition: the time of its last acknowledgement, and its longest pause between two."""
 
     last: dict[int, float] = field(default_factory=dict)
     longest: dict[int, tuple[float, float]] = field(default_factory=dict)  # seconds, when it ended
@@ -73,7 +77,7 @@ class Outages:
             self.longest[partition] = now - before, now
 
     def worst(self) -> tuple[float, float, int]:
-        """Seconds, when it ended, which partition."""
+        """Return the longest pause of all: its seconds, its end, and its partition."""
         return max(((*pause, partition) for partition, pause in self.longest.items()), default=(0.0, 0.0, -1))
 
 
@@ -93,7 +97,7 @@ class Writer:
         )
 
     def send(self) -> None:
-        """A record to each partition."""
+        """Send one record to each partition."""
         now = self.load.now()
         for sent in self.sent:
             number = len(sent.values)
@@ -118,7 +122,7 @@ class Writer:
         self.load.outages.served(sent.partition, now)
 
     def _error(self, error: Any) -> None:
-        """Most of them are news of lost connections, and the library goes on; after a fatal one it does not."""
+        """Record a fatal error.  The other errors mostly report lost connections, from which the library recovers."""
         if error.fatal():
             self.load.faults.append(f"producer {self.name} ended: {error.str()}")
 
@@ -150,7 +154,7 @@ class Load:
 
     @property
     def waiting(self) -> int:
-        """Records sent and not answered for."""
+        """The number of records that were sent and have no answer yet."""
         return sum(len(writer.producer) for writer in self.writers)
 
     async def run(self) -> None:
@@ -166,7 +170,7 @@ class Load:
     def _read(self, consumer: Any) -> None:
         for message in consumer.consume(READ_AT_ONCE, 0):
             if message.error() is not None:
-                continue  # news of a lost broker or of a partition's end
+                continue  # a notice about a lost broker or the end of a partition
             self.delivered += 1
             try:
                 self.history.was_read(message.partition(), Stored(message.offset(), message.value()))
@@ -174,20 +178,20 @@ class Load:
                 self.faults.append(str(violated))
 
     def read_all(self) -> bool:
-        """Whether consumers were given every offset up to the last that was acknowledged."""
+        """Return whether the consumers have read every offset up to the last acknowledged one."""
         ends = dict.fromkeys(range(self.partitions), 0)
         for sent in self.history.producers:
             ends[sent.partition] = max(ends[sent.partition], 1 + max(sent.offsets.values(), default=-1))
         return all(len(self.history.read.get(partition, ())) >= end for partition, end in ends.items())
 
     def close(self) -> None:
-        """Leaves the group; takes a moment."""
+        """Close the consumers.  This blocks for a moment while they leave the group."""
         for consumer in self.consumers:
             consumer.close()
 
 
 def create_topic(bootstrap: str, topic: str, partitions: int) -> None:
-    """With the replicas that the brokers are set to.  Raises KafkaException."""
+    """Create a topic with the brokers' default replication factor.  Raises KafkaException."""
     confluent()
     from confluent_kafka import admin
 

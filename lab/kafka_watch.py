@@ -1,10 +1,10 @@
 """What a cluster of real brokers does, seen from outside, several times a second.
 
-    Metadata    of every broker: who leads which partition in which epoch, who is in sync        scenarios/kafka_wire.py
-    /metrics    of every node: who is the active controller, in which term; what is under-replicated
+    Metadata    of every broker: the leader, leader epoch and ISR of each partition        scenarios/kafka_wire.py
+    /metrics    of every node: the active controller and its term; the under-replicated partitions
 
-Answers differ for a moment, as news travels.  Of a partition the highest leader epoch counts, and of its in-sync set what
-its leader says.  What changes becomes a line of the timeline, beside the faults that caused it.
+After a change, the answers differ for a moment.  The one with the highest leader epoch counts, and within an epoch the
+leader's own ISR.  Each change becomes a line of the timeline, beside the fault that caused it.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from scenarios.kafka_wire import LOST, Connection, Led
 LOOK_S = 0.1
 ANSWER_S = 0.5
 FRESH_S = 1.0
-"""An older sight of a node says nothing about now."""
+"""A node whose last answer is older than this counts as not answering."""
 
 
 @dataclass
@@ -32,7 +32,7 @@ class Sight:
 
 
 class Watch:
-    """Looks at a topic of `partitions` until `stop`."""
+    """Watches one topic until `stop` is called."""
 
     def __init__(
         self,
@@ -46,7 +46,7 @@ class Watch:
         self.say = say
         self.sights = {node: Sight() for node in ports}
         self.leaders: dict[int, Led] = {}
-        self.elections = 0  # leaders that came into office after the first
+        self.elections = 0  # how often a partition was seen with a new leader epoch
         self.active: tuple[int, int] = (-1, -1)  # term, node
         self.takeovers = 0
         self._ports, self._admin_ports = ports, admin_ports
@@ -65,12 +65,12 @@ class Watch:
         return self.active[1] if self.active[1] >= 0 else None
 
     def leader(self, turn: int) -> int | None:
-        """Who leads partition `turn`, counted round."""
+        """Return the leader of partition `turn`, modulo the number of partitions."""
         led = self.leaders.get(turn % self.partitions)
         return led.leader if led is not None and led.leader >= 0 else None
 
     def missing(self) -> list[str]:
-        """What keeps us from saying that all is well: every node answers, none is fenced, nothing is under-replicated."""
+        """Return what is wrong: nodes that are silent or fenced, and partitions that are under-replicated."""
         now = asyncio.get_running_loop().time()
         found = []
         for node, sight in self.sights.items():
@@ -87,7 +87,7 @@ class Watch:
         return found
 
     def office(self, node: int) -> str:
-        """What a node is in charge of, for people."""
+        """Describe the roles of a node, for the timeline."""
         led = [str(partition) for partition, led in sorted(self.leaders.items()) if led.leader == node]
         offices = [f"leads {' '.join(led)}"] if led else []
         if self.controller() == node:
@@ -123,7 +123,7 @@ class Watch:
                 connection.close()
 
     async def _figures(self, node: int) -> dict[str, float]:
-        """`/metrics` without its labels and prefix.  Raises OSError, EOFError, TimeoutError."""
+        """Return the metrics that have no labels, without their prefix.  Raises OSError, EOFError, TimeoutError."""
         async with asyncio.timeout(ANSWER_S):
             reader, writer = await asyncio.open_connection("127.0.0.1", self._admin_ports[node])
             try:
@@ -133,7 +133,7 @@ class Watch:
                 writer.transport.abort()
 
     def _compare(self, node: int, sight: Sight) -> None:
-        """What is new goes to the timeline."""
+        """Compare a node's answer with what is known, and add the changes to the timeline."""
         if sight.figures.get("active_controller"):
             office = int(sight.figures.get("quorum_term", -1)), node
             if office[0] > self.active[0]:
@@ -155,7 +155,7 @@ class Watch:
 
 
 def figures_of(text: str) -> dict[str, float]:
-    """Lines of Prometheus' text format, those without labels: `minikafka_leaders 3.0`."""
+    """Parse the lines of Prometheus' text format that have no labels, such as `minikafka_leaders 3.0`."""
     figures = {}
     for line in text.splitlines():
         name, _, value = line.partition(" ")

@@ -14,7 +14,7 @@ INPUT, OUTPUT, NAME = "input", "output", "worker"
 
 
 def work(bootstrap: str) -> None:
-    """Copy records for ever.  Raises KafkaException."""
+    """Copy records forever.  Raises KafkaException."""
     kafka, client = confluent(), CLIENT | {"bootstrap.servers": bootstrap}
     producer = kafka.Producer(client | {"transactional.id": NAME, "transaction.timeout.ms": 20_000})
     producer.init_transactions()

@@ -1,4 +1,4 @@
-"""The scenario of scenarios/kv.py against five real processes.  For partitions, a relay stands between any two of them."""
+"""The scenario of scenarios/kv.py against five real processes.  For partitions, there is a relay between any two of them."""
 
 import asyncio
 import shutil

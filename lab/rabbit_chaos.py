@@ -1,7 +1,7 @@
 """RabbitMQ's scenario against real processes: `mini chaos run rabbit-kill9`, and two more.
 
-The clients, the nemesis and the checker are those of the simulation (scenarios/rabbit.py); here are the kernel, uvloop, real
-fsync and the time that a start takes.  The power does not fail here, since nobody pulls the plug.
+The clients, the nemesis and the checker are those of the simulation (scenarios/rabbit.py).  A drill adds the kernel,
+uvloop, real fsync and the time that a start takes.  It cannot cut the power.
 
 `--real` judges Debian's RabbitMQ in place of ours, which shows that the checker asks for nothing unfair.  Three things that
 it does are allowed then.  It keeps acknowledgements in memory for a moment before it writes them, so after a kill the last
@@ -53,12 +53,12 @@ DRILLS = {
         ),
         Drill(
             "rabbit-pause",
-            "SIGSTOP and SIGCONT between kills, clients lose patience: what they held comes again and says so",
+            "SIGSTOP and SIGCONT between kills, so clients time out: what they held is marked as redelivered",
             rabbit.Plan(faults=("kill", "pause", "pause"), pace=replace(PACE, answer_s=0.5)),
         ),
         Drill(
             "rabbit-cut",
-            "connections reset by a relay between kills and clean stops: clients that cannot know what was heard",
+            "connections reset by a relay between kills and clean stops: clients that cannot know what has arrived",
             rabbit.Plan(faults=("kill", "stop", "cut", "cut"), pause_s=(0.0, 0.3), pace=PACE),
         ),
     )
@@ -66,9 +66,9 @@ DRILLS = {
 
 
 class RealServer:
-    """A child process as `scenarios.rabbit.Server` wants it; every start is on the same port and folder.
+    """Implements `scenarios.rabbit.Server` with a child process.  Every start uses the same port and folder.
 
-    `relay`, where there is one, stands between the clients and the server, and is what can be cut.
+    If there is a `relay`, clients connect through it, so that their connections can be cut.
     """
 
     def __init__(self, child: Child, port: int, relay: Relay | None = None) -> None:
@@ -112,7 +112,7 @@ class RealServer:
 
 @contextmanager
 def server_of(real: bool) -> Iterator[tuple[Child, int]]:
-    """A server that runs, and its port."""
+    """Start a server, and yield its process and its port."""
     if real:
         with rabbitmq_server() as debian:
             yield debian.child, debian.port
@@ -149,7 +149,7 @@ async def _run(
 
 
 def report_lines(report: rabbit.Report) -> list[str]:
-    """The report as it is printed."""
+    """Return the report as it is printed."""
     faults = ", ".join(f"{count} {name}" for name, count in sorted(report.faults.items())) or "none"
     lines = [
         f"faults                  {faults}; {report.restarts} restarts",

@@ -4,8 +4,8 @@
         client.queue("q0", durable=True)
     drive(port, "--publishers=1", "--consumers=1", "--seconds=3").delivered
 
-The driver is written in C because the load must not be the limit: Python needs ten microseconds for what a broker does in
-ten.  The binary lies in ./build, named after its source.
+The driver is written in C because the load must not be the limit: a Python client needs about ten microseconds for a
+message, as much as a broker does.  The binary is kept in ./build, with the hash of its source in its name.
 """
 
 from __future__ import annotations
@@ -44,13 +44,13 @@ class Measured:
 
 
 def binary() -> Path:
-    """The path of the compiled driver.  Raises PeerMissing without a compiler, ChildError if it refuses."""
+    """Return the path of the compiled driver.  Raises PeerMissing without a compiler, ChildError if compiling fails."""
     path = ROOT / "build" / f"rabbit_driver-{sha256(SOURCE.read_bytes()).hexdigest()[:16]}"
     if path.exists():
         return path
     compiler = shutil.which("cc") or shutil.which("gcc")
     if compiler is None:
-        raise PeerMissing("no C compiler is here, and the load is written in C: apt-get install gcc libc6-dev")
+        raise PeerMissing("no C compiler was found, and the load is written in C: apt-get install gcc libc6-dev")
     path.parent.mkdir(exist_ok=True)
     with tempfile.TemporaryDirectory(dir=path.parent) as folder:
         made = Path(folder) / "rabbit_driver"
@@ -67,7 +67,7 @@ def drive(port: int, *arguments: str, what: str = "flow") -> Measured:
     try:
         ended = subprocess.run(command, capture_output=True, text=True, timeout=DEADLINE_S)
     except subprocess.TimeoutExpired:
-        raise ChildError(f"the driver did not come back: {' '.join(command[1:])}") from None
+        raise ChildError(f"the driver timed out: {' '.join(command[1:])}") from None
     if ended.returncode:
         raise ChildError(f"{' '.join(command[1:])}: {ended.stderr.strip() or f'signal {-ended.returncode}'}")
     return Measured(**json.loads(ended.stdout))
@@ -102,7 +102,7 @@ class Preparing:
         self._ask("queue.delete", 0, name, False, False, False, answer="queue.delete-ok")
 
     def exchange(self, name: str, kind: str) -> None:
-        """Declare an exchange that goes with its last binding."""
+        """Declare an exchange that is deleted with its last binding."""
         flags = (False, False, True, False, False)
         self._ask("exchange.declare", 0, name, kind, *flags, {}, answer="exchange.declare-ok")
 

@@ -3,12 +3,12 @@
     node A ── 127.0.0.1:relay.port ── Relay ── 127.0.0.1:target ── node B
 
 A node is told the relay's address in place of its peer's, so a link can fail without touching either process and
-without root (as `iptables` or `tc netem` would need).  What it cannot do is lose or reorder packets: TCP below it mends
-those before anybody sees them, and what remains of them is delay.
+without root (as `iptables` or `tc netem` would need).  A relay cannot lose or reorder packets.  TCP would repair that
+anyway, and a program would only see a delay.
 
-    delay_s     each piece waits that long, in order; a pipeline stays a pipeline
-    hold()      silence: bytes wait, connections stay, until `release()`; what a paused switch does
-    cut()       every connection is reset and new ones too, until `heal()`; what a pulled cable ends in
+    delay_s     each piece waits that long, in order; several pieces can wait at once
+    hold()      bytes wait and connections stay open until `release()`, as with a paused switch
+    cut()       every connection is reset, new ones too, until `heal()`, as in the end with a pulled cable
     forwarded, returned    bytes that reached the target, and that came back
 """
 
@@ -19,7 +19,7 @@ from contextlib import suppress
 
 PIECE_BYTES = 65536
 LINGER_ZERO = struct.pack("ii", 1, 0)  # on, zero seconds: close() sends a reset
-QUEUED_PIECES_MAX = 64  # per direction; then the sender feels it, as on a full link
+QUEUED_PIECES_MAX = 64  # per direction; beyond that the sender gets backpressure, as on a full link
 
 
 class Relay:
@@ -72,13 +72,13 @@ class Relay:
         try:
             await self._join(reader, writer)
         except asyncio.CancelledError:
-            pass  # cut; the streams' own machinery would log it as an error
+            pass  # the link was cut; asyncio would log the cancellation as an error
         finally:
             self._links.discard(link)
             reset(writer)
 
     async def _join(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """Both directions, until both have ended or one is broken."""
+        """Relay both directions until both have ended or one is broken."""
         with suppress(OSError):
             far_reader, far_writer = await asyncio.open_connection(*self._target)
             try:
@@ -91,7 +91,7 @@ class Relay:
                 reset(far_writer)
 
     async def _pump(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, direction: str) -> None:
-        """Read as bytes come, write when they are due: two tasks, so that a delay is not a halving of the rate."""
+        """Relay one direction.  Reading and writing are separate tasks, so that a delay does not lower the rate."""
         pieces: asyncio.Queue[tuple[float, bytes]] = asyncio.Queue(QUEUED_PIECES_MAX)
         now = asyncio.get_running_loop().time
 
@@ -120,7 +120,7 @@ class Relay:
 
 
 def reset(writer: asyncio.StreamWriter) -> None:
-    """Close with a TCP reset; after both ends were closed in order it changes nothing any more."""
+    """Close with a TCP reset.  This has no effect if both ends have already closed normally."""
     with suppress(OSError):
         writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, LINGER_ZERO)
     writer.transport.abort()

@@ -1,1 +1,1 @@
-"""Each server beside its real peer in the same run, and a floor that shows what this language could do at most."""
+"""Each server is measured beside its real peer in the same run, and beside a floor that shows what Python can do at most."""

@@ -1,23 +1,23 @@
 """`mini bench kafka`: ours beside Apache Kafka and beside a bare floor, in one run on one machine.
 
-A rate alone says little: machines drift by a fifth within the hour, and a JVM doubles its own in its first minute.  So
-every row is measured on each server in turn, the whole is repeated for several rounds, the first round is thrown away,
-and what counts is the median and its ratio to the others in the same rounds.  Broker CPU comes from /proc/PID/stat and
-says what a rate cannot: on two cores the broker, the load and the kernel take from one another.
+A rate alone says little: machines drift by a fifth within the hour, and a JVM doubles its rate in its first minute.  So
+every row is measured on each server in turn, for several rounds, and the first round is thrown away.  What counts is
+the median and its ratio to the others in the same rounds.  Broker CPU comes from /proc/PID/stat.  It is reported too,
+because on two cores the broker, the load and the kernel compete for the processor.
 
     one broker        batches of 250, 100, 10 and 1 records of 1 KB, 100-byte records; consumers; one request in flight
     three brokers     the same with replication factor 3, acks=all
     a crowd           one producer beside 1,000 partitions and 1,000 connections
     start, memory     from exec to the first Metadata that lists every broker; resident, idle
 
-Three things would favour whoever comes first or last, and are taken away: the order turns with every round, a topic's
-files are gone before the next server is measured, and memory that the page cache is going to fill is touched beforehand
-(on a virtual machine the host hands out a page at its first touch, which can cost more than the broker does).
+Three measures keep the first or last server from having an advantage.  The order rotates with every round.  A topic's
+files are gone before the next server is measured.  And memory for the page cache is touched beforehand: on a virtual
+machine the host allocates a page at its first touch, which can cost more than the broker's work.
 
-The load comes from kafka_driver.c, which makes a request once and sends it often.  Every answer is checked: an error, or
-an offset too many or too few, is a fault in the report and no figure.
+The load comes from kafka_driver.c, which builds a request once and sends it often.  Every answer is checked.  An error,
+or a wrong number of offsets, is reported as a fault instead of a figure.
 
-Next: kafka_servers.py, who takes part;  kafka_tables.py prints what was measured beside what was aimed at.
+Next: kafka_servers.py starts the servers; kafka_tables.py prints the figures beside the aims.
 """
 
 import statistics
@@ -44,7 +44,7 @@ from lab.peers import PeerMissing
 MB = 1_000_000
 VOLUME = 1000 * MB  # written by all brokers together while a row is measured, at most
 REQUESTS_MAX = 100_000  # a second: more than any server answers
-FILL_BYTES = 300 * MB  # what consumers find
+FILL_BYTES = 300 * MB  # the size of the topic that consumers read
 GONE_DEADLINE_S = 10.0
 SETTLE_S = 1.0  # after a start, before memory is read
 
@@ -57,7 +57,7 @@ class Row:
     text: str
     kind: str  # produce, latency, consume, crowd, start
     brokers: int = 1
-    records: int = 1  # a batch, and a request
+    records: int = 1  # in each batch; a request has one batch
     size: int = 1024  # of a value, in bytes
     connections: int = 4  # to each broker
     in_flight: int = 5  # of each connection; a producer's default
@@ -66,7 +66,7 @@ class Row:
 
     @property
     def load(self) -> list[str]:
-        """The driver's arguments, but for how long."""
+        """The driver's arguments, except the duration."""
         return [
             f"--records={self.records}",
             f"--size={self.size}",
@@ -109,14 +109,14 @@ class Figures:
     memory_mb: list[float] = field(default_factory=list)  # of each broker
 
     def median(self, name: str) -> float | None:
-        """Of one of the lists; None when nothing was measured."""
+        """Return the median of the list `name`, or None if nothing was measured."""
         values = getattr(self, name)
         return statistics.median(values) if values else None
 
 
 @dataclass
 class Results:
-    """All figures of a run, the warm-up apart, who could not take part, and what went wrong."""
+    """The figures of a run and of its warm-up, the servers that could not start, and the faults."""
 
     rounds: int
     seconds: float
@@ -128,7 +128,7 @@ class Results:
 
 @dataclass(frozen=True)
 class Size:
-    """How long to measure: each row of each server for `seconds`, `rounds` times and once before."""
+    """How long to measure: each row on each server for `seconds`, in one warm-up round and `rounds` more."""
 
     rounds: int = 3
     seconds: float = 4.0
@@ -171,7 +171,7 @@ def measure_loads(
     size: Size,
     note: Note,
 ) -> None:
-    """Round after round, row after row, each server in turn; the servers stay up and wait.  Then the next stage."""
+    """Measure each row on each server in turn, in all rounds, for one list of `stages` after the other."""
     with ExitStack() as running:
         fleet: list[tuple[Contestant, Kafka]] = []
         for contestant in contestants:
@@ -209,7 +209,7 @@ def produce(kafka: Kafka, row: Row, topic: str, seconds: float, figures: Figures
 
 
 def consume(kafka: Kafka, row: Row, topic: str, seconds: float, figures: Figures) -> None:
-    """From the beginning of every partition to its end, over and over while there is time."""
+    """Fill a topic, and read all its partitions from beginning to end, again and again for `seconds`."""
     messages = FILL_BYTES // row.size
     fill = ["--records=250", f"--size={row.size}", "--connections=2", "--in-flight=5", f"--messages={messages}"]
     with a_topic(kafka, topic, row):
@@ -223,7 +223,7 @@ def consume(kafka: Kafka, row: Row, topic: str, seconds: float, figures: Figures
 
 @contextmanager
 def a_topic(kafka: Kafka, topic: str, row: Row) -> Iterator[None]:
-    """A topic for one measurement; deleted afterwards, and its files with it."""
+    """Create a topic for one measurement.  Afterwards delete it, and wait until its files are gone."""
     driver.create(kafka.bootstrap, topic, row.partitions, row.brokers)
     try:
         yield
@@ -234,7 +234,7 @@ def a_topic(kafka: Kafka, topic: str, row: Row) -> Iterator[None]:
 
 
 def touch_memory(size: int) -> None:
-    """Fill so many bytes of page cache and give them back: what is written next finds pages that are there already."""
+    """Fill `size` bytes of page cache and free them, so that the next writes get pages that were already touched."""
     piece = bytes(MB)
     with tempfile.TemporaryFile() as scratch:
         for _ in range(size // MB):
@@ -242,7 +242,7 @@ def touch_memory(size: int) -> None:
 
 
 def crowd(kafka: Kafka, row: Row, topic: str, seconds: float, figures: Figures) -> None:
-    """The topic of the warm-up serves all rounds: it is a thousand partitions."""
+    """Measure the latency in a crowd.  All rounds reuse the topic of the warm-up, since it has a thousand partitions."""
     topic = row.key
     if not figures.p50_ms and topic_is_new(kafka, topic, row):
         time.sleep(SETTLE_S)
@@ -257,7 +257,7 @@ def topic_is_new(kafka: Kafka, topic: str, row: Row) -> bool:
     try:
         driver.create(kafka.bootstrap, topic, row.partitions, row.brokers)
     except ChildError as error:
-        if not str(error).endswith("error 36"):  # it is there already
+        if not str(error).endswith("error 36"):  # TOPIC_ALREADY_EXISTS
             raise
         return False
     return True
@@ -267,7 +267,7 @@ MEASURE = {"produce": produce, "latency": produce, "consume": consume, "crowd": 
 
 
 def load(kafka: Kafka, what: str, topic: str, *arguments: str) -> tuple[Measured, float]:
-    """One run of the driver, and what the brokers spent on it in CPU seconds."""
+    """Run the driver once.  Return its figures, and the CPU seconds that the brokers have spent."""
     before_s = cpu_seconds(kafka)
     measured = driver.measure(what, kafka.bootstrap, topic, *arguments)
     spent_s = cpu_seconds(kafka) - before_s
@@ -277,7 +277,7 @@ def load(kafka: Kafka, what: str, topic: str, *arguments: str) -> tuple[Measured
 
 
 def no_faults(measured: Measured) -> None:
-    """Raises Fault: everything that was acknowledged has an offset of its own, and nothing was refused."""
+    """Raise Fault if anything was refused, or if the offsets do not match the number of acknowledged messages."""
     if measured.errors:
         raise Fault(f"errors by code: {measured.errors}")
     if measured.stored != measured.messages:
@@ -290,7 +290,7 @@ def add_latency(figures: Figures, measured: Measured) -> None:
 
 
 def measure_starts(results: Results, row: Row, contestants: list[Contestant], size: Size, note: Note) -> None:
-    """Stop and start each server on its own empty data, alone on the machine; memory once it is idle."""
+    """Measure the restart of each server, without data and alone on the machine, and then its idle memory."""
     for contestant in contestants:
         note(f"{brokers_text(row.brokers)}, {row.text}: {contestant.name}")
         figures = results.figures.setdefault((row.key, contestant.name), Figures())
@@ -302,7 +302,7 @@ def measure_starts(results: Results, row: Row, contestants: list[Contestant], si
 
 
 class AbsenceNoted(suppress):
-    """Whoever cannot be started is named in the report, and the rest goes on."""
+    """A context that notes in the report if a server cannot be started, and lets the run go on."""
 
     def __init__(self, results: Results, contestant: Contestant, brokers: int) -> None:
         super().__init__(ChildError, PeerMissing)

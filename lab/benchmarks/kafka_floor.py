@@ -1,7 +1,7 @@
-"""The floor: as little broker as Python can be and still answer right, so that ours has something to be measured by.
+"""The floor: the smallest Kafka broker in Python that still answers correctly, as a yardstick for ours.
 
-One process, one file per partition, no replicas, no groups, no time index, no recovery.  What is done for a produced
-batch is what nobody can leave out: cut the frame, find the batch, check its CRC32C, give it an offset, write it.
+It is one process with one file per partition.  It has no replicas, groups, time index or recovery.  For a produced
+batch it does only what every broker must: cut the frame, find the batch, check its CRC32C, give it an offset, write it.
 
     frame -> header -> topic, partition, batch -> CRC32C -> offset stamped in place -> one write -> 60 bytes of answer
 
@@ -32,7 +32,7 @@ from crc32c import crc32c
 
 SMALLEST_BUFFER = 256 * 1024
 FRAME_MAX = 100 * 1024 * 1024
-JOINED_MAX = 64 * 1024  # an answer below it costs less copied than sent in pieces
+JOINED_MAX = 64 * 1024  # below this size, joining an answer is cheaper than sending its pieces
 EARLIEST, LATEST = -2, -1
 CORRUPT_MESSAGE, OFFSET_OUT_OF_RANGE, UNKNOWN_TOPIC_OR_PARTITION, TOPIC_ALREADY_EXISTS = 2, 1, 3, 36
 
@@ -57,8 +57,8 @@ class Partition:
         self.file = os.open(path, os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_APPEND)
         self.end = 0  # the next offset
         self.size = 0  # of the file, in bytes
-        self.bases: list[int] = []  # of each batch, its base offset and
-        self.places: list[int] = []  # where in the file it lies
+        self.bases: list[int] = []  # the base offset of each batch
+        self.places: list[int] = []  # the position of each batch in the file
         self.waiting: set[WaitingFetch] = set()
 
     def append(self, batches: memoryview) -> tuple[int, int]:
@@ -86,7 +86,7 @@ class Partition:
         return 0, first
 
     def read(self, offset: int, size: int) -> bytes:
-        """Bytes from the batch that holds `offset` on, at least that batch."""
+        """Return up to `size` bytes, beginning with the batch that holds `offset`.  That batch is always whole."""
         number = bisect_right(self.bases, offset) - 1
         place = self.places[number]
         after = self.places[number + 1] if number + 1 < len(self.places) else self.size
@@ -236,7 +236,7 @@ class Connection(asyncio.BufferedProtocol):
             self.answer_frames()
 
     def answer_frames(self) -> None:
-        """Answer every whole frame in the buffer, move what is left to its beginning, and make room for its rest."""
+        """Answer every whole frame in the buffer."""
         memory, start, filled = self.memory, 0, self.filled
         while filled - start >= 4:
             size = INT32.unpack_from(memory, start)[0]
@@ -253,12 +253,14 @@ class Connection(asyncio.BufferedProtocol):
                 return
             self.handlers[key](memory[:end], start + 14 + max(client, 0), version, INT32.pack(correlation))
             start = end
+        # Send all answers at once.
         if self.replies:
             if len(self.replies) == 1:
                 self.transport.write(self.replies[0])
             else:
                 self.transport.writelines(self.replies)
             self.replies = []
+        # Move the unread bytes to the front, and grow the buffer if the next frame needs it.
         left = filled - start
         room = SMALLEST_BUFFER
         if left >= 4:
@@ -329,6 +331,7 @@ class Connection(asyncio.BufferedProtocol):
             self.send_fetched(asked, bytes_max, version, correlation)
             self.answer_frames()
 
+        # Answer at once, unless the client is at the end of every partition.
         empty: list[Partition] = []
         for topic, partitions in asked:
             for index, offset, _ in partitions:
@@ -367,7 +370,7 @@ class Connection(asyncio.BufferedProtocol):
         self.reply(reply)
 
     def read(self, topic: str, index: int, offset: int, size: int) -> tuple[int, int, bytes]:
-        """(error, end, records) of one partition."""
+        """Return the error, the end offset and the records of one partition."""
         partition = self.broker.partition(topic, index)
         if partition is None:
             return UNKNOWN_TOPIC_OR_PARTITION, -1, b""
@@ -426,10 +429,10 @@ class Connection(asyncio.BufferedProtocol):
         for _ in range(count):
             name = reader.string()
             partitions, _ = reader.take(NEW_TOPIC)
-            for _ in range(reader.count()):  # assignments are not for one broker
+            for _ in range(reader.count()):  # skip the assignments
                 reader.take(INT32)
                 reader.view(4 * reader.count())
-            for _ in range(reader.count()):  # nor are there settings to set
+            for _ in range(reader.count()):  # skip the settings
                 reader.string()
                 reader.view(reader.length(INT16))
             reply.append(text(name) + INT16.pack(self.broker.create(name, partitions)) + b"\xff\xff")
@@ -449,7 +452,7 @@ class Connection(asyncio.BufferedProtocol):
         self.reply([correlation, b"\0\0\0\0\0\0", INT64.pack(self.broker.producers), b"\0\0"])
 
     def reply(self, pieces: list[bytes]) -> None:
-        """Put an answer behind those that wait to be sent: big pieces as they are, small ones joined."""
+        """Queue an answer.  A small one is joined, and a large one stays in pieces."""
         size = sum(map(len, pieces))
         if size < JOINED_MAX:
             self.replies.append(b"".join([INT32.pack(size), *pieces]))

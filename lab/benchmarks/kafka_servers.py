@@ -1,8 +1,8 @@
-"""Who takes part in `mini bench kafka`: Apache Kafka, ours, and the floor, each with one broker or with three.
+"""The servers of `mini bench kafka`: Apache Kafka and ours, with one broker or three, and the floor, with one.
 
-Kafka and ours are given the same properties, so that neither is measured with settings the other has not: one log
-folder, logs of deleted topics removed at once (a run writes gigabytes), everything else at its default.  All contestants
-of a round are up together and idle in turn; what a JVM does while it idles is a percent or two of a core.
+Kafka and ours get the same properties.  They have one log folder, and remove deleted topics at once, because a run
+writes gigabytes.  Everything else is at its default.  All contestants of a round are up together, and idle while
+another is measured.  An idle JVM uses one or two percent of a core.
 """
 
 import os
@@ -27,8 +27,8 @@ from lab.peers import ATTEMPTS
 
 OVERRIDES = (
     "log.segment.delete.delay.ms=500",
-    "log.retention.check.interval.ms=1000",  # ours removes deleted folders with it
-    "log.initial.task.delay.ms=500",  # Kafka its first ones after it
+    "log.retention.check.interval.ms=1000",  # ours removes deleted folders at this interval
+    "log.initial.task.delay.ms=500",  # Kafka removes its first ones after this delay
 )
 TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
 START_DEADLINE_S = 60.0
@@ -37,7 +37,7 @@ POLL_S = 0.002
 
 @dataclass(frozen=True)
 class Contestant:
-    """A kind of server: how it is called in the table, how so many brokers of it are started."""
+    """A kind of server: its name in the table, and a function that starts a given number of brokers."""
 
     name: str
     start: Callable[[int], AbstractContextManager[Kafka]]
@@ -46,13 +46,13 @@ class Contestant:
 
 @contextmanager
 def mini_cluster(size: int, *overrides: str) -> Iterator[Kafka]:
-    """Ours, each node broker and controller in one; stopped, and their folders removed, on leaving."""
+    """Start our cluster, with each node as broker and controller.  Stop it and remove its folders on leaving."""
     with started(lambda folder: planned(size, overrides, folder)) as kafka:
         yield kafka
 
 
 def planned(size: int, overrides: tuple[str, ...], folder: Path) -> Kafka:
-    """Ports noted and settings written; nothing runs yet."""
+    """Choose the ports and write the settings of a cluster, without starting it."""
     ports = {node_id: (free_port(), free_port()) for node_id in range(1, size + 1)}
     voters = ",".join(f"{node_id}@127.0.0.1:{controller}" for node_id, (_, controller) in ports.items())
     nodes = []
@@ -71,7 +71,7 @@ def planned(size: int, overrides: tuple[str, ...], folder: Path) -> Kafka:
 
 @contextmanager
 def floor(size: int = 1) -> Iterator[Kafka]:
-    """The barest broker; there is no cluster of it."""
+    """Start the floor, which is always a single broker."""
     assert size == 1
 
     def plan(folder: Path) -> Kafka:
@@ -86,7 +86,7 @@ def floor(size: int = 1) -> Iterator[Kafka]:
 
 @contextmanager
 def started(plan: Callable[[Path], Kafka]) -> Iterator[Kafka]:
-    """Run what `plan` lays into a folder, again on other ports when one was lost meanwhile.  Raises ChildError."""
+    """Start the nodes that `plan` prepares in a folder.  If a port was taken, try other ports.  Raises ChildError."""
     with tempfile.TemporaryDirectory(prefix="mini-kafka-", ignore_cleanup_errors=True) as folder:
         for attempt in range(1, ATTEMPTS + 1):
             kafka = plan(Path(folder) / str(attempt))
@@ -110,7 +110,7 @@ def started(plan: Callable[[Path], Kafka]) -> Iterator[Kafka]:
 
 
 def wait_alive(kafka: Kafka) -> None:
-    """Until each node's Metadata lists every node."""
+    """Wait until each node's Metadata lists every node."""
     for node in kafka.nodes:
         node.child.wait_ready(alive(node, len(kafka.nodes)), START_DEADLINE_S)
 
@@ -127,7 +127,7 @@ def stop(kafka: Kafka) -> None:
 
 
 def restart_seconds(kafka: Kafka) -> float:
-    """Stop the nodes, start them on what they left: seconds until the first answers a Metadata that lists all.
+    """Restart the nodes on their data.  Return the seconds until the first node's Metadata lists all of them.
 
     Raises ChildError when that takes more than a minute.
     """
@@ -146,14 +146,14 @@ def restart_seconds(kafka: Kafka) -> float:
 
 
 def wait_gone(kafka: Kafka, topic: str, deadline_s: float) -> None:
-    """Until no folder or file of a deleted topic is left, or for so long."""
+    """Wait until no folder or file of a deleted topic is left, but for at most `deadline_s`."""
     deadline = time.monotonic() + deadline_s
     while any(any(node.data.glob(f"{topic}-[0-9]*")) for node in kafka.nodes) and time.monotonic() < deadline:
         time.sleep(10 * POLL_S)
 
 
 def cpu_seconds(kafka: Kafka) -> float:
-    """User and system time of all nodes together.  /proc/PID/stat, fields 14 and 15, in clock ticks."""
+    """Return the user and system time of all nodes together.  /proc/PID/stat has it in fields 14 and 15, in ticks."""
     total = 0
     for node in kafka.nodes:
         fields = Path(f"/proc/{node.child.pid}/stat").read_text().rpartition(")")[2].split()
@@ -162,7 +162,7 @@ def cpu_seconds(kafka: Kafka) -> float:
 
 
 def resident_mb(kafka: Kafka) -> float:
-    """Resident memory of a node, in MB; the mean of them."""
+    """Return the mean resident memory of the nodes, in MB."""
     total = 0
     for node in kafka.nodes:
         lines = Path(f"/proc/{node.child.pid}/status").read_text().splitlines()

@@ -21,15 +21,15 @@ Columns = Callable[[dict[str, Figures] | None], str]  # the cells of a row; with
 
 @dataclass(frozen=True)
 class Aim:
-    """One thing to reach: `figure` of ours, over that of `against` when there is one, at least or at most `bound`."""
+    """A lower or upper `bound` for one of our figures.  With `against`, it bounds our ratio to that server."""
 
-    figure: str  # a list of Figures
+    figure: str  # the name of a list in Figures
     bound: float
     at_least: bool = False
     against: str = ""
 
     def verdict(self, measured: dict[str, Figures]) -> tuple[str, bool] | None:
-        """What stands in the table and whether it is reached; None when something was not measured."""
+        """Return the text for the table and whether the aim is reached, or None if a figure is missing."""
         ours = value(measured, OURS.name, self.figure)
         if ours is None:
             return None
@@ -52,7 +52,7 @@ UNITS = {"p50_ms": "ms", "p99_ms": "ms", "start_ms": "ms", "memory_mb": "MB"}
 
 
 def aims(row: Row) -> tuple[Aim, ...]:
-    """What is to be reached in a row."""
+    """Return the aims of a row."""
     one = row.brokers == 1
     if row.kind == "produce" and one:
         return (
@@ -70,7 +70,7 @@ def aims(row: Row) -> tuple[Aim, ...]:
 
 
 def lines(results: Results) -> list[str]:
-    """The whole report."""
+    """Return the whole report."""
     out = [
         f"{platform.processor() or platform.machine()}, {os.cpu_count()} cores, Python {platform.python_version()}; "
         f"medians of {results.rounds} rounds of {results.seconds:g} s a row, after one that is not counted"
@@ -86,7 +86,7 @@ def lines(results: Results) -> list[str]:
 
 
 def table(results: Results, title: str, rows: Sequence[Row], kinds: Sequence[str], columns: Columns) -> list[str]:
-    """Those of the rows which were measured, under one heading; nothing when there are none."""
+    """Return the measured rows of the given kinds under one heading, or nothing if there are none."""
     names = [contestant.name for contestant in (REAL, OURS, FLOOR)]
     out = []
     for row in rows:
@@ -97,7 +97,7 @@ def table(results: Results, title: str, rows: Sequence[Row], kinds: Sequence[str
 
 
 def throughput(measured: dict[str, Figures] | None) -> str:
-    """Thousand messages a second, CPU of the brokers in ms a MB, ratios of the rates."""
+    """Return the cells for thousands of messages a second, their ratios, and the brokers' CPU in ms per MB."""
     names = (REAL.name, OURS.name, FLOOR.name)
     if measured is None:
         rates = "".join(f"{f'{name} k/s':>11}" for name in names)
@@ -137,7 +137,7 @@ def ratio(measured: dict[str, Figures], other: str) -> float | None:
 
 
 def cell(number: float | None, width: int, scale: float = 1.0) -> str:
-    """Three significant digits, so that 0.117 ms and 372 MB stand in one column."""
+    """Format a number with three significant digits, so that 0.117 ms and 372 MB fit in one column."""
     if number is None:
         return f"{'-':>{width}}"
     number *= scale
@@ -146,7 +146,7 @@ def cell(number: float | None, width: int, scale: float = 1.0) -> str:
 
 
 def as_json(results: Results) -> dict[str, Any]:
-    """Everything measured, each round, for keeping."""
+    """Return every figure of every round, to be saved as JSON."""
     return {
         "python": platform.python_version(),
         "machine": platform.machine(),

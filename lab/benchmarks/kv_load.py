@@ -55,7 +55,7 @@ class Load:
         self.next_request: Callable[[], bytes] = lambda: requests[int(random() * len(requests))]
         self.latencies: list[float] = []
         self.idle: deque[Connection] = deque()
-        self.backlog: deque[float] = deque()  # when each request was due that waits for a connection
+        self.backlog: deque[float] = deque()  # the due times of the requests that wait for a connection
         self.busy_until = 0.0
 
     async def fill(self) -> None:

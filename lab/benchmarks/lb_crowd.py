@@ -87,6 +87,7 @@ async def _crowd(outcome: Outcome, balancer: Child, port: int, admin: int, new_b
         await expect(waiting[-1], GET, "hello")
     outcome.idle_mb = _peak_mb(balancer)
 
+    # Visitors open new connections for as long as the upload lasts.
     uploading = asyncio.create_task(upload())
     await asyncio.gather(uploading, *(visit() for _ in range(32)))
 

@@ -1,7 +1,7 @@
 """The least that a proxy in Python must cost: uvloop, httptools, and no feature.
 
 Each client gets one connection to the next backend.  In mode http both directions are parsed, with a call for each field, and
-the bytes go on unchanged.  There is no back pressure, timeout, retry or log, so this is a yardstick and not a proxy to use.
+the bytes go on unchanged.  There is no backpressure, timeout, retry or log, so this is a yardstick and not a proxy to use.
 
     python -m lab.benchmarks.lb_floor http|tcp CERTIFICATE|- PORT BACKEND_PORT ...
 """
@@ -47,7 +47,7 @@ class Side(asyncio.Protocol):
 
 
 async def serve(mode: str, certificate: str, port: str, *backend_ports: str) -> None:
-    """Relay for ever."""
+    """Relay forever."""
     loop, backends, context = asyncio.get_running_loop(), cycle(map(int, backend_ports)), None
     if certificate != "-":
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

@@ -1,17 +1,17 @@
 """`mini bench rabbit`: ours beside RabbitMQ and beside a bare floor, in one run on one machine.
 
-A rate alone says little, since machines drift by a fifth within the hour.  So every row is measured on each broker in turn,
-the whole is repeated for several rounds, the first round is thrown away, and what counts is the median and its ratio to the
-others in the same rounds.  The broker's CPU time comes from /proc/PID/stat and says what a rate cannot: on two cores the
-broker, the load and the kernel take from one another.
+A rate alone says little, since machines drift by a fifth within the hour.  So every row is measured on each broker in
+turn, for several rounds, and the first round is thrown away.  What counts is the median and its ratio to the others in
+the same rounds.  The broker's CPU time comes from /proc/PID/stat.  It is reported too, because on two cores the broker,
+the load and the kernel compete for the processor.
 
     through      a message goes from a publisher to a waiting consumer: transient, persistent, to ten queues, by topic
     kept         persistent messages with 100 confirms outstanding, and no consumer
     drained      a consumer finds a long queue
     others       latency at 2,000 messages a second, connections a second, start, idle memory, restart after a kill
 
-The load comes from rabbit_driver.c, which makes a message once and sends it often.  It counts every delivery and every
-confirm, and what does not come is a fault in the report.
+The load comes from rabbit_driver.c, which builds a message once and sends it often.  It counts every delivery and every
+confirm, and a missing one is a fault in the report.
 
 Next: rabbit_floor.py;  rabbit_tables.py prints what was measured beside what was aimed at.
 """
@@ -51,14 +51,14 @@ class Broker(Protocol):
 
 @dataclass(frozen=True)
 class Contestant:
-    """A kind of broker, and how it is called in the table."""
+    """A kind of broker, and its name in the table."""
 
     name: str
     start: Callable[[], AbstractContextManager[Rabbit | Peer]]
 
 
 def floor() -> AbstractContextManager[Peer]:
-    """The barest broker."""
+    """Return a context that runs the floor."""
 
     def command(port: int, folder: Path) -> list[str]:
         return our_program("lab.benchmarks.rabbit_floor", str(port), str(folder))
@@ -136,14 +136,14 @@ class Figures:
     memory_mb: list[float] = field(default_factory=list)
 
     def median(self, name: str) -> float | None:
-        """The median of one of the lists, or None if nothing was measured."""
+        """Return the median of the list `name`, or None if nothing was measured."""
         values = getattr(self, name)
         return statistics.median(values) if values else None
 
 
 @dataclass(frozen=True)
 class Size:
-    """How long to measure: each row of each broker for `seconds`, `rounds` times and once before."""
+    """How long to measure: each row on each broker for `seconds`, in one warm-up round and `rounds` more."""
 
     rounds: int = 3
     seconds: float = 4.0
@@ -157,7 +157,7 @@ QUICK = Size(rounds=1, seconds=1.0, drained=50_000, restarted=50_000)
 
 @dataclass
 class Results:
-    """All figures of a run, the warm-up apart, who could not take part, and what went wrong."""
+    """The figures of a run and of its warm-up, the brokers that could not start, and the faults."""
 
     size: Size
     figures: dict[tuple[str, str], Figures] = field(default_factory=dict)  # row, contestant
@@ -188,7 +188,7 @@ def run(
 
 
 def measure_loads(results: Results, rows: list[Row], contestants: tuple[Contestant, ...], note: Note) -> None:
-    """Round after round, row after row, each broker in turn; the brokers stay up and wait."""
+    """Measure each row on each broker in turn, in all rounds.  The other brokers stay up and wait."""
     size = results.size
     with ExitStack() as stack:
         fleet: list[tuple[Contestant, Broker]] = []
@@ -209,7 +209,7 @@ def measure_loads(results: Results, rows: list[Row], contestants: tuple[Contesta
 
 
 def measure(broker: Broker, row: Row, size: Size, figures: Figures) -> None:
-    """One row on one broker, with queues of its own."""
+    """Measure one row on one broker, with new queues."""
     with prepared(broker.port, row):
         arguments = (*row.load, f"--seconds={size.seconds}")
         if row.kind == "drained":
@@ -229,7 +229,7 @@ def measure(broker: Broker, row: Row, size: Size, figures: Figures) -> None:
 
 
 def counted(row: Row, measured: Measured) -> int:
-    """What the row is about."""
+    """Return the number that the row counts: connections, confirms or deliveries."""
     if row.kind == "connect":
         return measured.published
     return measured.confirmed if row.kind == "kept" else measured.delivered
@@ -237,7 +237,7 @@ def counted(row: Row, measured: Measured) -> int:
 
 @contextmanager
 def prepared(port: int, row: Row) -> Iterator[None]:
-    """The queues and bindings of a row; deleted afterwards."""
+    """Declare the queues and bindings of a row, and delete them afterwards."""
     names = [f"q{number}" for number in range(row.queues)]
     with Preparing(port) as client:
         for name in names:
@@ -255,7 +255,7 @@ def prepared(port: int, row: Row) -> Iterator[None]:
 
 
 def fill(port: int, count: int, *arguments: str) -> None:
-    """Put so many messages into q0; returns when they are there."""
+    """Publish `count` messages to q0, and wait until they are there."""
     drive(port, *arguments, f"--count={count}", "--seconds=600")
     over = time.monotonic() + FILL_DEADLINE_S
     with Preparing(port) as client:
@@ -266,7 +266,7 @@ def fill(port: int, count: int, *arguments: str) -> None:
 
 
 def measure_starts(results: Results, row: Row, contestants: tuple[Contestant, ...], note: Note) -> None:
-    """Stop and start each broker alone on the machine, with nothing to remember or with a long queue."""
+    """Stop and start each broker alone on the machine, either empty or with a long queue."""
     for contestant in contestants:
         if row.kind == "restart" and contestant.name == FLOOR.name:
             continue  # it recovers nothing
@@ -293,7 +293,7 @@ def start_seconds(broker: Broker, messages: int) -> float:
     over = since + RESTART_DEADLINE_S
     while not rabbit_answers(broker.port):
         if time.perf_counter() > over or not broker.child.running:
-            raise ChildError(f"it does not come back\n{broker.child.last_lines()}")
+            raise ChildError(f"the broker did not restart\n{broker.child.last_lines()}")
         time.sleep(POLL_S)
     if messages:
         with Preparing(broker.port) as client:
@@ -304,20 +304,20 @@ def start_seconds(broker: Broker, messages: int) -> float:
 
 
 def cpu_seconds(child: Child) -> float:
-    """User and system time of a process so far.  /proc/PID/stat, fields 14 and 15, in clock ticks."""
+    """Return the user and system time of a process.  /proc/PID/stat has it in fields 14 and 15, in clock ticks."""
     fields = Path(f"/proc/{child.pid}/stat").read_text().rpartition(")")[2].split()
     return (int(fields[11]) + int(fields[12])) / TICKS_PER_SECOND
 
 
 def resident_mb(child: Child) -> float:
-    """Resident memory of a process."""
+    """Return the resident memory of a process, in MB."""
     lines = Path(f"/proc/{child.pid}/smaps_rollup").read_text().splitlines()[1:]
     return next(int(line.split()[1]) for line in lines if line.startswith("Rss:")) / 1024
 
 
 @contextmanager
 def absence_noted(results: Results, contestant: Contestant) -> Iterator[None]:
-    """Whoever cannot be started is named in the report, and the rest goes on."""
+    """Note in the report if a broker cannot be started, and let the run go on."""
     try:
         yield
     except (ChildError, PeerMissing) as error:

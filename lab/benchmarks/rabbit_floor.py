@@ -1,11 +1,11 @@
-"""The floor: as little broker as Python can be and still pass messages on, so that ours has something to be measured by.
+"""The floor: the smallest AMQP broker in Python that still passes messages on, as a yardstick for ours.
 
     Basic.Publish | content header | body    ->    Basic.Deliver | the same octets of header and body
 
-One process on uvloop, one channel, no errors, no limits, no memory of what was delivered.  A publish is cut
-out of what the socket gave, its queues are found by the octets of its method, and its content is sent on as it came.
+It is one process on uvloop, with one channel per connection.  It has no errors, no limits, and no record of deliveries.
+The bytes of a publish method are the key under which its queues are cached, and the content is sent on unchanged.
 
-A persistent message that no consumer takes is appended to a file, and confirmed after an fsync that all waiting ones share.
+A persistent message that no consumer takes is appended to a file, and confirmed after a group commit.
 
     python -m lab.benchmarks.rabbit_floor PORT FOLDER
 """
@@ -40,7 +40,7 @@ class Queue:
         self.consumers: deque[Consumer] = deque()
 
     def publish(self, address: bytes, content: bytes) -> bool:
-        """Whether a consumer took it at once."""
+        """Deliver or enqueue a message.  Return whether a consumer took it at once."""
         for _ in self.consumers:
             consumer = self.consumers[0]
             self.consumers.rotate(-1)
@@ -77,7 +77,7 @@ class Consumer:
 
 
 class Floor:
-    """All queues, and where a publish goes by its octets."""
+    """All queues, and the cached route for the bytes of each publish method."""
 
     def __init__(self, folder: Path) -> None:
         self.queues: dict[str, Queue] = {}
@@ -86,7 +86,7 @@ class Floor:
         self.to_flush: list[Client] = []
         self.log = os.open(folder / "log", os.O_WRONLY | os.O_CREAT | os.O_APPEND)
         self.pieces: list[bytes] = []
-        self.unsure: dict[Client, int] = {}  # who waits for the disk, and for which tag
+        self.unsure: dict[Client, int] = {}  # the clients that wait for an fsync, each with its last tag
         self.syncing = False
 
     def route(self, payload: bytes) -> tuple[bytes, list[Queue]]:
@@ -98,7 +98,7 @@ class Floor:
         return self.routes[payload]
 
     def flush(self) -> None:
-        """One write for the log and one for each client."""
+        """Make one write to the log and one to each client.  Start an fsync if a publisher waits for one."""
         if self.pieces:
             os.write(self.log, b"".join(self.pieces))
             self.pieces.clear()
@@ -142,6 +142,7 @@ class Client(asyncio.Protocol):
         if data.startswith(b"AMQP"):
             self.transport.write(frame(1, 0, method("connection.start", 0, 9, {}, "PLAIN", "en_US")))
             return
+        # Handle every whole frame.  A publish waits until its content is there too.
         data = self.rest + data
         at, size, routes, floor = 0, len(data), self.floor.routes, self.floor
         on_disk, before = False, self.published
@@ -170,6 +171,7 @@ class Client(asyncio.Protocol):
                 self.other(data[at + 7 : end - 1], data[at + 2])
             at = end
         self.rest = data[at:]
+        # Confirm all publishes together: after the next fsync if one went to the log, and otherwise now.
         if self.confirms and self.published > before:
             if on_disk or self in floor.unsure:
                 floor.unsure[self] = self.published
@@ -178,7 +180,7 @@ class Client(asyncio.Protocol):
         floor.flush()
 
     def confirm(self, tag: int) -> None:
-        """Everything up to `tag`."""
+        """Confirm all messages up to `tag`."""
         self.out.append(frame(1, 1, method("basic.ack", tag, True)))
         if not self.waits:
             self.waits = True
@@ -190,14 +192,16 @@ class Client(asyncio.Protocol):
             consumer.queue.feed(consumer)
 
     def other(self, payload: bytes, channel: int) -> None:
-        """The methods that prepare something, and those that end it."""
+        """Handle every method except publish and ack."""
         octets = Octets(payload)
         name = NAMES[octets.number("H"), octets.number("H")]
+        # The usual answer is the method's "-ok" without arguments.  The handshake needs more.
         floor, answer = self.floor, (f"{name}-ok",)
         if name == "connection.start-ok":
             answer = ("connection.tune", 2047, 131072, 0)  # type: ignore[assignment]
         elif name in ("connection.open", "channel.open"):
             answer = (f"{name}-ok", "")  # type: ignore[assignment]
+        # Queues and bindings.
         elif name == "queue.declare":
             octets.number("H")
             queue = octets.value("s")
@@ -213,6 +217,7 @@ class Client(asyncio.Protocol):
             queue, exchange, key = (octets.value("s") for _ in range(3))
             pattern = re.escape(key).replace(r"\*", r"[^.]*").replace(r"\.\#", r"(\..*)?") if key else ".*"
             floor.bindings.append((exchange, re.compile(pattern), floor.queues[queue]))
+        # Consumers and confirms.
         elif name == "basic.qos":
             octets.number("I")
             self.prefetch = octets.number("H")
@@ -233,7 +238,7 @@ class Client(asyncio.Protocol):
 
 
 def content_end(data: bytes, at: int, size: int) -> int:
-    """Where the content that begins at `at` ends; 0 if it is not there yet."""
+    """Return the end of the content that begins at `at`, or 0 if it is not complete yet."""
     if size - at < 22:
         return 0
     left = int.from_bytes(data[at + 11 : at + 19], "big")

@@ -14,7 +14,7 @@ START_MS_MAX, MEMORY_MB_MAX = 500.0, 50.0
 
 
 def lines(results: Results) -> list[str]:
-    """The whole report."""
+    """Return the whole report."""
     size = results.size
     out = [
         f"{platform.processor() or platform.machine()}, {os.cpu_count()} cores, Python {platform.python_version()}; "
@@ -40,7 +40,7 @@ def measured(results: Results, row: Row) -> bool:
 
 
 def value(results: Results, row: Row, name: str, figure: str) -> float | None:
-    """The median of one broker's figure; None if it was not measured."""
+    """Return the median of one broker's figure, or None if it was not measured."""
     figures = results.figures.get((row.key, name))
     return figures.median(figure) if figures else None
 
@@ -55,7 +55,7 @@ def rate_line(results: Results, row: Row) -> str:
 
 
 def other_lines(results: Results, row: Row) -> list[str]:
-    """Times and memory; the aim for a latency is RabbitMQ's own."""
+    """Return the lines for times and memory.  The aim for latency is RabbitMQ's own figure."""
     if row.kind == "latency":
         theirs = value(results, row, REAL.name, "p50_ms")
         return [
@@ -82,7 +82,7 @@ def other_line(results: Results, row: Row, text: str, figure: str, unit: str, mo
 
 
 def as_json(results: Results) -> dict[str, Any]:
-    """Everything measured, each round, for keeping."""
+    """Return every figure of every round, to be saved as JSON."""
     return {
         "size": asdict(results.size),
         "absent": results.absent,

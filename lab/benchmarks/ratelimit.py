@@ -1,8 +1,8 @@
-"""`mini bench ratelimit`: decisions a second and bytes a key, beside the limiters people install today.
+"""`mini bench ratelimit`: decisions per second and bytes per key, beside the popular Python limiters.
 
-In one process, over Redis, and around an ASGI application; ours, `limits`, `throttled-py` and `pyrate-limiter`, whose
-versions are printed.  Each measurement is a fresh child (ratelimit_child.py), so that nobody inherits another's memory
-or garbage; the contestants take turns for several rounds, and what counts is the median.
+The contestants are ours, `limits`, `throttled-py` and `pyrate-limiter`, whose versions are printed.  They are measured
+in one process, over Redis, and around an ASGI application.  Each measurement is a fresh child (ratelimit_child.py), so
+that none inherits another's memory or garbage.  The contestants take turns for several rounds, and the median counts.
 
     one key        the state is in the CPU's cache: what the code itself costs
     many keys      a million keys in random order: what the memory costs too, and bytes a key
@@ -10,8 +10,8 @@ or garbage; the contestants take turns for several rounds, and what counts is th
     attack         ten million keys nobody has seen, in a table that may hold a hundred thousand
     middleware     microseconds that our ASGI middleware adds to an empty application
 
-What a contestant runs is a few lines of Python that define `hit(key)`, in a table below: they read as each library's
-own documentation would have it.  Next: ratelimit_tables.py, which prints the figures beside the aims.
+Each contestant is a few lines of Python that define `hit(key)`, as its library's documentation recommends.  Next:
+ratelimit_tables.py prints the figures beside the aims.
 """
 
 import json
@@ -27,9 +27,9 @@ from typing import Any
 from lab import peers
 
 ONE_KEY_LIMIT = (1000, 1)
-"""Hits, and of how many seconds: most of them are denied."""
+"""The limit as (hits, seconds).  Most hits are denied."""
 MANY_KEYS_LIMIT = (10, 3600)
-"""None is denied, and no key expires while its neighbours are still asked about."""
+"""With this limit no hit is denied, and no key expires during the measurement."""
 CHILD_DEADLINE_S = 600
 
 
@@ -40,7 +40,7 @@ class Contestant:
     library: str
     algorithm: str
     setup: str
-    """Python that defines `hit(key)`, a coroutine function where `callers` are counted; LIMIT, SECONDS, REDIS are there."""
+    """Python source that defines `hit(key)`, which is async for the job `callers`.  It may use LIMIT, SECONDS and REDIS."""
     module: str = ""
     """What must be installed."""
 
@@ -103,7 +103,7 @@ IN_PROCESS = (
     ),
 )
 ONE_KEY_ONLY = ("pyrate-limiter",)
-"""A bucket for each key is left to its users to write."""
+"""The libraries whose users must write the code for one bucket per key themselves."""
 
 OUR_LINK = """
 from ratelimit import Ask, Limit
@@ -188,7 +188,7 @@ app = RateLimitMiddleware(app, rules, MemoryStore())
 
 @dataclass(frozen=True)
 class Size:
-    """How much of everything."""
+    """The number of rounds, and the size of each measurement."""
 
     rounds: int
     one_key_hits: int
@@ -214,13 +214,13 @@ class Results:
     absent: dict[str, str] = field(default_factory=dict)
 
     def rate(self, section: str, library: str, algorithm: str) -> float | None:
-        """Median decisions a second."""
+        """Return the median of the decisions per second, or None."""
         found = self.rates.get((section, library, algorithm))
         return statistics.median(found) if found else None
 
 
 def measure(job: str, contestant: Contestant, **numbers: Any) -> dict[str, float]:
-    """One child's figures.  Raises RuntimeError with its last words."""
+    """Run one child, and return its figures.  If it fails, raises RuntimeError with the end of its stderr."""
     limit = MANY_KEYS_LIMIT if job == "many_keys" else ONE_KEY_LIMIT
     text = json.dumps({"job": job, "setup": contestant.setup, "limit": limit, "who": contestant.algorithm, **numbers})
     ended = subprocess.run(
@@ -234,7 +234,7 @@ def measure(job: str, contestant: Contestant, **numbers: Any) -> dict[str, float
 
 
 def run(size: Size, note: Callable[[str], None], wanted: Sequence[str] = ()) -> Results:
-    """Everything, or the sections that begin with one of `wanted`, round by round."""
+    """Measure all sections, or those whose names begin with one of `wanted`."""
     results = Results(size)
     for package in ("limits", "throttled-py", "pyrate-limiter", "redis", "hiredis"):
         try:
@@ -261,7 +261,7 @@ def run(size: Size, note: Callable[[str], None], wanted: Sequence[str] = ()) -> 
 
 
 def started(server: Callable[..., Any], held: ExitStack, results: Results) -> str | None:
-    """The address of a server that runs until `held` ends; None, and the reason noted, if there is none."""
+    """Start a server that runs until `held` ends, and return its URL.  If it is missing, note that and return None."""
     try:
         peer = held.enter_context(server("--appendonly", "no"))
     except peers.PeerMissing as error:
@@ -271,7 +271,7 @@ def started(server: Callable[..., Any], held: ExitStack, results: Results) -> st
 
 
 def jobs(size: Size, servers: dict[str, str | None]) -> Iterator[tuple[str, Contestant, dict[str, Any]]]:
-    """(section, contestant, what its child is told), in the order of a round."""
+    """Yield (section, contestant, the job for its child), in the order of a round."""
     for contestant in IN_PROCESS:
         if contestant.there:
             yield "one key", contestant, {"job": "one_key", "hits": size.one_key_hits}

@@ -20,7 +20,7 @@ BATCH = 64
 
 
 def private_bytes() -> int:
-    """Memory that is this process's alone."""
+    """Return the bytes of memory that this process shares with no other."""
     lines = Path("/proc/self/smaps_rollup").read_text().splitlines()
     return sum(int(line.split()[1]) * 1024 for line in lines if line.startswith("Private_"))
 
@@ -39,7 +39,7 @@ def one_key(hit: Callable[[str], object], job: dict[str, Any]) -> dict[str, floa
 
 
 def many_keys(hit: Callable[[str], object], job: dict[str, Any]) -> dict[str, float]:
-    """The first time round fills the tables, the second is timed."""
+    """Hit every key twice.  The first pass fills the tables and measures memory, and the second is timed."""
     seconds(hit, repeat("user:x", WARM_UP))
     order = list(range(job["keys"]))
     Random(1).shuffle(order)
@@ -91,7 +91,7 @@ def batches(hit_each: Callable[[list[str]], Any], job: dict[str, Any]) -> dict[s
 
 
 def attack(hit: Callable[[str], Any], job: dict[str, Any]) -> dict[str, float]:
-    """Debtors first; then keys that nobody has seen."""
+    """Exhaust the limits of some keys (the debtors), and flood the table with new keys.  The debtors should stay denied."""
     debtors = [f"debtor:{number}" for number in range(100)]
     for debtor in debtors:
         while hit(debtor).allowed:
@@ -113,7 +113,7 @@ def attack(hit: Callable[[str], Any], job: dict[str, Any]) -> dict[str, float]:
 
 
 def requests(app: Callable[..., Any], job: dict[str, Any]) -> dict[str, float]:
-    """Requests a second through an ASGI application, without a server around it."""
+    """Measure the requests per second of an ASGI application, without a server around it."""
     scope = {
         "type": "http", "method": "GET", "path": "/orders/7", "raw_path": b"/orders/7", "query_string": b"",
         "headers": [(b"host", b"example.test"), (b"accept", b"*/*"), (b"user-agent", b"bench")],
@@ -140,7 +140,7 @@ def requests(app: Callable[..., Any], job: dict[str, Any]) -> dict[str, float]:
 
 
 def run(coroutine: Any) -> Any:
-    """On uvloop, where it is installed, for everybody."""
+    """Run a coroutine, on uvloop if it is installed.  Every contestant gets the same kind of loop."""
     try:
         import uvloop
     except ImportError:
@@ -154,7 +154,7 @@ JOBS: dict[str, Callable[..., dict[str, float]]] = {
     "attack": attack, "requests": requests,
 }  # fmt: skip
 ON_A_LOOP = {"callers": "hit", "batches": "hit_each"}
-"""What the set-up of such a job defines."""
+"""The jobs that run on an event loop, each with the function that its set-up defines."""
 
 
 def main() -> None:
@@ -164,7 +164,7 @@ def main() -> None:
         made: dict[str, Any] = {}
 
         async def hit(argument: object) -> object:
-            """Set up on the loop: connections belong to the one they are made on."""
+            """Run the set-up at the first call, because connections belong to the loop on which they are created."""
             if not made:
                 exec(job["setup"], names)
                 made["hit"] = names[ON_A_LOOP[job["job"]]]

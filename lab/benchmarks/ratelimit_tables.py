@@ -1,8 +1,8 @@
 """What `mini bench ratelimit` prints: decisions a second side by side, and what was aimed at.
 
-one key      at least 2 of the fastest of the others that have the algorithm
-many keys    at least 2.5 of it; at most 210 bytes a key (GCRA, fixed window), 260 (the others but the log)
-over Redis   one at a time at least 1 of the fastest of the others; 64 callers, and batches of 64, at least 6
+one key      at least twice the rate of the fastest other library that has the algorithm
+many keys    at least 2.5 times that rate; at most 210 bytes a key for GCRA and fixed window, else 260, except for the log
+over Redis   one at a time, at least the rate of the fastest other; with 64 callers or batches of 64, six times that
 middleware   at most 15 µs a request
 """
 
@@ -27,7 +27,7 @@ MIDDLEWARE_MAX_US = 15.0
 
 
 def lines(results: Results) -> list[str]:
-    """The whole report."""
+    """Return the whole report."""
     versions = ", ".join(f"{name} {version}" for name, version in results.versions.items())
     out = [
         f"{platform.processor() or platform.machine()}, {os.cpu_count()} cores, Python {platform.python_version()}",
@@ -83,7 +83,7 @@ def bytes_words(results: Results, algorithm: str) -> str:
 
 
 def over_redis(results: Results, server: str) -> list[str]:
-    """One at a time, 64 callers at once, batches of 64."""
+    """Return the table of one server: one hit at a time, 64 callers at once, and batches of 64."""
     columns = {f"{server}, one at a time": 1, f"{server}, 64 callers": 6, f"{server}, batches of 64": 6}
     rows = dict.fromkeys(key[1:] for key in results.rates if key[0] in columns)
     if not rows:
@@ -131,7 +131,7 @@ def middleware(results: Results) -> list[str]:
 
 
 def as_json(results: Results) -> dict[str, Any]:
-    """Every figure of every round."""
+    """Return every figure of every round, to be saved as JSON."""
     return {
         "versions": results.versions,
         "rates": {" / ".join(key): rates for key, rates in results.rates.items()},

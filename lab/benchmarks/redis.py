@@ -1,9 +1,9 @@
 """`mini bench redis`: ours beside redis-server, fakeredis and the floor, in one run on one machine.
 
-Rates move by a fifth from hour to hour on a shared machine, so no figure here stands alone: for every test each server
-is measured in turn, the whole is repeated for several rounds, and what counts is the median and its ratio to
-redis-server in the same rounds.  CPU per request comes from /proc/PID/stat of the server, and says what a rate cannot
-when the load generator is the slower half: unpipelined, redis-benchmark and a server share two cores and both wait.
+Rates move by a fifth from hour to hour on a shared machine.  So every test is measured on each server in turn, for
+several rounds.  What counts is the median and its ratio to redis-server in the same rounds.  CPU per request comes from
+/proc/PID/stat of the server.  It is reported too, because the load generator can be the limit: unpipelined,
+redis-benchmark and a server share two cores and both wait.
 
     persistence off    -P 1 and -P 16    all four servers
     AOF everysec       -P 1 and -P 16    redis-server and ours
@@ -40,8 +40,11 @@ BENCHMARK_DEADLINE_S = 300
 
 @dataclass(frozen=True)
 class Contestant:
-    """One of the servers; `share` of the requests for those that would take all day, and no pipelines for those whose
-    replies leave one small packet at a time: then it is the kernel's delayed acknowledgements that are measured."""
+    """One of the servers.
+
+    share       the part of the requests that it gets; a very slow server gets fewer
+    pipelines   false if it sends each reply in its own packet, which would only measure TCP's delayed acknowledgements
+    """
 
     name: str
     start: Callable[..., AbstractContextManager[Peer]]
@@ -62,9 +65,9 @@ FAKE = Contestant("fakeredis", peers.fakeredis_server, share=0.05, pipelines=Fal
 
 @dataclass(frozen=True)
 class Test:
-    """One line of redis-benchmark: a name it knows (-t), or a command with what must be there first."""
+    """One test of redis-benchmark: a built-in one (-t), or a `command`.  `before` creates the data that it needs."""
 
-    __test__ = False  # not pytest's
+    __test__ = False  # pytest must not collect this class
 
     name: str
     share: float = 1.0
@@ -127,7 +130,7 @@ class Load:
     """What loading a million keys cost."""
 
     rates: list[float] = field(default_factory=list)  # SETs per second through redis-cli --pipe
-    private_mb: list[float] = field(default_factory=list)  # after, MB of memory that is this process's alone
+    private_mb: list[float] = field(default_factory=list)  # the memory of the process alone, after loading
     resident_mb: list[float] = field(default_factory=list)
 
 
@@ -136,7 +139,7 @@ Key = tuple[str, int, str, str]  # persistence ("off", "everysec"), pipeline dep
 
 @dataclass
 class Results:
-    """All figures of a run, and who could not take part."""
+    """All figures of a run, and the servers that could not start."""
 
     rounds: int
     keys_loaded: int
@@ -152,7 +155,7 @@ class Size:
     """How long to measure."""
 
     rounds: int = 3
-    requests: int = 100_000  # of -P 1; pipelined five times as many, as they pass that much quicker
+    requests: int = 100_000  # with -P 1; pipelined tests send five times as many, since they are that much faster
     keys: int = 1_000_000
     load_rounds: int = 3
 
@@ -180,7 +183,7 @@ def measure_rates(
     size: Size,
     note: Callable[[str], None],
 ) -> None:
-    """Every test at both depths, each server in turn, round after round; the servers stay up and wait their turn."""
+    """Measure every test at both depths on each server in turn, in all rounds.  The other servers stay up and wait."""
     with ExitStack() as running:
         fleet: list[tuple[Contestant, Peer]] = []
         for contestant in contestants:
@@ -208,7 +211,7 @@ def measure_rates(
 
 
 def measure(peer: Peer, test: Test, depth: int, requests: int) -> tuple[float, float]:
-    """One run of redis-benchmark: requests per second, server CPU in µs per request."""
+    """Run one test once.  Return the requests per second, and the server's CPU in µs per request."""
     say(peer.port, *([] if test.keeps_data else [(b"FLUSHALL",)]), *test.before)
     if test is CONSUME:
         redis_streams.fill(peer.port, requests // 2)
@@ -239,7 +242,7 @@ def say(port: int, *commands: Command) -> None:
 
 
 def cpu_us(peer: Peer) -> float:
-    """User and system time the server has used so far.  /proc/PID/stat, fields 14 and 15, in clock ticks."""
+    """Return the server's user and system time in µs.  /proc/PID/stat has it in fields 14 and 15, in clock ticks."""
     fields = Path(f"/proc/{peer.child.pid}/stat").read_text().rpartition(")")[2].split()
     return (int(fields[11]) + int(fields[12])) * 1_000_000 / TICKS_PER_SECOND
 
@@ -247,13 +250,13 @@ def cpu_us(peer: Peer) -> float:
 def measure_loads(
     results: Results, contestants: tuple[Contestant, ...], size: Size, note: Callable[[str], None]
 ) -> None:
-    """A million SETs through `redis-cli --pipe` into an empty server, and what they weigh there."""
+    """Measure the rate of a million SETs through `redis-cli --pipe` into an empty server, and their memory."""
     with tempfile.NamedTemporaryFile(prefix="mini-sets-") as requests:
         write_sets(requests.name, size.keys)
         for turn in range(1, size.load_rounds + 1):
             note(f"bulk load of {size.keys:,} SETs, round {turn} of {size.load_rounds}")
             for contestant in contestants:
-                with suppress(ChildError, PeerMissing):  # said already, by measure_rates
+                with suppress(ChildError, PeerMissing):  # measure_rates has already noted the absence
                     load_once(
                         results.loads.setdefault(contestant.name, Load()),
                         contestant,
@@ -299,7 +302,7 @@ def measure_stream_memory(
 
 
 def write_sets(path: str, keys: int) -> None:
-    """The requests as they go over the wire: key:%012d -> value:%d."""
+    """Write the encoded SET requests to a file: key:%012d -> value:%d."""
     with Path(path).open("wb") as file:
         for start in range(0, keys, 10_000):
             numbers = range(start, min(start + 10_000, keys))
@@ -307,7 +310,7 @@ def write_sets(path: str, keys: int) -> None:
 
 
 def memory_kb(peer: Peer) -> tuple[int, int]:
-    """(private, resident) of the server, from /proc/PID/smaps_rollup."""
+    """Return the private and the resident memory of the server, from /proc/PID/smaps_rollup."""
     lines = Path(f"/proc/{peer.child.pid}/smaps_rollup").read_text().splitlines()[1:]
     sizes = {name: int(rest.split()[0]) for name, _, rest in (line.partition(":") for line in lines)}
     return sizes["Private_Clean"] + sizes["Private_Dirty"], sizes["Rss"]

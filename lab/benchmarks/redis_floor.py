@@ -1,18 +1,18 @@
-r"""The floor: as little server as Python can answer RESP with, correctly, so that ours has something to be measured by.
+r"""The floor: the smallest RESP server in Python that still answers correctly, as a yardstick for ours.
 
-One dict, one uvloop protocol, a dozen commands, no expiry, no AOF, no limits.  What decides its speed is how requests
-are read.  Token by token with `find` costs about 2.8 µs a request; here a whole read is split once at CRLF,
+It has one dict, one uvloop protocol and eighteen commands, but no expiry, AOF or limits.  Parsing decides its speed.
+Reading token by token with `find` costs about 2.8 µs a request, so here a whole read is split once at CRLF:
 
     *2 \r\n $3 \r\n GET \r\n $1 \r\n k \r\n *2 \r\n $3 \r\n GET \r\n $1 \r\n x \r\n
     [0]     [1]     [2]      [3]     [4]    [5]     [6]     [7]      [8]     [9]
 
-and is believed only when every length token fits the bytes after it, compared in C: `map(len, ...)` against a table of
-length tokens.  That is exact, not a guess: a token that says $3 and is followed by three bytes and a CRLF *is* a bulk
-string of three bytes.  A value that holds a CRLF breaks into more tokens than it should, the comparison fails, and the
-careful way reads that one request by its lengths.
+The split is accepted only if every length token fits the bytes after it.  The comparison runs in C: `map(len, ...)`
+against a table of length tokens.  That is exact, not a guess: $3 followed by three bytes and a CRLF *is* a bulk string
+of three bytes.  A value that holds a CRLF breaks into too many tokens, so the comparison fails.  The general path then
+reads that one request by its lengths.
 
-Two ways in: when all requests of a read have one arity, the tokens are a table whose columns are slices; otherwise each
-request is a slice of its own.
+If all requests of a read have the same arity, the tokens form a table whose columns are slices.  Otherwise each request
+is a slice of its own.
 
     python -m lab.benchmarks.redis_floor PORT
 """
@@ -26,7 +26,7 @@ from typing import Any, cast
 
 import uvloop
 
-LENGTH_TOKENS = [b"$%d" % length for length in range(65536)]  # longer values go the careful way
+LENGTH_TOKENS = [b"$%d" % length for length in range(65536)]  # longer values take the general path
 TABLE_ROWS_MIN = 2
 BULK_LENGTH_MAX = 512 * 1024 * 1024
 ARGUMENTS_MAX = 1024 * 1024
@@ -38,7 +38,7 @@ Row = Sequence[bytes]
 
 
 class ProtocolError(Exception):
-    """Bytes that are no request; the connection ends with this line."""
+    """The bytes are not a valid request.  The client gets this text, and the connection is closed."""
 
 
 class Reader:
@@ -46,10 +46,10 @@ class Reader:
 
     def __init__(self) -> None:
         self._pieces: list[bytes] = []
-        self._missing = 0  # bytes without which the request that is under way cannot be whole
+        self._missing = 0  # the incomplete request needs at least so many more bytes
 
     def receive(self, data: bytes) -> Iterable[Row]:
-        """The requests that `data` completes.  Raises ProtocolError."""
+        """Return the requests that `data` completes.  Raises ProtocolError."""
         if self._pieces:
             self._pieces.append(data)
             self._missing -= len(data)
@@ -62,9 +62,10 @@ class Reader:
 
     def _one_by_one(self, tokens: list[bytes]) -> list[Row]:
         requests: list[Row] = []
-        start, whole = 0, len(tokens) - 1  # the last token is what stands after the last CRLF
+        start, whole = 0, len(tokens) - 1  # the last token is what follows the last CRLF
         while start < whole:
             head = tokens[start]
+            # A line without "*" is an inline command.
             if head[:1] != b"*" or not head[1:].isdigit():
                 if head[:1] == b"*":
                     raise ProtocolError("invalid multibulk length")
@@ -72,12 +73,14 @@ class Reader:
                     requests.append(words)
                 start += 1
                 continue
+            # The fast path: the tokens fit their lengths.
             end = start + 1 + 2 * int(head[1:])
             if end <= whole and fits(tokens[start + 1 : end : 2], arguments := tokens[start + 2 : end : 2]):
                 if arguments:
                     requests.append(arguments)
                 start = end
                 continue
+            # The general path: read one request by its lengths, and split the rest again.
             rest = b"\r\n".join(tokens[start:])
             request, size = self._carefully(rest)
             if request is None:
@@ -90,7 +93,7 @@ class Reader:
         return requests
 
     def _carefully(self, data: bytes) -> tuple[Row | None, int]:
-        """One request read by its lengths, and its size; or None, and the bytes are kept until more arrive."""
+        """Read one request by its lengths; return it and its size.  If it is incomplete, keep the bytes and return None."""
         position = data.index(b"\r\n")
         count = int(data[1:position])
         if count > ARGUMENTS_MAX:
@@ -119,7 +122,7 @@ class Reader:
 
 
 def as_table(tokens: list[bytes]) -> list[tuple[bytes, ...]] | None:
-    """The requests as rows, when the read holds whole requests of one arity and nothing else; or None."""
+    """Return the requests as rows, or None unless the read holds only whole requests of one arity."""
     head = tokens[0]
     if head[:1] != b"*" or not head[1:].isdigit() or tokens[-1]:
         return None
@@ -137,7 +140,7 @@ def as_table(tokens: list[bytes]) -> list[tuple[bytes, ...]] | None:
 
 
 def fits(length_tokens: list[bytes], values: list[bytes]) -> bool:
-    """Whether every value is as long as the token before it says."""
+    """Return whether every value is as long as the token before it says."""
     try:
         return list(map(LENGTH_TOKENS.__getitem__, map(len, values))) == length_tokens
     except IndexError:
@@ -247,7 +250,7 @@ class Store:
         return held
 
     def config(self, request: Row) -> bytes:
-        """CONFIG GET name: every option is empty, which is what redis-benchmark asks for `save` to learn."""
+        """Answer CONFIG GET with an empty value for every option.  redis-benchmark asks for `save`."""
         return b"*2\r\n%b%b" % (bulk(request[2]), bulk(b""))
 
     def command(self, request: Row) -> bytes:
@@ -269,7 +272,7 @@ def bulk(value: bytes) -> bytes:
 
 
 class Connection(asyncio.Protocol):
-    """One client: a read in, the replies to all of it out in one write."""
+    """One client.  All requests of one read are answered in one write."""
 
     def __init__(self, store: Store) -> None:
         self._receive = Reader().receive
@@ -290,7 +293,7 @@ class Connection(asyncio.Protocol):
         for request in requests:
             try:
                 replies.append(handlers[request[0]](request))
-            except Exception:  # whatever it was, the patient way finds the words for it
+            except Exception:  # `execute` tries again, and turns the error into a reply
                 replies.append(execute(request))
         if replies:
             self._transport.write(b"".join(replies) if len(replies) > 1 else replies[0])

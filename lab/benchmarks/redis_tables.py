@@ -20,7 +20,7 @@ LOAD_RATE_MIN, PRIVATE_MB_MAX = 250_000, 400
 
 
 def aim(depth: int, test: str) -> tuple[str, float]:
-    """Against whom a test is judged, and the ratio to reach."""
+    """Return the server that a test is compared with, and the ratio to reach."""
     if any(test == one.name for one in STREAM_TESTS):
         return REAL.name, 0.6
     return REAL.name, 0.95 if depth == 1 else 0.35
@@ -33,7 +33,7 @@ def interpreter() -> str:
 
 
 def lines(results: Results) -> list[str]:
-    """The whole report."""
+    """Return the whole report."""
     out = [f"{platform.processor() or platform.machine()}, {os.cpu_count()} cores, {interpreter()}"]
     out += [f"{name} did not take part: {reason}" for name, reason in results.absent.items()]
     for persistence in ("off", "everysec"):
@@ -119,7 +119,7 @@ def stream_memory(results: Results) -> list[str]:
 
 
 def as_json(results: Results) -> dict[str, Any]:
-    """Everything measured, each round, for keeping."""
+    """Return every figure of every round, to be saved as JSON."""
     return {
         "python": platform.python_version(),
         "machine": platform.machine(),
