@@ -1,18 +1,18 @@
-"""The side door: metrics and health over HTTP, apart from the port that clients use.
+"""The admin port: metrics and health over HTTP, apart from the port that clients use.
 
     GET /metrics    Prometheus text: what the server's table of metrics reads at that moment
     GET /health     200 {"status": "ok"}, or 503 and why not: loading, draining, cannot write
     ...             routes a server adds
 
-Nothing is counted here.  A server keeps plain integers where things happen, as cheap as `+= 1`, and the table
-says how to read them when somebody asks:
+Nothing is counted here.  A server counts in plain integers, which costs only a `+= 1`.  The table says how to read them
+at each scrape:
 
     METRICS = [
         Metric("commands_total", "counter", "Commands executed.", lambda: server.commands),
         Metric("keys", "gauge", "Keys held.", lambda: {("0",): len(database)}, labels=("database",)),
     ]
 
-The registry is the server's own: two servers in one process (a test, a simulation) do not share a figure.
+Each server has its own registry, so two servers in one process (a test, a simulation) do not share metrics.
 """
 
 import json
@@ -34,7 +34,7 @@ Labels = tuple[str, ...]
 
 @dataclass(frozen=True)
 class Histogram:
-    """Upper bounds, the last one infinite; how many observations fell under each alone; the sum of all."""
+    """The buckets' upper bounds (the last is infinite), their counts (not cumulative), and the sum of all observations."""
 
     bounds: Sequence[float]
     counts: Sequence[int]
@@ -47,9 +47,9 @@ Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 @dataclass(frozen=True)
 class Metric:
-    """One row: its name without the server's prefix, and how to read it now.
+    """One metric: its name without the server's prefix, and how to read it.
 
-    read     the figure, or one for each tuple of label values
+    read     returns the current value, or one value for each tuple of label values
     """
 
     name: str
@@ -59,7 +59,7 @@ class Metric:
     labels: Labels = ()
 
     def family(self, prefix: str) -> Family:
-        """In the words of prometheus-client."""
+        """Read the metric and return it as a metric family of prometheus-client."""
         name = f"{prefix}_{self.name}"
         figures = self.read()
         by_label = figures if isinstance(figures, Mapping) else {(): figures}
@@ -88,7 +88,7 @@ def _cumulated(histogram: Histogram) -> Iterator[tuple[str, float]]:
 
 
 def connection_metrics(connections: OpenConnections) -> list[Metric]:
-    """The rows that every server has."""
+    """Return the metrics that every server has."""
 
     def dropped() -> dict[Labels, Figure]:
         return {
@@ -99,12 +99,12 @@ def connection_metrics(connections: OpenConnections) -> list[Metric]:
 
     return [
         Metric("connections", "gauge", "Open client connections.", lambda: len(connections)),
-        Metric("connections_accepted", "counter", "Clients let in.", lambda: connections.accepted),
-        Metric("connections_refused", "counter", "Clients past the limit.", lambda: connections.refused),
+        Metric("connections_accepted", "counter", "Clients accepted.", lambda: connections.accepted),
+        Metric("connections_refused", "counter", "Clients refused.", lambda: connections.refused),
         Metric(
             "connections_dropped",
             "counter",
-            "Clients that passed a limit of theirs.",
+            "Clients dropped because they exceeded a limit.",
             dropped,
             labels=("limit",),
         ),
@@ -112,7 +112,7 @@ def connection_metrics(connections: OpenConnections) -> list[Metric]:
 
 
 class _Table:
-    """What prometheus-client calls a collector: asked at each scrape."""
+    """A collector for prometheus-client, which calls it at each scrape."""
 
     def __init__(self, prefix: str, metrics: Sequence[Metric]) -> None:
         self._prefix, self._metrics = prefix, metrics
@@ -121,15 +121,15 @@ class _Table:
         return [metric.family(self._prefix) for metric in self._metrics]
 
     def describe(self) -> Iterable[Family]:
-        """Nothing beforehand: the figures may not be there yet."""
+        """Return nothing, so that registering does not read the metrics.  Their values may not exist yet."""
         return ()
 
 
 class Admin:
-    """The HTTP server beside a server.
+    """The HTTP server on the admin port.
 
     prefix    begins the name of each metric: "miniredis"
-    health    None while all is well, else what is not
+    health    returns None if the server is healthy, or else the reason
     routes    (method, path, handler) in aiohttp's terms
     guard     sees every request first, and raises an HTTP error of aiohttp to refuse it
     """

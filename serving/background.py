@@ -1,8 +1,8 @@
 """Work that goes on beside the requests: every task is started here, watched here, and stopped here.
 
-A bare `create_task` can be collected while it runs, keeps its exception to itself until it is, and outlives
-the server that wanted it.  Here a task is kept, its failure is reported to the loop's exception handler (a
-log line in production, a failed run in the simulator), and `stop` leaves none behind.
+A task from a bare `create_task` can be garbage-collected while it runs, hides its exception until it is collected, and
+outlives its server.  Here each task is kept, and `stop` ends them all.  A failure is reported to the loop's exception
+handler, which logs it in production and fails the run in the simulator.
 """
 
 import asyncio
@@ -15,12 +15,12 @@ T = TypeVar("T")
 class Background:
     """The tasks and ticks of one server.
 
-    on_vital_failure   called with the exception when a task has failed without which the server is no use
+    on_vital_failure   called with the exception when a vital task fails: one that the server cannot work without
     """
 
     def __init__(self, on_vital_failure: Callable[[BaseException], None] | None = None) -> None:
         self._on_vital_failure = on_vital_failure
-        self._tasks: dict[asyncio.Task[Any], bool] = {}  # to whether it is vital
+        self._tasks: dict[asyncio.Task[Any], bool] = {}  # the value says whether the task is vital
         self._ticks: list[Tick] = []
 
     def __len__(self) -> int:
@@ -34,13 +34,13 @@ class Background:
         return task
 
     def every(self, seconds: Callable[[], float], work: Callable[[], None], name: str) -> "Tick":
-        """Call `work` again and again, `seconds()` after the last call: asked each time, it may change."""
+        """Call `work` repeatedly, `seconds()` after the last call.  The interval is read each time, so it may change."""
         tick = Tick(seconds, work, name)
         self._ticks.append(tick)
         return tick
 
     async def stop(self) -> None:
-        """Cancel all of it and wait until it is over."""
+        """Cancel all tasks and ticks, and wait until they have ended."""
         for tick in self._ticks:
             tick.stop()
         self._ticks.clear()
@@ -61,7 +61,7 @@ class Background:
 
 
 class Tick:
-    """A synchronous function called at intervals; one that raises is reported, and called again."""
+    """A synchronous function that is called at intervals.  If it raises, the error is reported and the calls go on."""
 
     def __init__(self, seconds: Callable[[], float], work: Callable[[], None], name: str) -> None:
         self.seconds, self.work, self.name = seconds, work, name
@@ -83,5 +83,5 @@ class Tick:
 
 
 def report(message: str, error: BaseException) -> None:
-    """Tell the loop's exception handler, which knows where such things go."""
+    """Report `error` to the loop's exception handler."""
     asyncio.get_running_loop().call_exception_handler({"message": message, "exception": error})

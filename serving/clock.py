@@ -1,10 +1,10 @@
-"""The time, handed down: no server code asks the machine what time it is.
+"""The time as an argument: no server code reads the machine's clock by itself.
 
-A server gets a `Clock` and passes it on; the simulator hands in one that reads virtual time, and a test one that it
-turns by hand.  Four questions, because they have four answers:
+A server gets a `Clock` and passes it on.  The simulator's clock reads virtual time, and a test advances its clock by
+hand.  A clock has four methods:
 
-    now_ms         wall clock, ms since 1970: what EXPIREAT means.  It may jump; never order events by it.
-    now_us         the same in microseconds: what TIME answers, and scripts make unique names of.
+    now_ms         wall clock, ms since 1970, as in EXPIREAT.  It may jump; never order events by it.
+    now_us         the wall clock in microseconds.  TIME returns it, and scripts build unique names from it.
     monotonic_us   microseconds since some start: durations, deadlines.
     spent_us       CPU microseconds of this process: for work that adapts to its own cost.  0 in simulation, where
                    computing takes no time, so such work is bounded by a count as well.
@@ -40,7 +40,7 @@ class SystemClock:
 
 
 def steady_ms() -> int:
-    """Milliseconds since 1970 that never go back: the wall clock as it was at import, and monotonic from there."""
+    """Return milliseconds since 1970 that never go back: the wall clock at import, plus the monotonic time since then."""
     return (STARTED + time.monotonic_ns()) // 1_000_000
 
 

@@ -1,4 +1,4 @@
-"""One table of options per server: what may be said, what it means, what it is now.
+"""One table of options per server: which options exist, what they mean, and their current values.
 
     OPTIONS = Table([
         Option("maxmemory", Memory, 0, "Bytes of data to hold at most; 0 means no limit."),
@@ -8,13 +8,12 @@
     settings = OPTIONS.load(read_redis_conf(text, "redis.conf"), read_environment(...), arguments.given)
     settings.maxmemory                          # a plain attribute: as fast as Python has it
 
-The readers (readers.py) know formats and no option; the table knows options and no format.  What a reader
-yields is a `Given`: a name, its words, and where it stood, so that a complaint can say where to look.  Later
-ones win.
+The readers (readers.py) know the formats, and the table knows the options.  A reader yields a `Given`: a name, its
+words, and where they came from, so that an error can point there.  If an option is given twice, the later one wins.
 
 The real servers differ: Redis keeps one C table with a setter per type (`config.c`), Kafka a ConfigDef of
-Java calls, RabbitMQ an Erlang schema translated at build time.  All three answer the same four questions, and
-so does this one: what is it now (`get`), change it (`set`), keep it (`rewrite`), what is there (`help_text`).
+Java calls, RabbitMQ an Erlang schema translated at build time.  Like them, this module has four jobs: to read a value
+(`get`), to change it (`set`), to save it (`rewrite`), and to list the options (`help_text`).
 """
 
 from __future__ import annotations
@@ -33,7 +32,7 @@ HELP_WIDTH = 100
 
 
 class Given(NamedTuple):
-    """One thing a user said: a name, the words behind it, where it stood ("redis.conf, line 3", "--port")."""
+    """One setting from a user: a name, the words after it, and where it came from ("redis.conf, line 3", "--port")."""
 
     name: str
     words: Sequence[str]
@@ -41,7 +40,7 @@ class Given(NamedTuple):
 
 
 class SettingError(Exception):
-    """A setting that cannot be: `str()` is the line to show a user."""
+    """An invalid setting.  `str()` is the line to show a user."""
 
     def __init__(self, name: str, value: str, where: str, reason: str) -> None:
         super().__init__(name, value, where, reason)
@@ -64,9 +63,9 @@ class Option:
     mutable    may change while the server runs
     protected  changes only where `Settings.set(..., protected=True)` allows it: paths that a client should not choose
     secret     never shown in logs or help
-    hidden     may stand in files and arguments only: no CONFIG GET, SET or REWRITE (Redis's loadmodule)
+    hidden     may appear in files and arguments only: no CONFIG GET, SET or REWRITE (Redis's loadmodule)
     listed     False: CONFIG GET answers to the full name alone, not to patterns
-    volatile   the value names a file whose content may change, such as a certificate: listeners hear of every `set`, even
+    volatile   the value names a file whose content may change, such as a certificate: every `set` calls the listeners, even
                if the name is still the same
     effect     False: accepted and answered, but changes nothing here; the log names those that a user changed
     lacking    the option protects something, and this server does not have it: a sentence that says so and what to do.
@@ -134,7 +133,7 @@ class Option:
         assign(default=self.parse([default]) if isinstance(default, str) else default)
 
     def parse(self, words: Sequence[str]) -> Any:
-        """The value that `words` spell.  Raises ValueError with the reason."""
+        """Return the value that `words` spell.  Raises ValueError with the reason."""
         if self.kind.several and len(words) == 1 and words[0]:
             words = split_words(words[0])
         value = self.kind.parse(words, self)
@@ -143,15 +142,15 @@ class Option:
         return value
 
     def read(self, name: str, words: Sequence[str]) -> Any:
-        """The value that `words` spell behind `name`, which is the option's or an alias.  Raises ValueError."""
+        """Return the value of the `words` after `name`, which is the option's name or an alias.  Raises ValueError."""
         return self.parse(words)
 
     def names_in(self, value: Any) -> list[str]:
-        """What a user had to write to get `value`: the names, for the log."""
+        """Return the names that a user had to write to get `value`, for the log."""
         return [self.name]
 
     def refuse_if_lacking(self, value: Any) -> None:
-        """Raises ValueError if `value` asks for a protection that this server does not have."""
+        """Raise ValueError if `value` asks for a protection that this server does not have."""
         if self.lacking and value != self.default:
             raise ValueError(self.lacking)
 
@@ -179,18 +178,18 @@ class Family(Option):
         object.__setattr__(self, "stem", name.rpartition(".$")[0])
 
     def _matching(self, dot: str) -> str:
-        """A regular expression for the names of members, with `dot` between their parts."""
+        """Return a regular expression for the names of members, with `dot` between their parts."""
         return dot.join("(.+)" if part[0] == "$" else part for part in self.name.split("."))
 
     def read(self, name: str, words: Sequence[str]) -> dict[str, Any]:
         if match := self.pattern.fullmatch(name):
             return {".".join(match.groups()): self.parse(words)}
         if list(words) != ["none"]:
-            raise ValueError(f"only 'none' can be said of all; one of them is {self.name}")
+            raise ValueError(f"only 'none' is allowed here; to set one member, use {self.name}")
         return {}
 
     def named_by(self, variable: str) -> str | None:
-        """The member that a variable of the environment names, such as LISTENERS_TCP_LOCAL, or None."""
+        """Return the member that an environment variable names, such as LISTENERS_TCP_LOCAL, or None."""
         match = re.fullmatch(self._matching("_"), variable, re.IGNORECASE)
         return None if match is None else self._filled([member.lower() for member in match.groups()])
 
@@ -199,7 +198,7 @@ class Family(Option):
         return [self._filled(member.split(".", variables - 1)) for member in value] or [self.stem]
 
     def _filled(self, members: Sequence[str]) -> str:
-        """The name with these words in place of its variable parts."""
+        """Return the family's name with `members` in place of its `$` parts."""
         words = iter(members)
         return ".".join(next(words) if part[0] == "$" else part for part in self.name.split("."))
 
@@ -209,7 +208,7 @@ class Table:
 
     settle    called with the settings at the end of `load`.  It decides what several options mean together: it may change
               values, or raise SettingError
-    unknown   what a user reads who gives a name that no option has
+    unknown   the error message for a name that no option has
     """
 
     def __init__(
@@ -227,7 +226,7 @@ class Table:
         for option in self.options:
             assert not hasattr(Settings, option.attribute), f"{option.name}: Settings has a method of that name"
             for name in (option.name, *option.aliases):
-                assert name.lower() not in self.named, f"{name} stands twice in the table"
+                assert name.lower() not in self.named, f"{name} occurs twice in the table"
                 self.named[name.lower()] = option
             assert option.attribute not in attributes, (
                 f"{option.name}: another option has the attribute {option.attribute}"
@@ -235,16 +234,18 @@ class Table:
             attributes.add(option.attribute)
 
     def find(self, name: str) -> Option | None:
-        """The option of that name or alias, or the family that it belongs to: the one with the longest name of its own."""
+        """Return the option with that name or alias, or else its family.  If several families match, the longest name
+        wins.
+        """
         if (option := self.named.get(name.lower())) is not None:
             return option
         fitting = [each for each in self.families if each.pattern.fullmatch(name) or each.stem.lower() == name.lower()]
         return max(fitting, key=lambda each: len(each.name.replace("$", "")), default=None)
 
     def named_by(self, variable: str) -> str:
-        """The option that a variable of the environment means: in capitals, with underscores for dots and dashes.
+        """Return the option name for an environment variable, which has capitals, and underscores for dots and dashes.
 
-        A variable that means none is answered in small letters, so that whoever looks for it says that it is unknown.
+        If no option matches, the variable is returned in lower case.  `load` then reports it as unknown.
         """
         for name in self.named:
             if re.sub(r"\W", "_", name).upper() == variable.upper():
@@ -253,9 +254,9 @@ class Table:
         return next((name for name in members if name is not None), variable.lower())
 
     def load(self, *sources: Iterable[Given]) -> Settings:
-        """The settings after all that was given, in order.
+        """Apply all `sources` in order and return the settings.
 
-        Raises SettingError at the first bad one, or if what holds in the end asks for a protection that is not there.
+        Raises SettingError at the first invalid setting, or if the result asks for a protection that this server lacks.
         """
         settings = Settings(self)
         for source in sources:
@@ -272,7 +273,7 @@ class Table:
         return settings
 
     def help_text(self) -> str:
-        """--help: every option with its value, meaning and default, ours marked."""
+        """Return the text of --help: every option with its value, meaning and default.  Our own options are marked."""
         blocks = []
         for option in self.options:
             shown = "|".join(option.choices) if option.choices else option.kind.placeholder
@@ -293,7 +294,7 @@ class _Listener:
 
 
 class Settings:
-    """The values now.  Each option is an attribute, dashes and dots as underscores: `tcp_keepalive`."""
+    """The current values.  Each option is an attribute, with underscores for dashes and dots: `tcp_keepalive`."""
 
     if TYPE_CHECKING:
 
@@ -332,14 +333,14 @@ class Settings:
         self.where[option.name] = given.where
 
     def text(self, name: str) -> str:
-        """The value of one option as CONFIG GET answers it.  Raises KeyError for a name the table lacks."""
+        """Return the value of one option as CONFIG GET shows it.  Raises KeyError for a name the table lacks."""
         option = self.table.named[name.lower()]
         return option.kind.text(getattr(self, option.attribute))
 
     def get(self, *patterns: str) -> list[tuple[str, str]]:
-        """Name and text of every option and alias that matches a pattern (`*`, `?`, `[a-z]`), in table order.
+        """Return name and text of every option and alias that matches a pattern (`*`, `?`, `[a-z]`), in table order.
 
-        Case does not matter; a name without wildcards comes back as it was asked for, as Redis has it.
+        Case does not matter.  A name without wildcards is returned as the caller spelled it, as in Redis.
         """
         found: dict[str, tuple[str, str]] = {}
         for pattern in patterns:
@@ -356,13 +357,12 @@ class Settings:
         return [found[name] for name in self.table.named if name in found]
 
     def set(self, changes: Mapping[str, str] | Iterable[tuple[str, str]], *, protected: bool = False) -> None:
-        """All of `changes` or none: every text is checked before any value changes, then listeners hear of
-        it.
+        """Apply all `changes` or none.  Every text is checked before any value changes; then the listeners are called.
 
-        changes    name and text; pairs, where a name may be found to stand twice
+        changes    names and texts; pass pairs if a name that occurs twice must be detected
         protected  whether protected options may change too
 
-        Raises UnknownOption, or SettingError naming the first that cannot be.
+        Raises UnknownOption, or a SettingError that names the first invalid change.
         """
         pairs = list(changes.items() if isinstance(changes, Mapping) else changes)
         self._check_names(pairs, protected)
@@ -411,22 +411,21 @@ class Settings:
                 listener.function(self)
             except ValueError as error:
                 self.__dict__.update(old)
-                for hearer in told:  # those who acted on the new values act on the old ones again
+                for hearer in told:  # the listeners that applied the new values apply the old ones again
                     hearer.function(self)
                 raise SettingError(*blamed[concerned[0]], "", str(error)) from None
 
     def on_change(self, function: Callable[[Settings], None], *names: str) -> None:
-        """Call `function(settings)` after a `set` that changed one of `names` (any, when none are named),
-        once per set.
+        """Call `function(settings)` once after each `set` that changes one of `names` (any option, if none are named).
 
-        It may raise ValueError with a reason: then nothing has changed, and the ones called so far are called
-        again.
+        The function may raise ValueError with a reason.  Then the old values are restored, and the functions called so
+        far are called again.
         """
         attributes = frozenset(self.table.named[name.lower()].attribute for name in names)
         self._listeners.append(_Listener(function, attributes))
 
     def rewrite(self, old_text: str) -> str:
-        """The configuration file `old_text`, saying what is true now: see rewrite.py."""
+        """Return the configuration file `old_text`, updated to the current values.  See rewrite.py."""
         from serving.rewrite import rewrite
 
         return rewrite(self, old_text)

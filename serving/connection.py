@@ -1,33 +1,31 @@
-"""One client's socket: what bounds it, and what a server must be able to do with it.
+"""One client's socket: its limits, and what a server can do with it.
 
     bytes --> data_received (yours) --> write() / send() --> transport
                    ^                         |
                    | hold, resume            | too much unread by the peer: hold reading, then the limits
                    +-------------------------+
 
-A server derives from `Connection` and overrides `data_received`; nothing of the base runs between the socket
-and that method, and `write` adds one comparison to the transport's own.  What the base does happens when
-something is unusual:
+A server derives from `Connection` and overrides `data_received`.  No code of the base class runs between the socket and
+that method, and `write` adds only one comparison.  The base class acts in the unusual cases:
 
-    a request must wait (BLPOP)       hold("blocked"): no further request is begun, yet the socket is listened
-                                      to, so that a client that hangs up is noticed; past READ_AHEAD bytes the
-                                      kernel keeps the rest
-    the peer does not read            hold(SLOW_READER) stops the socket itself, until it has read
-    it reads too slowly for all       crowded(): a server that sends by itself stops doing so, and goes on reading, since
-    that is sent to it                what comes in (acknowledgements) may be what lets it go on; then relieved()
-    it never does                     the output limits: hard at once, soft after so many seconds
-    it sends no whole request         the query-buffer limit and the idle time
+    a request must wait (BLPOP)       hold("blocked"): no further request begins.  The socket is still read, to notice
+                                      a client that hangs up.  Past READ_AHEAD bytes the kernel keeps the rest.
+    the peer does not read            hold(SLOW_READER): the socket is not read until the peer has caught up
+    it reads too slowly for all       crowded(), later relieved(): the server stops pushing data.  It goes on reading,
+    that is sent to it                since it may need the peer's acknowledgements to continue.
+    it never reads                    the output limits: hard at once, soft after so many seconds
+    it sends no whole request         the query-buffer limit and the idle timeout
     it does not read its last reply   `close` waits CLOSE_SECONDS, then aborts
 
 A proxy needs two things more.  A connection that is `half_closable` stays open when the peer has ended its direction, and
 `write_eof` ends ours.  A connection with a `partner` writes what the partner reads, so the partner is not read while this
-connection is crowded.  That is back pressure: the slower side sets the pace, and memory stays constant.
+connection is crowded.  That is backpressure: the slower side sets the pace, and memory stays constant.
 
-Redis differs in never holding a slow reader back: replies pile up to the output limit, which for normal
-clients is none. `Limits.slow_reader_bytes` is generous for that reason: a client that writes its whole
-pipeline before it reads the first reply would wait for ever on a server that stops reading early.
+Redis never holds a slow reader back.  Its replies pile up to the output limit, and normal clients have no limit.  So
+`Limits.slow_reader_bytes` is generous: a client that writes its whole pipeline before it reads the first reply would
+wait forever on a server that stops reading early.
 
-Next: open_connections.py counts them and closes the idle; listener.py accepts them.
+Next: open_connections.py counts connections and closes idle ones; listener.py accepts them.
 """
 
 from __future__ import annotations
@@ -42,15 +40,15 @@ if TYPE_CHECKING:
 SLOW_READER = "slow reader"
 PARTNER_CROWDED = "partner crowded"
 READ_AHEAD = 256 * 1024
-"""Bytes taken from the socket while requests are held: as much as a pipeline, not as much as an attack."""
+"""Bytes that are read while requests are held.  This is enough for a pipeline, and too little to exhaust memory."""
 CLOSE_SECONDS = 10
 """How long a peer may take to read what was written before `close`."""
 JOIN_BYTES = 64 * 1024
-"""Pieces that are less than this together are joined before they are written."""
+"""Pieces whose total size is below this are joined before they are written."""
 POST_BYTES = 8 * 1024
 """The most that `post` holds back."""
 MARK_MAX = 2**31 - 1
-"""uvloop keeps its marks in an int.  Past it a limit is still looked at, with every write."""
+"""The largest high-water mark, since uvloop stores it in a C int.  A higher limit is checked at every write."""
 
 
 @dataclass
@@ -73,12 +71,12 @@ class Limits:
     crowded_bytes: int = 0
 
     def high_water(self) -> int:
-        """The least unread output that concerns anyone: the transport says when it is passed."""
+        """Return the transport's high-water mark, which is just below the lowest limit on unread output."""
         thresholds = (self.output_hard_bytes, self.output_soft_bytes, self.slow_reader_bytes, self.crowded_bytes)
         return min((each - 1 for each in thresholds if 0 < each <= MARK_MAX), default=MARK_MAX)
 
     def low_water(self) -> int:
-        """The unread output at which the transport says that the peer has read."""
+        """Return the unread output at which the transport calls `resume_writing`."""
         mark = self.high_water()
         return min(mark, self.crowded_bytes // 2) if self.crowded_bytes else mark
 
@@ -88,7 +86,7 @@ RELAY_LIMITS = Limits(slow_reader_bytes=0, crowded_bytes=64 * 1024)
 
 
 class Link(asyncio.BaseProtocol):
-    """All that does not depend on how bytes come in.
+    """The part of a connection that does not depend on how bytes come in.
 
     Hooks: `made`, `refused`, `resumed`, `crowded`, `relieved`, `half_closed`, `drain`, `lost`.
     """
@@ -105,15 +103,15 @@ class Link(asyncio.BaseProtocol):
         self.limits = limits or connections.limits
         self.loop = asyncio.get_running_loop()
         self.held = False
-        """Whether no further request may begin (a hold, or the end): look at it between two of them."""
+        """Whether no further request may begin, because of a hold or a close.  Check this between two requests."""
         self.heard = True
-        """Set it when a whole request was read: bytes that never become one leave a connection idle."""
+        """Set this when a whole request was read.  A connection that sends only part of a request counts as idle."""
         self.idle_allowed = False
-        """True for a client that waits by right (subscribed, blocked): the idle time is not for it."""
+        """Whether the client may wait (it is subscribed or blocked), so that the idle timeout does not apply."""
         self.idle_since = self.loop.time()
         self.closing = False
         self._holds: list[str] = []
-        self._stopped = False  # the transport's reading
+        self._stopped = False  # whether the transport's reading is paused
         self._ahead = 0
         self._congested = False
         self.is_crowded = False
@@ -127,29 +125,29 @@ class Link(asyncio.BaseProtocol):
     # -- hooks -------------------------------------------------------------------------------------
 
     def made(self) -> None:
-        """The connection is there, and admitted."""
+        """Called when the connection is open and admitted."""
 
     def refused(self) -> None:
         """Called when there was no room for this connection.  `made` and `lost` are not called then."""
 
     def resumed(self) -> None:
-        """The last hold is gone: go on with the requests that were read ahead."""
+        """Called when the last hold has ended.  Go on with the requests that were read ahead."""
 
     def crowded(self) -> None:
-        """More than `Limits.crowded_bytes` are unread: send only what the peer asked for.  Reading goes on."""
+        """Called when `Limits.crowded_bytes` are unread.  Send only what the peer asked for.  Reading goes on."""
 
     def relieved(self) -> None:
-        """The peer has read most of it: sending may go on.  Follows each `crowded`, unless the connection ends."""
+        """Called after each `crowded`, when sending may go on.  It is not called if the connection ends first."""
 
     def half_closed(self) -> None:
-        """The peer will send nothing more, and may still read.  Called once, and only if `half_closable` is set."""
+        """Called once when the peer has stopped sending, and only if `half_closable` is set.  The peer may still read."""
 
     def drain(self) -> None:
-        """The server stops: end when it is decent to.  By default at once, after what is written."""
+        """Called when the server stops, to end the connection at a suitable point.  The default calls `close` at once."""
         self.close("shutdown")
 
     def lost(self, why: Exception | str | None) -> None:
-        """It is over; called once for each `made`.
+        """Called when the connection has ended, once for each `made`.
 
         why   None: the peer closed; an exception: the socket broke; a text: we closed, and this is why
         """
@@ -158,7 +156,7 @@ class Link(asyncio.BaseProtocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = transport = cast(asyncio.Transport, transport)
-        if self._open:  # it was accepted while the loop stood still, and is the loop's from now on: see rescue.py
+        if self._open:  # it was accepted while the loop was blocked, and now the loop takes over: see rescue.py
             self.use_limits(self.limits)
             return
         if not self.connections.admit(self):
@@ -190,7 +188,7 @@ class Link(asyncio.BaseProtocol):
         return self.half_closable
 
     def write_eof(self) -> None:
-        """End our direction behind what is written, and go on reading.  If the transport cannot do that, close it."""
+        """End our direction after the pending output, and go on reading.  If the transport cannot do that, close it."""
         self.flush()
         if self.eof_written or self.closing or self.transport.is_closing():
             return
@@ -204,11 +202,11 @@ class Link(asyncio.BaseProtocol):
             self.abort("reset by the peer")
 
     def close(self, why: str = "closed by the server", seconds: float | None = None) -> None:
-        """Read no more requests, and end when what is written has left, or after `seconds` (by default CLOSE_SECONDS)."""
+        """Read no more requests, and close once the output is sent.  Abort after `seconds` (by default CLOSE_SECONDS)."""
         if self.closing:
             return
         self.flush()
-        if self.closing:  # what was flushed passed a limit
+        if self.closing:  # the flushed output exceeded a limit
             return
         self._begin_end()
         self._why = why
@@ -217,7 +215,7 @@ class Link(asyncio.BaseProtocol):
         self.transport.close()
 
     def abort(self, why: str = "aborted by the server") -> None:
-        """The connection ends now; what is written and has not left is lost."""
+        """End the connection now.  Output that has not been sent is lost."""
         if self._why is None:
             self._why = why
         self._begin_end()
@@ -231,7 +229,7 @@ class Link(asyncio.BaseProtocol):
     # -- reading: hold and resume ------------------------------------------------------------------
 
     def hold(self, reason: str, *, deaf: bool = False) -> None:
-        """Begin no further request until `resume(reason)`.  Several may hold at once, each counts once.
+        """Begin no further request until `resume(reason)`.  Several reasons may hold at once, and each counts once.
 
         deaf   the socket is not read either, so that TCP holds the peer back; its end is noticed only after `resume`
         """
@@ -242,7 +240,7 @@ class Link(asyncio.BaseProtocol):
             self._stop_reading()
 
     def resume(self, reason: str) -> None:
-        """Give up one reason, if it held; without any left, `resumed` is called and reading goes on."""
+        """End the hold for `reason`, if there is one.  After the last hold, call `resumed` and go on reading."""
         if reason not in self._holds:
             return
         self._holds.remove(reason)
@@ -260,7 +258,7 @@ class Link(asyncio.BaseProtocol):
             self.transport.resume_reading()
 
     def read_ahead(self, size: int) -> None:
-        """`size` bytes came in and were kept while held: say so, or the peer fills the memory."""
+        """Count `size` bytes that were buffered during a hold.  Without this call, the peer could fill the memory."""
         self._ahead += size
         if self._ahead > READ_AHEAD:
             self._stop_reading()
@@ -271,7 +269,7 @@ class Link(asyncio.BaseProtocol):
             self.transport.pause_reading()
 
     def check_query_buffer(self, size: int) -> None:
-        """`size` bytes are kept that are no whole request yet: drops the connection past its limit."""
+        """Drop the connection if `size`, the bytes of an incomplete request, exceeds the query-buffer limit."""
         limit = self.limits.query_buffer_bytes
         if limit and size > limit:
             self.connections.dropped_query_buffer += 1
@@ -280,7 +278,7 @@ class Link(asyncio.BaseProtocol):
     # -- writing -----------------------------------------------------------------------------------
 
     def write(self, data: bytes | bytearray | memoryview) -> None:
-        """Now, in one go.  A caller that has several pieces joins them first.  After the end it does nothing."""
+        """Write `data` now, unless the connection is closing.  A caller that has several pieces joins them first."""
         try:
             if self._plain:
                 self.transport.write(data)
@@ -312,7 +310,7 @@ class Link(asyncio.BaseProtocol):
         self._plain = not watched
 
     def _fits(self, size: int) -> bool:
-        """Whether `size` bytes more stay below the hard limit; if not, the connection is dropped.
+        """Return whether `size` more bytes stay below the hard limit.  If not, drop the connection.
 
         This is asked before the kernel takes the bytes.  So one large reply counts, even if the peer reads quickly.
         """
@@ -323,7 +321,7 @@ class Link(asyncio.BaseProtocol):
         return True
 
     def send(self, data: bytes | bytearray | memoryview) -> None:
-        """Soon: all that is sent in one turn of the loop leaves in one write (pushes, deliveries)."""
+        """Queue `data`.  All that is queued in one turn of the loop leaves in one write (pushes, deliveries)."""
         if self.closing:
             return
         if not self._queued:
@@ -335,7 +333,7 @@ class Link(asyncio.BaseProtocol):
         """Write at the end of this turn, together with the other connections.  Large data or a second piece leaves now.
 
         A system call empties the processor's caches and wakes the peer.  It is cheaper to do the work of all connections
-        first, and all their writes afterwards.  Unlike `send`, this holds so little back that back pressure is not late.
+        first, and all their writes afterwards.  Unlike `send`, this holds so little back that backpressure is not late.
         """
         if self._plain and len(data) <= POST_BYTES:
             self._plain = False
@@ -357,7 +355,7 @@ class Link(asyncio.BaseProtocol):
                 link.flush()
 
     def flush(self) -> None:
-        """Write what `send` gathered."""
+        """Write what `send` and `post` have queued."""
         if self._queued and not self.closing:
             pieces, self._queued = self._queued, []
             self._judge_writes()
@@ -366,7 +364,7 @@ class Link(asyncio.BaseProtocol):
                 self.write(pieces[0])
             elif size < JOIN_BYTES:
                 self.write(b"".join(pieces))
-            elif not self.transport.is_closing() and self._fits(size):  # copying costs more than the longer list
+            elif not self.transport.is_closing() and self._fits(size):  # joining would cost more than it saves
                 self.transport.writelines(pieces)
                 if self._congested:
                     self._check_output()
@@ -377,7 +375,7 @@ class Link(asyncio.BaseProtocol):
         return self.transport.get_write_buffer_size() + sum(map(len, self._queued))
 
     def use_limits(self, limits: Limits) -> None:
-        """Another class of client (a subscriber, a replica), or the same after its limits changed."""
+        """Apply `limits`, after they have changed or the client has changed its class (to subscriber or replica)."""
         self.limits = limits
         mark = limits.high_water()
         self.transport.set_write_buffer_limits(high=mark, low=limits.low_water())

@@ -7,14 +7,15 @@
     valid UTF-8               UTF-8                      read
     anything else             a code page of one byte    what the format says: see the functions
 
-Nothing is guessed and nothing replaced: a path that is read wrongly is a rule that silently never applies.
+The mark is the byte order mark.  Nothing is guessed or replaced, because a rule with a misread path would silently
+never apply.
 """
 
 from codecs import BOM_UTF8, BOM_UTF16_BE, BOM_UTF16_LE
 
 
 def decode_utf8(data: bytes) -> str:
-    """The text of a format that is UTF-8 by definition (TOML).  Raises ValueError, which names the line."""
+    """Decode a format that is UTF-8 by definition (TOML).  Raises ValueError, which names the line."""
     data = without_mark(data)
     try:
         return data.decode()
@@ -27,7 +28,7 @@ def decode_utf8(data: bytes) -> str:
 
 
 def decode_properties(data: bytes) -> str:
-    """The text of Java properties: Latin-1, as Java reads them, unless the bytes are valid UTF-8.  Raises ValueError."""
+    """Decode Java properties as UTF-8 if that is valid, or else as Latin-1, as Java does.  Raises ValueError."""
     data = without_mark(data)
     try:
         return data.decode()
@@ -36,13 +37,15 @@ def decode_properties(data: bytes) -> str:
 
 
 def decode_bytes(data: bytes) -> str:
-    """The text of a format whose values are bytes (redis.conf): what is not UTF-8 comes back unchanged when the text is
-    encoded with `surrogateescape`.  Raises ValueError."""
+    """Decode a format whose values are bytes (redis.conf).  Raises ValueError.
+
+    Bytes that are not UTF-8 come back unchanged when the text is encoded with `surrogateescape`.
+    """
     return without_mark(data).decode(errors="surrogateescape")
 
 
 def without_mark(data: bytes) -> bytes:
-    """`data` without the mark that some editors put before UTF-8.  Raises ValueError for UTF-16."""
+    """Return `data` without the byte order mark that some editors put before UTF-8.  Raises ValueError for UTF-16."""
     if data.startswith((BOM_UTF16_LE, BOM_UTF16_BE)):
         raise ValueError("the file is UTF-16: save it as UTF-8")
     return data.removeprefix(BOM_UTF8)

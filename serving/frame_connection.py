@@ -6,13 +6,11 @@
     +--------+---------------------+
 
 Small frames arrive together: they are cut from one shared buffer and copied out.  A frame that does not fit
-into it gets a buffer of its own, and the kernel writes into that until it is full: no list of pieces to join.
-Its buffer doubles as bytes arrive, since a size that a stranger announces is no reason to hand out memory.
-Large frames come in rows, so behind one of them nothing but the header of the next is read first: what follows goes where
-it belongs and is copied no more.
+into it gets a buffer of its own.  The kernel fills that buffer, so there are no pieces to join.  The buffer doubles as
+bytes arrive, because a client must not get memory just by announcing a size.  A large frame is often followed by
+another.  So only the next header is read after it, and the next body can go straight into its own buffer.
 
-Why not for all: with small requests `BufferedProtocol` saves nothing over `Protocol`, and is harder to
-follow.
+Servers with small requests use `Connection`.  For them `BufferedProtocol` saves nothing, and it is harder to follow.
 """
 
 from __future__ import annotations
@@ -28,11 +26,11 @@ if TYPE_CHECKING:
 
 SHARED_BYTES = 64 * 1024
 FIRST_BYTES = 256 * 1024
-"""What a large frame gets before its bytes have come."""
+"""The initial size of a large frame's buffer, at most."""
 SPARE_BYTES = 1024 * 1024
 """The largest buffer that a connection keeps for its next frame."""
 NOBODY_ELSE = 2
-"""What `getrefcount` says of a frame that nobody kept, views of it included: our name for it, and its own argument."""
+"""The `getrefcount` of a frame if nobody kept it or a view of it: one for our variable, and one for the argument."""
 
 Frame = bytes | bytearray
 
@@ -45,32 +43,35 @@ class FrameConnection(Link, asyncio.BufferedProtocol):
     """The base for large frames.  Override `size_of_frame` and `frame_received`."""
 
     header_bytes = 4
-    """How much of a frame says how long it is."""
+    """The bytes at the start of a frame that are needed to know its size."""
 
     def __init__(self, connections: OpenConnections, limits: Limits | None = None) -> None:
         super().__init__(connections, limits)
         self._shared = bytearray(SHARED_BYTES)
-        self._start = 0  # of what is not cut yet, in the shared buffer
-        self._filled = 0  # end of what has come
+        self._start = 0  # where the next frame starts in the shared buffer
+        self._filled = 0  # where the received bytes end
         self._large: bytearray | None = None
-        self._spare: bytearray | None = None  # of an earlier large frame
+        self._spare: bytearray | None = None  # the buffer of an earlier large frame
         self._large_filled = 0
         self._large_size = 0
         self._header_first = False  # the frame before was large
 
     def size_of_frame(self, header: bytes) -> int:
-        """The whole size of a frame, header included.  Raises BadFrame."""
+        """Return the size of the whole frame, header included.  Raises BadFrame."""
         return 4 + int.from_bytes(header, "big")
 
     def frame_received(self, frame: Frame) -> None:
-        """One whole frame, header included.  It is yours to keep."""
+        """Called with each whole frame, header included.  You may keep the frame."""
 
     def may_begin(self, size: int) -> bool:
-        """Whether a large frame may be read now.  One that says no holds the connection; after `resume` it is asked again."""
+        """Return whether a large frame may be read now.
+
+        An override that returns False must hold the connection.  It is called again after `resume`.
+        """
         return True
 
     def large_received(self) -> None:
-        """A large frame was received, and worked on."""
+        """Called after a large frame was received and handled."""
 
     @property
     def partly_received(self) -> int:
@@ -102,7 +103,7 @@ class FrameConnection(Link, asyncio.BufferedProtocol):
         self._make_room()
 
     def _work(self) -> None:
-        """Hand out every frame that is whole."""
+        """Pass every complete frame to `frame_received`."""
         if self._large is not None:
             if self._large_filled < self._large_size:
                 return
@@ -112,6 +113,7 @@ class FrameConnection(Link, asyncio.BufferedProtocol):
             self._spare = frame if len(frame) <= SPARE_BYTES else None
             self._header_first = True
             self.large_received()
+        # Cut frames from the shared buffer.  A frame that is too large for it gets a buffer of its own.
         header = self.header_bytes
         while not self.held and self._filled - self._start >= header:
             try:
@@ -142,7 +144,10 @@ class FrameConnection(Link, asyncio.BufferedProtocol):
         self._start = self._filled = 0
 
     def _buffer(self, size: int) -> bytearray:
-        """One of `size` bytes; that of the frame before, if nobody kept it: fresh memory costs a page fault each 4 KiB."""
+        """Return a buffer of `size` bytes.
+
+        The previous frame's buffer is reused if nobody kept it, because fresh memory costs a page fault for each 4 KiB.
+        """
         spare, self._spare = self._spare, None
         if spare is None or getrefcount(spare) > NOBODY_ELSE or len(spare) < size // 2:
             return bytearray(size)
@@ -153,16 +158,16 @@ class FrameConnection(Link, asyncio.BufferedProtocol):
         return spare
 
     def _grow(self) -> None:
-        """Twice the buffer, or what the frame needs.  A new one: the transport may still look at the old."""
+        """Double the buffer, up to the frame's size.  This needs a copy, as the transport may still have a view of it."""
         assert self._large is not None
         grown = bytearray(min(2 * len(self._large), self._large_size))
         grown[: self._large_filled] = self._large
         self._large = grown
 
     def _make_room(self) -> None:
-        """See to it that `get_buffer` has some, or leave what comes to the kernel."""
+        """Make sure that `get_buffer` has free space to return, or else stop reading."""
         if self._large is not None:
-            if self._large_filled == self._large_size:  # whole, and held
+            if self._large_filled == self._large_size:  # the frame is complete, but the connection is held
                 self._stop_reading()
         elif self._start == self._filled:
             self._start = self._filled = 0

@@ -1,7 +1,7 @@
 """What the value of an option can be: how its text is read, checked and printed.
 
-A kind turns the words behind an option's name into a Python value, and that value back into the one text that
-CONFIG GET shows.  It holds no value itself: bounds and choices stand with the option.  The complaints are
+A kind turns the words after an option's name into a Python value, and that value back into the one text that
+CONFIG GET shows.  It holds no value itself: bounds and choices belong to the option.  The error messages are
 Redis's, word for word, since a client of CONFIG SET reads them.
 
 A server adds kinds of its own (Redis's `save`, its client-output-buffer-limit) by deriving from `Kind` or
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 INT64_MIN, INT64_MAX, UINT64_MAX = -(2**63), 2**63 - 1, 2**64 - 1
 UNITS = {"": 1, "b": 1, "k": 1000, "kb": 1024, "m": 10**6, "mb": 2**20, "g": 10**9, "gb": 2**30}
 MEMORY = re.compile(r"([0-9]*)([a-z]*)", re.IGNORECASE)
-INTEGER = re.compile(r"0|-?[1-9][0-9]{0,18}")  # as Redis reads one: no sign, space or zero in front
+INTEGER = re.compile(r"0|-?[1-9][0-9]{0,18}")  # as in Redis: no leading plus sign, space or zero
 REAL = re.compile(r"[+-]?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][+-]?[0-9]+)?")
 
 
@@ -37,7 +37,7 @@ class Kind:
     """What --help shows for a value."""
 
     def parse(self, words: Sequence[str], option: Option) -> Any:
-        """The value.  Raises ValueError with the reason, as the user reads it."""
+        """Return the value that `words` spell.  Raises ValueError with a reason for the user."""
         if len(words) != 1:
             raise ValueError("wrong number of arguments")
         return self.read(words[0], option)
@@ -46,20 +46,19 @@ class Kind:
         return text
 
     def text(self, value: Any) -> str:
-        """As CONFIG GET answers it; `parse` reads it back."""
+        """Return `value` as CONFIG GET shows it.  `parse` reads it back."""
         return str(value)
 
     def lines(self, value: Any) -> list[str]:
-        """What a configuration file says behind the name to mean `value`: a line each."""
+        """Return the lines that set `value` in a configuration file, each without the option's name."""
         return [quote_if_needed(self.text(value))]
 
     def amend(self, before: Any, given: Any) -> Any:
-        """The new value when `given` is set over `before`.  Most kinds replace.  May raise ValueError, as `parse`."""
+        """Return the new value when `given` is set over `before`.  Most kinds replace it.  May raise ValueError."""
         return given
 
     def repeat(self, before: Any, given: Any) -> Any:
-        """The value after a second line of a `multiple` option, `before` being what the first one said.  May raise
-        ValueError."""
+        """Return the value after a further line of a `multiple` option is added to `before`.  May raise ValueError."""
         return before + given
 
 
@@ -156,7 +155,7 @@ class Real(Kind):
 
 
 class Memory(Integer):
-    """Bytes: 1k is 1000, 1kb is 1024, up to gb.  As in Redis, no digits are 0 and too many the maximum."""
+    """Bytes: 1k is 1000, 1kb is 1024, up to gb.  As in Redis, a text without digits is 0, and an overflow is the maximum."""
 
     placeholder = "bytes"
     lowest, highest = 0, UINT64_MAX
@@ -249,7 +248,7 @@ class CommaList(Kind):
 
 
 class Members(Kind):
-    """The values of an option in families: a dict from each member to a value of another kind."""
+    """The value of a `Family`: a dict from each member to a value of another kind."""
 
     def __init__(self, kind: Kind) -> None:
         self.kind = kind
@@ -257,7 +256,7 @@ class Members(Kind):
         self.placeholder = kind.placeholder
 
     def parse(self, words: Sequence[str], option: Option) -> Any:
-        """The value of one member; `Family.read` says whose it is."""
+        """Return the value of one member.  `Family.read` finds the member's name."""
         return self.kind.parse(words, option)
 
     def text(self, value: dict[str, Any]) -> str:

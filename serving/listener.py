@@ -7,8 +7,8 @@
     Unix("/run/x.sock", 0o700) a leftover of a crash is replaced, and the path is removed in the end
     Bound(sock)                handed over by a test or a supervisor
 
-A port that is taken is one clear line and exit 2 (`AddressInUse`): whoever starts servers tells it from a
-mistake in the configuration, and may try another port.
+A port that is taken gives one clear line and exit code 2 (`AddressInUse`).  So whoever starts a server can distinguish
+it from a mistake in the configuration, and may try another port.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ class ListenError(Exception):
 
 
 class AddressInUse(ListenError):
-    """Somebody else listens there: exit 2."""
+    """Another process listens on the address.  The exit code is 2."""
 
 
 @dataclass(frozen=True)
@@ -98,10 +98,10 @@ class Listener:
         self.addresses: list[tuple[str, int] | str] = []
         self.skipped: list[str] = []
         self._places: list[Place] = []
-        self._opening: set[asyncio.Task[None]] = set()  # kept, or the collector may take a task that runs
+        self._opening: set[asyncio.Task[None]] = set()  # keeps running tasks from being garbage-collected
 
     async def start(self, endpoints: Sequence[Endpoint]) -> None:
-        """Listen on all of them, or on none.  Raises AddressInUse, ListenError."""
+        """Listen on all `endpoints`, or on none.  Raises AddressInUse, ListenError."""
         chosen = 0
         try:
             for endpoint in endpoints:
@@ -125,12 +125,12 @@ class Listener:
 
     @property
     def sockets(self) -> list[socket.socket]:
-        """What is listened on, without TLS: a server may accept by itself while the loop stands still."""
+        """The listening sockets that do not use TLS.  A server may accept on them by itself while the loop is blocked."""
         plain = [place for place in self._places if getattr(place.endpoint, "tls", None) is None]
         return [sock for place in plain for sock in place.sockets]
 
     def stop_accepting(self) -> None:
-        """No new connections; the open ones stay."""
+        """Accept no new connections.  The open ones stay open."""
         for place in self._places:
             place.close()
         self._places.clear()
@@ -144,7 +144,7 @@ class Listener:
         An old address is given up before the new ones are bound only if a new one has its port, because Linux allows no
         socket on 127.0.0.1:6379 while another one listens on 0.0.0.0:6379.
 
-        Raises AddressInUse or ListenError if an address cannot be had.  The listener is then where it was before.
+        Raises AddressInUse or ListenError if an address cannot be bound.  The listener then keeps its old addresses.
         """
         kept = [place for place in self._places if place.endpoint in endpoints]
         given_up = [place for place in self._places if place.endpoint not in endpoints]
@@ -154,6 +154,7 @@ class Listener:
         in_the_way = [place for place in given_up if isinstance(place.endpoint, Tcp) and place.endpoint.port in ports]
         for place in in_the_way:
             place.close()
+        # Bind the new addresses.  If one fails, close the others and bind the old ones again.
         new: list[Place] = []
         try:
             for endpoint in wanted:
@@ -171,7 +172,7 @@ class Listener:
     def use_keepalive(self, seconds: int) -> None:
         """Make TCP ask a peer that has been silent for `seconds` whether it is still there.  0 switches that off.
 
-        A connection ends when three questions in a row have no answer.  The options are set on the listening sockets,
+        A connection ends when three probes in a row have no answer.  The options are set on the listening sockets,
         since on Linux every connection that they accept begins with their options.
         """
         self.keepalive_seconds = seconds
@@ -298,7 +299,7 @@ def _port_of(server: asyncio.AbstractServer) -> int:
 
 
 def shown(address: tuple[str, int] | str) -> str:
-    """An address as people write it: 127.0.0.1:6379, [::1]:6379, or a path."""
+    """Return an address as people write it: 127.0.0.1:6379, [::1]:6379, or a path."""
     if isinstance(address, str):
         return address
     host, port = address
@@ -306,7 +307,7 @@ def shown(address: tuple[str, int] | str) -> str:
 
 
 def listen_error(error: OSError, address: str) -> ListenError:
-    """What to raise when `address` cannot be had."""
+    """Return the exception to raise when listening on `address` has failed."""
     if error.errno == errno.EADDRINUSE:
         return AddressInUse(f"{address} is taken: another process listens there")
     reason = os.strerror(error.errno) if error.errno and error.errno > 0 else error.strerror or str(error)
@@ -330,17 +331,18 @@ def tls_context(
     prefer_server_ciphers: bool = False,
     dh_parameters: str = "",
 ) -> ssl.SSLContext:
-    """A server's TLS from files.
+    """Return a server's TLS context, loaded from files.
 
     certificate      the server's chain, PEM;  key, key_password: its key
-    authorities      who may sign clients' certificates, PEM;  authorities_dir: the same as a hashed folder
-    clients          "yes" a certificate is demanded, "optional" checked when shown, "no" not asked for
-    ciphers          up to TLS 1.2, as OpenSSL lists them; prefer_server_ciphers: their order here counts
+    authorities      the CAs that may sign clients' certificates, PEM;  authorities_dir: the same as a hashed folder
+    clients          "yes" requires a client certificate, "optional" checks one if it is shown, "no" asks for none
+    ciphers          for TLS 1.2, as OpenSSL lists them;  prefer_server_ciphers: this order wins over the client's
     protocols        "TLSv1.2", "TLSv1.3", or both, which is the default
     dh_parameters    for Diffie-Hellman, PEM
 
     Raises ListenError naming what cannot be used.
     """
+    # Set what the handshake may negotiate.
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     versions = sorted(set(protocols.lower().split())) or list(TLS_VERSIONS)
     if not TLS_VERSIONS.keys() >= set(versions):
@@ -348,6 +350,7 @@ def tls_context(
     context.minimum_version, context.maximum_version = TLS_VERSIONS[versions[0]], TLS_VERSIONS[versions[-1]]
     if prefer_server_ciphers:
         context.options |= ssl.OP_CIPHER_SERVER_PREFERENCE
+    # Load the files and ciphers.  `using` names the current one for the error message.
     if not certificate:
         raise ListenError("TLS: there is no certificate")
     using = certificate

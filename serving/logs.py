@@ -1,10 +1,10 @@
-"""What a server says of itself: a line for people, or an object of JSON for machines.
+"""A server's log: lines for people, or JSON objects for machines.
 
     2026-03-01 09:30:00.125 notice  miniredis: Ready to accept connections on 127.0.0.1:6379
     {"time": "2026-03-01T09:30:00.125Z", "level": "notice", "logger": "miniredis", "message": "Ready ..."}
 
-Levels bear Redis's names, of which the others' are subsets: debug, verbose, notice, warning, and error.  Code
-logs as Python does, `logging.getLogger("miniredis").info(...)`, and info is what Redis calls a notice.
+The levels have Redis's names, which cover those of the other servers: debug, verbose, notice, warning, and error.  Code
+logs in Python's usual way, `logging.getLogger("miniredis").info(...)`.  Python's info is Redis's notice.
 """
 
 import json

@@ -1,10 +1,10 @@
 """All open connections of a server: how many there may be, which are idle, and how they end together.
 
-An idle connection is found by looking, not by a timer each: once a second, when there is an idle time at all,
-as Redis's clientsCron does.  A connection says `heard = True` for every request, which costs one store, and
-the look turns that into `idle_since`; so an idle time is exact to about a second, here and in Redis.
+Connections have no idle timers.  If there is an idle timeout, all are checked once a second, as in Redis's clientsCron.
+A connection sets `heard = True` for every request, which costs one assignment.  The check turns that into `idle_since`.
+So the timeout is exact to about a second, here and in Redis.
 
-Order is the order of arrival, so that what is done to all is done in the same order in every run.
+Connections are kept in the order of their arrival, so that every run visits them in the same order.
 """
 
 import asyncio
@@ -18,7 +18,7 @@ LOOK_SECONDS = 1.0
 
 @dataclass
 class OpenConnections:
-    """`refusal` is written to the one past `maximum`.  0 means no limit, and no idle time."""
+    """A server's connections.  A client beyond `maximum` is sent `refusal`.  0 turns `maximum` or `idle_seconds` off."""
 
     maximum: int = 0
     refusal: bytes = b""
@@ -39,11 +39,11 @@ class OpenConnections:
         return len(self._open)
 
     def __iter__(self) -> Iterator[Link]:
-        """A copy: what is done to each may end it."""
+        """Iterate over a copy, since the caller may end connections on the way."""
         return iter(list(self._open))
 
     def admit(self, connection: Link) -> bool:
-        """Whether there is room.  Counts it, either way."""
+        """Add `connection` if there is room, and return whether there was.  Count it as accepted or refused."""
         if self.stopping or (self.maximum and len(self._open) >= self.maximum):
             self.refused += 1
             return False
@@ -59,7 +59,7 @@ class OpenConnections:
             self._empty.set_result(None)
 
     def use_idle_seconds(self, seconds: float) -> None:
-        """The idle time from now on, for the open ones too."""
+        """Set the idle timeout, also for the connections that are already open."""
         self.idle_seconds = seconds
         if seconds and self._open and self._look is None:
             self._look_later()
@@ -81,7 +81,7 @@ class OpenConnections:
             self._look_later()
 
     async def stop(self, seconds: float) -> bool:
-        """Ask each connection to `drain`, abort those left after `seconds`.  True when none was."""
+        """Ask each connection to `drain`, and abort those left after `seconds`.  Return whether all ended in time."""
         self.stopping = True
         if self._look is not None:
             self._look.cancel()

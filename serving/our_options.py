@@ -1,4 +1,4 @@
-"""Options that every server of ours has and no original does: they stand in each table, marked `ours`."""
+"""Options that all our servers have and the real ones lack.  Each table includes them, marked `ours`."""
 
 from serving.config import Option
 from serving.kinds import Choice, Integer, Seconds, Text
@@ -8,7 +8,7 @@ OUR_OPTIONS = [
         "log-format",
         Choice,
         "human",
-        "How a log line looks: for people, or an object of JSON on each.",
+        "The format of a log line: text for people, or a JSON object.",
         choices=("human", "json"),
         mutable=False,
         ours=True,
@@ -28,7 +28,7 @@ OUR_OPTIONS = [
         "ready-file",
         Text,
         "",
-        "A file that appears when clients can connect, says where, and goes away in the end.",
+        "A file with the server's addresses. It appears when clients can connect, and is removed at exit.",
         mutable=False,
         ours=True,
     ),
@@ -36,7 +36,7 @@ OUR_OPTIONS = [
         "drain-seconds",
         Seconds,
         5,
-        "How long a shutdown waits for clients to take what was written for them.",
+        "How long a shutdown waits for clients to read their last replies.",
         minimum=0,
         maximum=3600,
         ours=True,

@@ -1,20 +1,21 @@
 """The main() of every server: from a command line to an exit code.
 
     arguments -> file, environment, arguments -> settings -> log -> loop -> server.start() -> ready
-      -> a signal, or the server's own wish -> server.stop() -> exit code
+      -> a signal, or request_stop() -> server.stop() -> exit code
 
     0   stopped as asked
     1   a mistake in the configuration, a crash, or a stop that was forced
     2   a port is taken: the same command may work a moment later
 
-SIGTERM and SIGINT ask the server to stop: it takes no new clients, lets the others take their replies for
-`drain-seconds`, saves what it saves.  A second one ends the process at once.  SIGHUP calls the server's
-`reload`, if it has one.  Whoever started the process learns that clients can connect from the log's ready
-line, or from `ready-file`, which appears whole, holds {"name", "pid", "addresses"} as JSON, and is removed in
-the end.
+SIGTERM and SIGINT ask the server to stop.  It accepts no new clients, gives the others `drain-seconds` to read their
+replies, and saves its data.  A second signal ends the process at once.  SIGHUP calls the server's `reload`, if it has
+one.
 
-This file and main() alone know uvloop, signals, the environment and the machine's files; all that is started
-here gets what it needs handed down, and runs in the simulator with other things handed to it.
+When clients can connect, the server logs its ready line and creates `ready-file`.  That file appears atomically, holds
+{"name", "pid", "addresses"} as JSON, and is removed at exit.
+
+Only this file and main() know uvloop, signals, the environment and the machine's files.  A server gets what it needs as
+arguments, so the simulator can run it with other arguments.
 """
 
 from __future__ import annotations
@@ -48,13 +49,13 @@ class Server(Protocol):
     """What a program runs."""
 
     def addresses(self) -> Sequence[tuple[str, int] | str]:
-        """Where clients connect, once started."""
+        """Return the addresses that clients connect to.  Call this after `start`."""
 
     async def start(self) -> None:
-        """Returns when clients can connect.  Raises ListenError, StartError; may be cancelled."""
+        """Start, and return when clients can connect.  Raises ListenError, StartError; may be cancelled."""
 
     async def stop(self) -> None:
-        """End in good order.  Raises StopRefused to stay up.  May be called before `start` has returned."""
+        """Stop cleanly.  Raises StopRefused to stay up.  May be called before `start` has returned."""
 
 
 @runtime_checkable
@@ -74,7 +75,7 @@ class StopRefused(Exception):
 
 @dataclass
 class Process:
-    """What a server is handed of the process it runs in.
+    """What a server knows about the process that it runs in.
 
     config_file    absolute path of the file that was read, or ""
     stop_on        called with the name of a signal that asks the server to end.  It returns False if the server is to stop
@@ -94,7 +95,7 @@ class Process:
         self.background = Background(on_vital_failure=lambda error: self.request_stop(FAILED))
 
     def request_stop(self, exit_code: int = OK) -> None:
-        """Stop as on SIGTERM, and end with `exit_code`.  The worst code asked for counts."""
+        """Stop as on SIGTERM, and end with `exit_code`.  If several codes are requested, the highest counts."""
         self.exit_code = max(exit_code, self.exit_code or OK)
         self._stop.set()
 
@@ -105,11 +106,11 @@ class Program:
 
     name            "miniredis": names the log's lines and the ready file
     version         what --version prints
-    read_file       reads the configuration file: text, its name, include -> what it says
-    decode          the text of that file's bytes; raises ValueError with the reason: see encodings.py
+    read_file       parses the configuration file: (text, file name, include) -> its settings
+    decode          turns that file's bytes into text; raises ValueError with the reason: see encodings.py
     environment     prefix of its variables: "MINI_REDIS_"
-    build           makes the server, inside the running loop; may raise StartError
-    log_level       of the settings, one of logging's numbers;  log_file: a path, or "" for standard output
+    build           creates the server, inside the running loop; may raise StartError
+    log_level       returns a level of `logging`;  log_file: returns a path, or "" for standard output
     syslog          how the log goes to the system's own log as well, or None
     pid_file        a path, or "": a file that holds the process id from when clients can connect until the end
     notifies        whether systemd is told when clients can connect, which it waits for with Type=notify
@@ -131,7 +132,7 @@ class Program:
 
 
 def main(program: Program, arguments: Sequence[str], environment: Mapping[str, str] | None = None) -> int:
-    """Run `program` until it ends; returns the exit code.  `arguments` without the program's name."""
+    """Run `program` until it ends, and return the exit code.  `arguments` does not include the program's name."""
     if arguments and arguments[0] in ("-h", "--help"):
         print(f"{program.usage}\n\n{program.table.help_text()}")
         return OK
@@ -148,7 +149,7 @@ def main(program: Program, arguments: Sequence[str], environment: Mapping[str, s
         return FAILED
     if settings.without_effect:
         logging.getLogger(program.name).info("Without effect here: %s", ", ".join(settings.without_effect))
-    import uvloop  # here alone, so that everything else can be imported where it is not installed
+    import uvloop  # only here, so that everything else can be imported where it is not installed
 
     config_file = os.path.abspath(given.config_file) if given.config_file else ""
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
@@ -156,7 +157,7 @@ def main(program: Program, arguments: Sequence[str], environment: Mapping[str, s
 
 
 def load(program: Program, arguments: Arguments, environment: Mapping[str, str]) -> Settings:
-    """File, standard input, environment, arguments, in this order.  Raises SettingError, OSError."""
+    """Load settings from the file, standard input, environment and arguments, in order.  Raises SettingError, OSError."""
     sources: list[Iterable[Given]] = []
     include = partial(include_files, decode=program.decode)
     if arguments.config_file:
@@ -174,18 +175,18 @@ def load(program: Program, arguments: Arguments, environment: Mapping[str, str])
 
 
 def include_files(pattern: str, decode: Callable[[bytes], str] = decode_bytes) -> list[tuple[str, str]]:
-    """Name and text of the files a pattern means, in order.  One without wildcards must be there."""
+    """Return name and text of the files that match `pattern`, in order.  A path without wildcards must exist."""
     paths = sorted(glob.glob(pattern)) if glob.has_magic(pattern) else [pattern]
     return [(path, _read(path, decode)) for path in paths]
 
 
 def _read(path: str, decode: Callable[[bytes], str]) -> str:
-    """The text of the settings file `path`.  Raises OSError, and SettingError for an encoding that is not read."""
+    """Return the text of the settings file `path`.  Raises OSError, or SettingError for an unsupported encoding."""
     return _decoded(Path(path).read_bytes(), path, decode)
 
 
 def _decoded(data: bytes, name: str, decode: Callable[[bytes], str]) -> str:
-    """The text in `data`, its lines ending in a line feed.  Raises SettingError, which names the source."""
+    """Decode `data` and turn all line endings into line feeds.  Raises SettingError, which names the source."""
     try:
         return decode(data).replace("\r\n", "\n").replace("\r", "\n")
     except ValueError as error:
@@ -204,6 +205,7 @@ async def serve(program: Program, settings: Settings, config_file: str = "") -> 
         log.error("%s", error)
         return FAILED
     _watch_signals(loop, process, server, log)
+    # Starting can take long, so a request to stop cancels it.
     starting = loop.create_task(server.start(), name="start")
     stop_asked = loop.create_task(process._stop.wait(), name="stop asked")
     try:
@@ -287,6 +289,7 @@ async def _run_until_stopped(
             error = stopping.exception()
             if not isinstance(error, StopRefused):
                 break
+            # The server refused to stop.  Wait for the next request.
             log.warning("Not stopping: %s", error)
             process.exit_code = None
             process._stop.clear()

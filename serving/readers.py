@@ -9,7 +9,7 @@ option.
     arguments         redis.conf --port 6380 --save 60 1   read_arguments
 
 A file that includes others gets an `Include`: a pattern goes in, the files it names come out as (name, text).
-The order in which a server is told is file, environment, arguments, and the last one wins.
+A server reads its file, then the environment, then its arguments.  The last value wins.
 
 Sources: Redis 7.2 `config.c` loadServerConfigFromString and `server.c` main; java.util.Properties.load;
 RabbitMQ's Cuttlefish grammar `conf_parse.peg`.
@@ -24,10 +24,10 @@ from serving.config import Given, SettingError, Table
 from serving.words import split_words
 
 Include = Callable[[str], Iterable[tuple[str, str]]]
-"""A path or pattern -> name and text of each file it means.  Raises OSError when there is none."""
+"""Returns name and text of each file that matches a path or pattern.  Raises OSError if a file cannot be read."""
 
 INCLUDE_DEPTH = 16
-"""Includes within includes at most: a file that includes itself is a mistake with a clear end."""
+"""The deepest nesting of includes.  It gives a file that includes itself a clear error."""
 
 
 class Arguments(NamedTuple):
@@ -54,7 +54,10 @@ def _included(pattern: str, where: str, include: Include, depth: int) -> Iterabl
 def read_redis_conf(
     text: str, file: str = "redis.conf", include: Include = _include_nothing, depth: int = 0
 ) -> Iterator[Given]:
-    """`include` takes effect where it stands; names in any case.  Raises SettingError for an open quote."""
+    """Yield the settings of a redis.conf.  Raises SettingError for an open quote.
+
+    An `include` takes effect at its line.  Names are not case-sensitive.
+    """
     for number, line in enumerate(text.split("\n"), start=1):
         line = line.strip(" \t\r")
         where = f"{file}, line {number}"
@@ -72,9 +75,9 @@ def read_redis_conf(
 
 
 def lines_of(text: str) -> list[str]:
-    """The lines of `text`, which end in a line feed, a carriage return, or both.
+    """Return the lines of `text`, which end in a line feed, a carriage return, or both.
 
-    `str.splitlines` ends them at eight other characters as well, of which some are letters in a code page of one byte.
+    `str.splitlines` also splits at eight other characters, and some of those are letters in single-byte code pages.
     """
     return text.replace("\r\n", "\n").replace("\r", "\n").split("\n")
 
@@ -85,7 +88,10 @@ PROPERTY_NAMED = {"t": "\t", "n": "\n", "r": "\r", "f": "\f"}
 
 
 def read_properties(text: str, file: str = "server.properties") -> Iterator[Given]:
-    """`#` and `!` begin comments, a backslash at the end joins lines, the first = : or space divides."""
+    """Yield the settings of a Java properties file.
+
+    `#` and `!` begin comments.  A backslash at the end joins lines.  The first `=`, `:` or space ends the name.
+    """
     lines = enumerate(lines_of(text), start=1)
     for number, line in lines:
         line = line.lstrip(" \t\f")
@@ -117,7 +123,7 @@ RABBITMQ_INCLUDE = re.compile(r"include[ \t]+([A-Za-z0-9_.*/-]+)[ \t]*(?:#.*)?")
 def read_rabbitmq_conf(
     text: str, file: str = "rabbitmq.conf", include: Include = _include_nothing, depth: int = 0
 ) -> Iterator[Given]:
-    """`name = value`; a `#` anywhere begins a comment unless the value stands in single quotes."""
+    """Yield the `name = value` settings of a rabbitmq.conf.  A `#` begins a comment, except in a single-quoted value."""
     for number, line in enumerate(lines_of(text), start=1):
         line, where = line.strip(" \t"), f"{file}, line {number}"
         if not line or line.startswith("#"):
@@ -135,8 +141,9 @@ def read_rabbitmq_conf(
 
 
 def read_toml(text: str, file: str = "mini.toml") -> Iterator[Given]:
-    """Tables join their names with dots, array entries by number: [[upstreams]] host -> upstreams.0.host.
+    """Yield the settings of a TOML file.
 
+    Nested names are joined with dots, and array entries are numbered: [[upstreams]] host -> upstreams.0.host.
     A list of plain values becomes the words of one option.
     """
     try:
@@ -163,11 +170,9 @@ def _toml_text(value: Any) -> str:
 
 
 def read_environment(environment: Mapping[str, str], prefix: str, table: Table) -> Iterator[Given]:
-    """Variables that begin with `prefix` ("MINI_REDIS_"), in the order of their names; dashes and dots are
-    underscores.
+    """Yield a setting for each variable that begins with `prefix` ("MINI_REDIS_"), in the order of their names.
 
-    A variable with the prefix that names no option is given all the same: the table then says that it is
-    unknown.
+    Underscores replace dashes and dots.  A variable that names no option is yielded too, and the table reports it.
     """
     for variable in sorted(environment):
         if variable.startswith(prefix):
@@ -175,11 +180,11 @@ def read_environment(environment: Mapping[str, str], prefix: str, table: Table) 
 
 
 def read_arguments(arguments: Sequence[str]) -> Arguments:
-    """The command line as redis-server reads it, `arguments` without the program's name.
+    """Parse a command line as redis-server does.  `arguments` does not include the program's name.
 
-    A first word without a dash is the configuration file, `-` in the first or last place standard input.
-     What follows `--name` belongs to it up to the next `--`, and its first word may itself begin with dashes
-    (a password may); `--save` alone means `--save ""`, and "--port 6380" may be one argument.
+    A first word without a dash is the configuration file.  A `-` in the first or last place means standard input.  The
+    words after `--name` are its value, up to the next `--`.  The first of them may itself begin with dashes, as a
+    password might.  `--save` alone means `--save ""`, and "--port 6380" may be one argument.
     """
     words = list(arguments)
     config_file = words.pop(0) if words and not words[0].startswith("-") else None

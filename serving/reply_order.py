@@ -1,12 +1,12 @@
-"""Answers that are ready in any order, sent in the order of their questions.
+"""Answers that are ready in any order, sent in the order of their requests.
 
     requests     1   2   3   4        a fetch that waits (1) holds back 2 and 3, which are ready;
     ready            x   x            when it is filled, all three leave in one write
     sent         -   -   -   -
 
-Kafka promises this order on each connection, and Redis has it by nature; an AMQP delivery or a RESP push is
-no answer and needs no slot.  What waits here is memory: `len` slots and `waiting_bytes` say how much, for a
-server to hold reading by.
+Kafka promises this order on each connection.  Redis has it anyway, since it runs one command at a time.  An AMQP
+delivery or a RESP push is not an answer and needs no slot.  Waiting answers use memory, so a server can hold its
+connection when `len` or `waiting_bytes` grows too large.
 
 Source: Kafka protocol guide, "Network": one connection's requests are answered in the order they were sent.
 """
@@ -43,17 +43,17 @@ class ReplyOrder:
         self._slots: deque[Slot] = deque()
 
     def __len__(self) -> int:
-        """Requests that are not answered to the client yet."""
+        """Return the number of requests whose answers have not been sent yet."""
         return len(self._slots)
 
     def reserve(self) -> Slot:
-        """The next place in the order: take it when the request is read."""
+        """Return the next slot in the order.  Call this when the request is read."""
         slot = Slot(self)
         self._slots.append(slot)
         return slot
 
     def discard(self) -> None:
-        """The client is gone: what is filled from now on goes nowhere."""
+        """Drop all slots, because the client is gone.  Answers that are filled in later are not sent."""
         self._slots.clear()
         self.waiting_bytes = 0
 
@@ -66,7 +66,7 @@ class ReplyOrder:
             return
         slots.popleft()
         self._send(slot.data)
-        while slots and (data := slots[0].data) is not None:  # those that waited for this one
+        while slots and (data := slots[0].data) is not None:  # the answers that waited for this one
             slots.popleft()
             self.waiting_bytes -= size_of(data)
             self._send(data)
@@ -80,5 +80,5 @@ class ReplyOrder:
 
 
 def size_of(answer: Answer) -> int:
-    """Bytes of an answer, however many its pieces."""
+    """Return the bytes in all pieces of an answer."""
     return sum(map(len, answer)) if isinstance(answer, list) else len(answer)

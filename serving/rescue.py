@@ -1,15 +1,15 @@
-"""Answering while the event loop stands still.
+"""Answering clients while the event loop is blocked.
 
 A script runs in the middle of the loop's turn, and while it runs nobody reads a socket.  When it takes too long, it
-calls `Rescue.look` from time to time (Lua's instruction hook makes that possible), which reads what has come on the
-sockets by itself, hands it to the connections as the loop would, and sends what they answer.  The connections do not
-notice the difference; that every answer but one is an error is the server's doing, not ours.
+calls `Rescue.look` from time to time, through Lua's instruction hook.  `look` reads the sockets, hands the bytes to the
+connections as the loop would, and sends their answers.  The connections do not notice the difference.  It is the server
+that decides to answer most commands with an error during this time.
 
-A thread of its own was the other way.  It would have to share every connection with the loop's thread; here nothing
+A second thread could do this too, but it would have to share every connection with the loop's thread.  Here nothing
 runs at the same time as anything else, and a test can replay it.
 
-What waits for the loop: TLS (the bytes on the socket are not yet the peer's), whatever a peer does not read at once, and
-connections' ends.
+Three things must wait for the loop: TLS connections, whose bytes are still encrypted; output that a peer does not read
+at once; and the closing of connections.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ class Rescue:
     """Serves the connections of one server from within a blocked turn.
 
     listening        the server's listening sockets
-    make_connection  as the listener makes them; connections accepted here are handed to the loop by `hand_over`
+    make_connection  the listener's factory; connections accepted here are handed to the loop by `hand_over`
     """
 
     def __init__(
@@ -45,10 +45,10 @@ class Rescue:
         self.listening = listening
         self.make_connection = make_connection
         self._accepted: dict[Link, BareTransport] = {}
-        self._handing: set[asyncio.Task[Any]] = set()  # kept, or the collector may take a task that runs
+        self._handing: set[asyncio.Task[Any]] = set()  # keeps running tasks from being garbage-collected
 
     def look(self, standing: Link | None) -> None:
-        """Serve whoever has sent something, except `standing`, in whose name the turn is blocked."""
+        """Serve every connection that has sent something, except `standing`, whose request blocks the turn."""
         self._accept()
         by_fd: dict[int, Connection] = {}
         poll = select.poll()
@@ -65,7 +65,7 @@ class Rescue:
 
     @staticmethod
     def _feed(connection: Connection, data: bytes) -> None:
-        """Hand `data` over and let the answer leave at once: without a buffer to fill, uvloop writes immediately."""
+        """Pass `data` to the connection and send its answer at once.  With a high-water mark of 0, uvloop does not wait."""
         connection.transport.set_write_buffer_limits(high=0)
         connection.data_received(data)
         if not connection.closing:
@@ -83,7 +83,7 @@ class Rescue:
                     self._accepted[connection] = transport
 
     def hand_over(self) -> None:
-        """The turn goes on: connections that came meanwhile become the loop's."""
+        """Hand the loop the connections that were accepted while it was blocked."""
         accepted, self._accepted = self._accepted, {}
         loop = asyncio.get_running_loop()
         for connection, transport in accepted.items():
@@ -101,7 +101,7 @@ def _giving(connection: Link) -> Callable[[], Any]:
 
 
 def _plain_fd(transport: asyncio.Transport) -> int:
-    """The descriptor of a connection whose bytes are the peer's own; -1 for TLS and what has no socket."""
+    """Return the file descriptor of a transport, or -1 if it uses TLS or has no socket."""
     bound = transport.get_extra_info("socket")
     if bound is None or transport.get_extra_info("sslcontext") is not None:
         return -1

@@ -1,11 +1,11 @@
-"""CONFIG REWRITE: a configuration file that says what is true now, and still looks like its owner's.
+"""CONFIG REWRITE: update a configuration file to the current values, and keep its layout.
 
-Comments, blank lines and order stay.  A line that says what is true already stays to the letter; one that
-does not is replaced where it stood; an option that needs more lines than it had gets them at its last one,
-and one that needs fewer loses the rest.  What is not at its default and stands nowhere is added at the end,
-under a line that says who did it. A line nobody can read becomes a comment.
+Comments, blank lines and order stay.  A line that is still correct stays unchanged, and an outdated line is replaced in
+place.  If an option needs more lines than it had, they follow its last line.  If it needs fewer, the rest are removed.
+An option that is not in the file and not at its default is added at the end, under SIGNATURE.  An unreadable line
+becomes a comment.
 
-Redis differs in writing every line anew, in its own spelling (`slave-read-only` becomes `replica-read-only`).
+Redis differs: it rewrites every line in its own spelling (`slave-read-only` becomes `replica-read-only`).
 
 Source: Redis 7.2 `config.c`, rewriteConfig.
 """
@@ -25,7 +25,7 @@ UNREADABLE = "# ??? "
 
 
 def rewrite(settings: Settings, old_text: str) -> str:
-    """The new text.  `old_text` may be empty; `include` lines are kept and not followed."""
+    """Return the new text of the file.  `old_text` may be empty; `include` lines are kept and not followed."""
     lines, places = _find_options(settings, old_text)
     added = []
     for option in settings.table.options:
@@ -33,7 +33,7 @@ def rewrite(settings: Settings, old_text: str) -> str:
         wanted = [f"{option.name} {line}" for line in option.kind.lines(value)]
         standing = places.get(option.name)
         if option.hidden:
-            if value == option.default:  # another option says it now
+            if value == option.default:  # another option holds the value now
                 _replace(lines, standing or [], [])
         elif standing is None:
             if value != option.default:
@@ -49,10 +49,10 @@ def rewrite(settings: Settings, old_text: str) -> str:
 
 
 def _find_options(settings: Settings, text: str) -> tuple[list[str | None], dict[str, list[int]]]:
-    """The lines, and for each option's name the numbers of those that speak of it."""
+    """Return the lines of `text`, and for each option's name the numbers of the lines that set it."""
     lines: list[str | None] = []
     places: dict[str, list[int]] = {}
-    written = text.removesuffix("\n").split("\n") if text else []  # as the readers divide it: a form feed ends no line
+    written = text.removesuffix("\n").split("\n") if text else []  # as in the readers, a form feed ends no line
     for line in written:
         stripped = line.strip()
         if stripped and not stripped.startswith("#"):
@@ -70,7 +70,7 @@ def _find_options(settings: Settings, text: str) -> tuple[list[str | None], dict
 
 
 def _read_back(option: Option, lines: Sequence[str]) -> Any:
-    """The value these lines give the option, or None when they give none."""
+    """Return the value that `lines` give the option, or None if they are invalid."""
     value = option.default
     try:
         for i, line in enumerate(lines):

@@ -1,4 +1,4 @@
-r"""Words on a line, as redis.conf and CONFIG SET write them: quotes in, quotes out.
+r"""Words on a line, as redis.conf and CONFIG SET write them: splitting and quoting.
 
     save 60 1000              three words
     requirepass "a \"b\" \xff"     two: double quotes know \n \r \t \a \b \xHH, any other \c is c
@@ -16,7 +16,7 @@ ESCAPED = {"\\": r"\\", '"': r"\"", "\n": r"\n", "\r": r"\r", "\t": r"\t", "\a":
 
 
 def split_words(line: str) -> list[str]:
-    """The words of one line.  Raises ValueError when a quote stays open or a closing one touches a letter."""
+    """Return the words of one line.  Raises ValueError if a quote stays open, or if text directly follows a closing quote."""
     text = line.encode("utf-8", "surrogateescape").decode("latin-1")  # \xHH means a byte, not a character
     words: list[str] = []
     position = 0
@@ -47,7 +47,7 @@ def _next_word(text: str, position: int) -> tuple[str, int]:
 
 
 def _double_quoted(text: str, position: int, word: list[str]) -> int:
-    """Append what stands in the quotes to `word`; returns the position behind the closing one."""
+    """Append the text inside the quotes to `word`, and return the position after the closing quote."""
     while position < len(text):
         letter = text[position]
         if letter == '"':
@@ -81,12 +81,12 @@ def _single_quoted(text: str, position: int, word: list[str]) -> int:
 
 
 def quote(word: str) -> str:
-    """`word` in double quotes, such that `split_words` gives it back."""
+    """Return `word` in double quotes, such that `split_words` gives it back."""
     text = word.encode("utf-8", "surrogateescape").decode("latin-1")
     return '"' + "".join(ESCAPED.get(c) or (c if " " <= c <= "~" else f"\\x{ord(c):02x}") for c in text) + '"'
 
 
 def quote_if_needed(word: str) -> str:
-    """`word` as it stands where that is safe, else in quotes."""
+    """Return `word` unchanged if that is safe, or else in quotes."""
     plain = word and word.isascii() and word.isprintable() and not set(word) & set(" \"'#\\")
     return word if plain else quote(word)

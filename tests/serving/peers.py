@@ -79,7 +79,7 @@ class Service:
         await self.connections.stop(0)
 
     async def dial(self):
-        """(reader, writer) of a client, and the server's end once it is made."""
+        """Connect a client.  Return its reader and writer, and the server's end of the connection."""
         reader, writer = await asyncio.open_connection("127.0.0.1", self.listener.port, limit=2**26)
         await until(lambda: self.made and self.made[-1].ready.done())
         return reader, writer, self.made[-1]
@@ -93,6 +93,6 @@ async def until(condition):
 
 
 async def within(awaitable):
-    """The result of `awaitable`, which must come before the deadline."""
+    """Return the result of `awaitable`, which must come before the deadline."""
     async with asyncio.timeout(DEADLINE_SECONDS):
         return await awaitable

@@ -257,7 +257,7 @@ def test_help_shows_values_meaning_and_whose_option_it_is():
 
 
 def test_a_table_refuses_two_options_of_one_name():
-    with pytest.raises(AssertionError, match="stands twice"):
+    with pytest.raises(AssertionError, match="occurs twice"):
         Table([*REDIS.options, REDIS.options[0]])
 
 
@@ -326,7 +326,7 @@ def test_a_family_can_be_named_in_the_environment():
         ("listeners.tcp.one = x", "f, line 1: 'listeners.tcp.one x': argument couldn't be parsed into an integer"),
         (
             "listeners.tcp = 1",
-            "f, line 1: 'listeners.tcp 1': only 'none' can be said of all; one of them is listeners.tcp.$name",
+            "f, line 1: 'listeners.tcp 1': only 'none' is allowed here; to set one member, use listeners.tcp.$name",
         ),
         ("listeners.udp.one = 1", "f, line 1: 'listeners.udp.one 1': there is no setting of that name"),
     ],

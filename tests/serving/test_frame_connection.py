@@ -66,7 +66,7 @@ async def test_frames_of_any_size_come_out_whole_and_in_order(chunk):
 
 @pytest.mark.parametrize("chunk", [1, 3, 7])
 async def test_frames_come_out_wherever_the_buffer_is_cut(chunk):
-    """The transport's side of the contract, called by hand: any amount into any buffer it was given."""
+    """The test plays the transport, which may put any number of bytes into a buffer that it was given."""
     served = Frames(OpenConnections())
     whole = b"".join(frame(size, b"y") for size in (4, 9, 70_000, 5, 13))
     position = 0

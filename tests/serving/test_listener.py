@@ -192,7 +192,7 @@ async def test_connections_begin_with_the_keepalive_of_the_listener(listener):
 
 
 class Seen(asyncio.Protocol):
-    """Notes the keepalive options of its socket: on, seconds of silence, between two questions, how many."""
+    """Notes its socket's keepalive options: on or off, idle seconds, seconds between probes, number of probes."""
 
     def __init__(self, seen):
         self.seen = seen
@@ -206,7 +206,7 @@ class Seen(asyncio.Protocol):
 
 
 async def test_a_server_that_accepts_by_itself_leaves_tls_alone(listener, certificate):
-    """It would read commands in clear text where clients have to show a certificate."""
+    """Otherwise the server would read commands in clear text where clients have to show a certificate."""
     cert, key = str(certificate / "cert.pem"), str(certificate / "key.pem")
     await listener.start([Tcp("127.0.0.1", 0), Tcp("127.0.0.1", free_port(), tls_context(certificate=cert, key=key))])
     assert [sock.getsockname() for sock in listener.sockets] == [listener.addresses[0]]

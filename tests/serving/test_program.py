@@ -30,14 +30,14 @@ class Child:
         )
 
     def line_with(self, text):
-        """The next line of output that contains `text`."""
+        """Return the next line of output that contains `text`."""
         for line in self.process.stdout:
             if text in line:
                 return line.rstrip()
         pytest.fail(f"no {text!r} in the output; errors: {self.process.stderr.read()}")
 
     def end(self, stdin=None):
-        """(exit code, output that was not read yet, errors)."""
+        """Wait for the child to end.  Return (exit code, output that was not read yet, errors)."""
         output, errors = self.process.communicate(stdin, timeout=DEADLINE_SECONDS)
         return self.process.returncode, output, errors
 

@@ -1,4 +1,4 @@
-"""The tour cannot rot: its links resolve, its server serves."""
+"""The README stays correct: its links resolve, and its example server works."""
 
 import asyncio
 import os

@@ -41,7 +41,7 @@ def rewritten(old, changes, given=""):
 
 
 def test_comments_order_and_true_lines_stay_while_changed_ones_are_replaced():
-    """redis-server 7.0.15 does the same but for respelling every line."""
+    """redis-server 7.0.15 does the same, except that it respells every line."""
     given = 'save 60 1000\nsave 30 10\nslave-read-only no\nrequirepass "a b"\nport 6380'
     assert rewritten(OLD, {"maxmemory": "200mb", "save": "9 9"}, given) == NEW
 

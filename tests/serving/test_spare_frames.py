@@ -27,7 +27,7 @@ def frame(fill: bytes, size: int) -> bytes:
 
 
 async def received(keep, sizes):
-    """What frames of these sizes came as: (identity, first bytes, size)."""
+    """Send frames of these sizes, and return how each was received: (identity, first bytes, size)."""
     server = []
 
     def made():
