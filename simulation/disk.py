@@ -1,21 +1,23 @@
-"""A disk that keeps what was written apart from what is durable, and knows every way to disappoint.
+"""A disk that keeps written bytes apart from durable ones, and can fail as real disks do.
 
     Inode   written   what read and pread see: the page cache, shared by all processes of the host
-            durable   what the platter holds
-            pending   the changes from the second to the first, in order: append, truncate
+            durable   what the disk itself holds
+            pending   the changes that lead from `durable` to `written`, in order: append, truncate
     folder  names, durable names, and pending changes of names: create, rename, unlink
 
-`fsync` moves a file's pending changes over, `fsync_dir` a folder's.  Then:
+`fsync` makes a file's pending changes durable, and `fsync_dir` a folder's.  There are two ways to stop:
 
-    crash()        the process was killed: locks are gone, open files are dead, the page cache lives on
-    power_loss()   of each file a prefix of its pending changes survives, the last append torn at any byte; of the
-                   pending changes of names each survives or not, so an unlink may outlive the rename before it
+    crash()        The process was killed.  Its locks and open files are gone, but the page cache survives.
+    power_loss()   A prefix of each file's pending changes survives, and the last append is torn at any byte.  Each
+                   pending change of a name survives or not, so an unlink may outlive the rename before it.
 
 Faults: a capacity (a short append, then ENOSPC), errors on append, fsync and fsync_dir (EIO).  After a failed fsync the
-kernel marks the dirty pages clean: they can be read, yet may never reach the platter, and the next fsync succeeds.
-A disk can also say when the process is to die: between two system calls of one turn, where no virtual time passes.
+kernel marks the dirty pages clean: they can be read, yet may never reach the disk, and the next fsync succeeds.
+A disk can also kill its process between two system calls of one turn, where no virtual time passes.  This is a
+*strike*.
 
-Simpler than the real thing: folders are durable at once and are not renamed; reading never fails and nothing rots.
+Simpler than a real disk: a new folder is durable at once, reads never fail, and stored bytes never change by
+themselves.
 
 Sources: Pillai et al., "All File Systems Are Not Created Equal" (OSDI 2014); Rebello et al., "Can Applications Recover
 from fsync Failures?" (ATC 2020); PostgreSQL wiki, "Fsync Errors".  Next: world.py cuts the power.
@@ -33,7 +35,7 @@ from typing import Literal
 
 from durable.disk import DiskError
 
-PENDING_MAX = 1024  # changes of one file after which the kernel writes the older half back by itself
+PENDING_MAX = 1024  # with more pending changes than this, the kernel makes a file's older half durable
 
 Operation = Literal["append", "fsync", "fsync_dir"]
 Append = bytes
@@ -42,7 +44,7 @@ Truncate = int
 
 @dataclass(frozen=True)
 class Hole:
-    """Bytes whose pages a failed fsync dropped: on the platter they are zeros."""
+    """Bytes whose pages a failed fsync dropped.  On the disk they are zeros."""
 
     size: int
 
@@ -52,20 +54,20 @@ Change = Append | Truncate | Hole
 
 @dataclass
 class DiskOptions:
-    """The dials; may be turned while the simulation runs.  Times in seconds, chances between 0 and 1."""
+    """How a disk behaves; this may change during a run.  Times are in seconds, and chances between 0 and 1."""
 
     fsync_s: tuple[float, float] = (0.0005, 0.01)
     stall: float = 0.01  # chance that an fsync takes as long as `stall_s` says
     stall_s: tuple[float, float] = (0.1, 1.5)
-    slowness: float = 1.0  # times all of that
-    garbage: float = 0.0  # chance that behind a torn append stand zeros or noise up to its full length
+    slowness: float = 1.0  # multiplies the time of every fsync
+    garbage: float = 0.0  # chance that a torn append is padded to its full length with zeros or noise
     append_error: float = 0.0
     fsync_error: float = 0.0
     capacity: int | None = None  # bytes in all files
 
     @classmethod
     def drawn(cls, random: Random) -> "DiskOptions":
-        """A healthy disk, slow or fast; faults are for the scenario to ask for."""
+        """Return random options for a healthy disk, slow or fast.  A scenario adds the faults that it needs."""
         return cls(
             fsync_s=random.choice(((0.0001, 0.001), (0.0005, 0.01), (0.005, 0.05))),
             stall=random.choice((0.0, 0.01, 0.05)),
@@ -73,7 +75,7 @@ class DiskOptions:
 
 
 class Struck(SystemExit):
-    """The process has just been killed, in the middle of a system call: what leads out of its code."""
+    """Raised in a system call during which the process was killed, to leave the process's code."""
 
 
 class Inode:
@@ -98,11 +100,11 @@ class Inode:
             self.first_pending += 1
 
     def end(self) -> int:
-        """The number that the next change will have."""
+        """Return the number that the next change will have."""
         return self.first_pending + len(self.pending)
 
     def forget_dirty(self, end: int, random: Random) -> None:
-        """After a failed fsync: of the changes before `end`, each append is on its way still, or lost."""
+        """Lose a random part of the pending appends before change number `end`, as a failed fsync does."""
         for place in range(max(0, end - self.first_pending)):
             change = self.pending[place]
             if isinstance(change, bytes) and random.random() < 0.5:
@@ -135,7 +137,7 @@ def apply(content: bytearray, change: Change) -> None:
 
 @dataclass(frozen=True)
 class NameChange:
-    """create: old is None; unlink: new is None; else rename."""
+    """A change in a folder: a create if `old` is None, an unlink if `new` is None, or else a rename."""
 
     old: str | None
     new: str | None
@@ -145,7 +147,7 @@ class NameChange:
         return any(name is not None and dirname(name) == folder for name in (self.old, self.new))
 
     def apply(self, names: dict[str, Inode]) -> None:
-        """Without effect where `old` is not there, as its own creation may have been lost."""
+        """Apply the change to `names`.  Do nothing if `old` is missing, since its creation may have been lost."""
         if self.old is not None and names.pop(self.old, None) is None:
             return
         if self.new is not None:
@@ -189,7 +191,7 @@ class SimulatedFile:
         self._inode.change(size)
 
     def fsync(self) -> Awaitable[None]:
-        """Durable up to now, a little later.  When the process dies before, it is not known what is."""
+        """Make the changes so far durable, after a delay.  If the process dies first, they stay pending."""
         self._check()
         self._disk.begin(self.path)
         loop = asyncio.get_running_loop()
@@ -236,7 +238,7 @@ class SimulatedDisk:
 
     def __init__(self, random: Random, options: DiskOptions | None = None) -> None:
         self.random, self.options = random, options or DiskOptions()
-        self.life = object()  # of the process that uses it: files opened in an earlier one are dead
+        self.life = object()  # identifies the current process; files that an earlier one opened are dead
         self.fsyncs = 0
         self._names: dict[str, Inode] = {}
         self._durable_names: dict[str, Inode] = {}
@@ -250,41 +252,41 @@ class SimulatedDisk:
     # What the world does to it
 
     def crash(self) -> None:
-        """The process was killed; what it wrote is still in the page cache."""
+        """Release the locks and open files of a killed process.  What it wrote is still in the page cache."""
         self.life = object()
         self._locks.clear()
         self._strike = None
 
     def power_loss(self) -> None:
-        """Only what is durable is sure to be there afterwards."""
+        """Cut the power.  Durable changes survive, and pending ones survive at random."""
         self.crash()
         for change in self._pending_names:
             if self.random.random() < 0.5:
                 change.apply(self._durable_names)
         self._pending_names.clear()
         self._names = dict(sorted(self._durable_names.items()))
-        for name in self._names:  # the folder of one that is back may have been renamed
+        for name in self._names:  # an old name that is back may be in a folder that was renamed
             self.mkdir(dirname(name))
         for inode in self._names.values():
             inode.power_loss(self.random, self.options.garbage)
 
     def fail_next(self, operation: Operation, error: int = errno.EIO, path: str = "") -> None:
-        """The next `operation` on a file whose path contains `path` raises this errno; may be called several times."""
+        """Make the next `operation` on a file whose path contains `path` raise this errno.  Each call plans one failure."""
         self._planned_failures.append((operation, error, path))
 
     def strike_before(self, operation: int, strike: Callable[[], None], path: str = "") -> None:
-        """Call `strike`, which kills the process, before its change number `operation`, counted from 1 on.
+        """Call `strike`, which kills the process, before its change number `operation`.  The next change is number 1.
 
-        path  only changes of files count whose path contains this
+        path  a change counts only if the file's path contains this
         """
         self._strike_in, self._strike, self._strike_at = operation, strike, path
 
     def strike_no_more(self) -> None:
-        """Take back a strike that has not come."""
+        """Cancel a strike that has not happened yet."""
         self._strike = None
 
     def begin(self, path: str) -> None:
-        """A change is asked for: of bytes, of names, or of what is durable.  Raises Struck instead of returning."""
+        """Count a change of bytes or names, or a sync.  If a strike is due, kill the process and raise Struck."""
         if self._strike is not None and self._strike_at in path:
             self._strike_in -= 1
             if not self._strike_in:
@@ -293,7 +295,7 @@ class SimulatedDisk:
                 raise Struck
 
     def fail(self, operation: Operation, path: str) -> None:
-        """Raise when a failure was planned, or the dice say so."""
+        """Raise DiskError if a failure of `operation` was planned, or at random as the options say."""
         for plan in self._planned_failures:
             if plan[0] == operation and plan[2] in path:
                 self._planned_failures.remove(plan)
@@ -306,13 +308,13 @@ class SimulatedDisk:
         return DiskError(number, os.strerror(number), path)
 
     def room(self) -> int | None:
-        """Bytes that still fit; None without a limit."""
+        """Return how many bytes still fit, or None if there is no limit."""
         if self.options.capacity is None:
             return None
         return self.options.capacity - self.used()
 
     def used(self) -> int:
-        """Bytes in all files."""
+        """Return the total size of all files."""
         return sum(len(inode.written) for inode in self._names.values())
 
     def fsync_seconds(self) -> float:
@@ -374,7 +376,7 @@ class SimulatedDisk:
             self._change_name(NameChange(normpath(old), target, inode))
 
     def _rename_folder(self, old: str, new: str, path: str) -> None:
-        """Its files change names one by one, so that a power failure may bring back some: harder than a real disk is."""
+        """Rename a folder file by file.  Unlike on a real disk, a power failure may undo only some of these renames."""
         if self.exists(new):
             raise FileExistsError(errno.EEXIST, os.strerror(errno.EEXIST), path)
         self.begin(path)

@@ -2,13 +2,13 @@
 
     send ──▶ [segment, arrival time] [segment, arrival time] ... ──▶ target.arrived
 
-It never loses, doubles or swaps a byte, as TCP does not: loss is delay, a cut link makes segments wait.  Arrival times
-never fall, and one timer, for the first segment, serves the whole queue; so order needs no further care, not even when
-a link is cut with segments under way.
+Like TCP, a flow never loses, duplicates or reorders a byte.  Packet loss shows as delay, and a cut link makes segments
+wait.  Arrival times never decrease, and only the first segment has a timer.  That keeps the order, even if a link is
+cut while segments are in flight.
 
-Kinder than the real TCP: acknowledgements take no time and cannot be lost on their own; a reset arrives behind the data
-sent before it; a connection given up by one side is reset on the other once the link heals, though an idle peer would
-really learn of it only when it writes.
+It is simpler than real TCP in three ways.  Acknowledgements take no time and cannot be lost on their own.  A reset
+arrives after the data sent before it.  If one side gives up, the other is reset when the link heals, although a real
+idle peer would notice only when it writes.
 
 Source: RFC 9293 (§3.8.1 retransmission, §3.8.3 giving up).  Next: transport.py, the two ends.
 """
@@ -29,14 +29,14 @@ class Mark(Enum):
     """What a segment can be besides bytes."""
 
     END = "end"  # FIN: no more bytes from this side
-    RESET = "reset"  # RST: this connection is no more
+    RESET = "reset"  # RST: the connection is aborted
 
 
 Item = bytes | Mark
 
 
 def connection_error(number: int) -> OSError:
-    """As the kernel says it; Python picks the subclass (ConnectionResetError, TimeoutError, ...)."""
+    """Return the kernel's error for this errno.  Python picks the subclass (ConnectionResetError, TimeoutError, ...)."""
     return OSError(number, os.strerror(number))
 
 
@@ -47,7 +47,7 @@ class Flow:
         self.network, self.source, self.target = network, source, target
         self.path = source.local[0], target.local[0]
         self.unread = 0  # bytes sent which the receiving protocol has not been given
-        self._items: deque[tuple[float, Item]] = deque()  # with arrival times, which never fall
+        self._items: deque[tuple[float, Item]] = deque()  # with arrival times, which never decrease
         self._last_arrival = 0.0
         self._arrival: asyncio.TimerHandle | None = None
         self._giving_up: asyncio.TimerHandle | None = None
@@ -95,7 +95,7 @@ class Flow:
         return items
 
     def unblocked(self) -> None:
-        """The link has healed: what waited is sent again, in order, and what comes later queues behind it."""
+        """Send the waiting segments again, in order, now that the link has healed.  Later segments queue behind them."""
         if self._giving_up is not None:
             self._giving_up.cancel()
             self._giving_up = None
@@ -105,11 +105,11 @@ class Flow:
         self._expect()
 
     def _give_up(self) -> None:
-        """Nothing was acknowledged for too long: the sender gets ETIMEDOUT, the receiver a reset when it is back."""
+        """Give up on a blocked path.  The sender gets ETIMEDOUT, and the receiver gets a reset when the path heals."""
         self.network.note(f"timeout {self.source}")
         self._items = deque([(self._last_arrival, Mark.RESET)])
         self.source.fail_soon(errno.ETIMEDOUT)
 
     def discard(self) -> None:
-        """Nothing of what is under way arrives."""
+        """Drop all segments in flight."""
         self._items.clear()

@@ -8,13 +8,13 @@ time, or never.
     A  |--set 1--|          |--get → 1--|
     B       |----set 2----|                 explained by: set 2, set 1, get → 1
 
-The search tries each call that nobody had finished before it began, applies it to the model, and goes on; where the
-model's answer differs it takes the last choice back.  What it remembers (which calls are done, and the state they led
-to) keeps it from exploring the same twice.  It is exponential all the same, so keys are searched one by one, and after
-`step_limit` steps the verdict is UNKNOWN, which is not OK.
+The search picks a call that may come next: one that began before any remaining call had ended.  It applies the call to
+the model and goes on.  If no call gets the answer that its client saw, it takes its last choice back.  It remembers
+each set of applied calls with the resulting state, so it explores nothing twice.  It is still exponential, so keys are
+searched one by one.  After `step_limit` steps the verdict is UNKNOWN, which is not OK.
 
 Sources: Herlihy and Wing, "Linearizability" (TOPLAS 1990); Wing and Gong (1993); Lowe, "Testing for linearizability"
-(2017), whose list with lifted entries this is; Porcupine (Go) and Knossos (Clojure) do the same.
+(2017), for the linked list with lifted entries; Porcupine (Go) and Knossos (Clojure) do the same.
 """
 
 from collections.abc import Callable, Hashable, Iterable
@@ -25,7 +25,7 @@ from typing import Any
 State = Hashable
 Operation = tuple[Any, ...]
 Apply = Callable[[State, Operation], tuple[State, Any]]
-"""A model: the state and a call, to the state after it and the answer.  States must be hashable."""
+"""A model.  It takes a state and a call, and returns the next state and the answer.  States must be hashable."""
 
 STEP_LIMIT = 1_000_000
 
@@ -38,7 +38,7 @@ class Verdict(Enum):
 
 @dataclass(eq=False)
 class Call:
-    """One call of one client: begun at `invoked`, answered at `completed` (None: nobody knows), in order of events."""
+    """One call of one client.  `invoked` and `completed` are event numbers; `completed` is None if no answer came."""
 
     client: str
     key: Hashable
@@ -61,17 +61,17 @@ class History:
     _events: int = 0
 
     def invoke(self, client: str, key: Hashable, operation: Operation) -> Call:
-        """A call begins.  Left alone, its outcome stays unknown."""
+        """Record that a call begins.  Its outcome is unknown until `complete` or `refuse` is called."""
         call = Call(client, key, operation, self._next())
         self.calls.append(call)
         return call
 
     def complete(self, call: Call, result: Any) -> None:
-        """The answer has come."""
+        """Record the answer to `call`."""
         call.result, call.completed = result, self._next()
 
     def refuse(self, call: Call) -> None:
-        """It is certain that the call had no effect: it never happened."""
+        """Remove a call that certainly had no effect."""
         self.calls.remove(call)
 
     def by_key(self) -> dict[Hashable, list[Call]]:
@@ -90,7 +90,7 @@ class NotLinearizable(AssertionError):
 
 
 def check(history: History, apply: Apply, initial: State = None, step_limit: int = STEP_LIMIT) -> Verdict:
-    """The worst verdict over all keys: VIOLATION before UNKNOWN before OK.
+    """Return the worst verdict over all keys: VIOLATION before UNKNOWN before OK.
 
     step_limit  for each key
     """
@@ -99,7 +99,7 @@ def check(history: History, apply: Apply, initial: State = None, step_limit: int
 
 
 def verify(history: History, apply: Apply, initial: State = None, step_limit: int = STEP_LIMIT) -> list[Hashable]:
-    """The keys for which the step limit was reached.  Raises NotLinearizable for the first that no order explains."""
+    """Return the keys that reached the step limit.  Raises NotLinearizable for the first key that no order explains."""
     undecided = []
     for key, calls in history.by_key().items():
         verdict = linearizable(calls, apply, initial, step_limit)
@@ -116,13 +116,13 @@ class _Entry:
     __slots__ = ("after", "before", "call", "end", "number")
 
     def __init__(self, call: Call, number: int, end: "_Entry | None") -> None:
-        self.call, self.number, self.end = call, number, end  # of a beginning: its end, None when unknown
+        self.call, self.number, self.end = call, number, end  # a beginning points to its end, if it has one
         self.before: _Entry | None = None
         self.after: _Entry | None = None
 
 
 def linearizable(calls: Iterable[Call], apply: Apply, initial: State, step_limit: int = STEP_LIMIT) -> Verdict:
-    """Whether one order explains `calls`, all on one object that began as `initial`."""
+    """Decide whether one order explains `calls`, which all act on one object that began as `initial`."""
     head, unfinished = _linked(list(calls))
     state, done, steps = initial, 0, 0
     taken: list[tuple[_Entry, State]] = []  # the order so far, each with the state before it
@@ -133,6 +133,7 @@ def linearizable(calls: Iterable[Call], apply: Apply, initial: State, step_limit
         if steps > step_limit:
             return Verdict.UNKNOWN
         if entry is not None and _begins(entry):
+            # A beginning: try this call as the next one.  `done` and `mark` have one bit for each applied call.
             after, result = apply(state, entry.call.operation)
             mark = done | 1 << entry.number
             explained = entry.end is None or result == entry.call.result
@@ -158,7 +159,7 @@ def linearizable(calls: Iterable[Call], apply: Apply, initial: State, step_limit
 
 
 def _linked(calls: list[Call]) -> tuple[_Entry, int]:
-    """The list's head, and how many of the calls must be explained."""
+    """Link the beginnings and ends of `calls` by time.  Return the head, and how many calls must be explained."""
     entries: list[tuple[int, _Entry]] = []
     unfinished = 0
     for number, call in enumerate(calls):
@@ -203,7 +204,7 @@ def _unlift(entry: _Entry) -> None:
 
 
 def register(state: State, operation: Operation) -> tuple[State, Any]:
-    """("write", value) → None, ("read",) → value, ("compare_and_set", old, new) → bool."""
+    """Model a register: ("write", value) → None, ("read",) → value, ("compare_and_set", old, new) → bool."""
     match operation:
         case ("write", value):
             return value, None
@@ -219,7 +220,7 @@ INTEGERS = range(-(2**63), 2**63)
 
 
 def redis_string(state: Any, operation: Operation) -> tuple[State, Any]:
-    """One key of a Redis, None when absent, else its bytes; answers as Redis gives them.
+    """Model one Redis string.  The state is its bytes, or None if the key is absent.  The answers are Redis's.
 
     ("SET", value) → b"OK"; ("SETNX", value), ("APPEND", value), ("STRLEN",), ("DEL",), ("EXISTS",) → int;
     ("GET",), ("GETDEL",), ("GETSET", value) → bytes or None; ("INCR",), ("INCRBY", n) → int, or NOT_AN_INTEGER for any
@@ -249,7 +250,7 @@ def redis_string(state: Any, operation: Operation) -> tuple[State, Any]:
             return _incremented(state, 1)
         case ("INCRBY", amount):
             return _incremented(state, amount)
-    raise ValueError(f"this model knows no {operation!r}")
+    raise ValueError(f"this model has no operation {operation!r}")
 
 
 def _incremented(state: bytes | None, amount: int) -> tuple[State, Any]:

@@ -4,10 +4,12 @@
     timers  a heap of (when, number, callback); the number keeps equal times in the order they were asked for
 
 When nothing is ready the clock jumps to the first timer, so an hour of idling costs nothing, and computing takes no
-time at all.  Everything asyncio offers stands on `call_soon`, `call_at` and futures, so streams, tasks, timeouts, locks
-and queues work as they are.  What would touch the machine either has a counterpart (create_server and
-create_connection: network.py; threads of run_in_executor: run inline after a short delay; signals: sent by the world)
-or raises NotImplementedError: a simulation that silently ignores TLS proves nothing about TLS.
+time at all.  All of asyncio is built on `call_soon`, `call_at` and futures, so streams, tasks, timeouts, locks
+and queues work as they are.
+
+Some calls that would touch the machine are simulated.  create_server and create_connection go to network.py,
+run_in_executor runs inline after a short delay, and signals come from the world.  The others raise NotImplementedError,
+because a simulation that silently ignored TLS would seem to test it.
 
 Source: asyncio/base_events.py of CPython 3.11, whose run_forever is kept and whose `_run_once` is replaced.
 """
@@ -49,7 +51,7 @@ class Stuck(Exception):
 
 
 class Deadlock(Stuck):
-    """Nothing is ready and no timer is set; the text lists who waits where."""
+    """Nothing is ready and no timer is set.  The text lists each waiting task and its line."""
 
 
 class OutOfEvents(Stuck):
@@ -107,19 +109,20 @@ class SimulatedLoop(asyncio.BaseEventLoop):
 
     @property
     def now(self) -> float:
-        """Seconds since the world began, whoever asks."""
+        """Seconds since the world began.  This is the same on every host."""
         return self._time
 
     def time(self) -> float:
-        """The same, by the clock of the machine whose code is running."""
+        """Return the seconds since the world began, by the clock of the machine whose code is running."""
         process = RUNNING.get()
         if process is None or process.oscillator is None:
             return self._time
         return process.oscillator.read(self._time)
 
     def _run_once(self) -> None:
-        """One turn: what is ready now, after the clock has jumped to the next timer if nothing is."""
+        """Run one turn.  If nothing is ready, the clock first jumps to the next timer."""
         runnable, timers = self._runnable, self._timers
+        # Rebuild the heap if most of its timers are cancelled.
         if self._cancelled_timers > CANCELLED_TIMERS_MIN and self._cancelled_timers * 2 > len(timers):
             timers[:] = [entry for entry in timers if not entry[2]._cancelled]
             heapq.heapify(timers)
@@ -129,6 +132,7 @@ class SimulatedLoop(asyncio.BaseEventLoop):
         now = self._time
         while timers and timers[0][0] <= now:
             runnable.append(heapq.heappop(timers)[2])
+        # Run what is ready now.  A paused process's callbacks are held back, and a dead one's are dropped.
         for _ in range(len(runnable)):
             handle = runnable.popleft()
             if handle._cancelled:
@@ -184,7 +188,7 @@ class SimulatedLoop(asyncio.BaseEventLoop):
     def call_at(  # type: ignore[override]
         self, when: float, callback: Callable[..., object], *args: Any, context: Context | None = None
     ) -> Timer:
-        """`when` by the clock of the machine on which it will run."""
+        """Schedule `callback` for `when`, by the clock of the machine on which it will run."""
         self._raise_if_closed()
         handle = Timer(when, callback, args, self, context)
         process = handle.process = RUNNING.get() if context is None else context.get(RUNNING)
@@ -201,20 +205,20 @@ class SimulatedLoop(asyncio.BaseEventLoop):
         self, callback: Callable[..., object], *args: Any, context: Context | None = None
     ) -> Callback:
         if threading.get_ident() != self._owner:
-            raise RuntimeError("a thread called into the simulation; when it does so is not in the seed's hands")
+            raise RuntimeError("a thread called into the simulation, and the seed cannot control its timing")
         return self.call_soon(callback, *args, context=context)
 
     def run_in_executor(self, executor: Any, func: Callable[..., T], *args: Any) -> asyncio.Future[T]:  # type: ignore[override]
-        """Runs `func` on this thread, in one go, a little later."""
+        """Run `func` on this thread, in one go, a little later."""
         future: asyncio.Future[T] = self.create_future()
         self.call_later(self._random.uniform(*EXECUTOR_SECONDS), _work, future, func, args)
         return future
 
     def set_default_executor(self, executor: Any) -> None:
-        """Nothing to set: there are no threads."""
+        """Do nothing: there are no threads."""
 
     async def shutdown_default_executor(self, timeout: float | None = None) -> None:
-        """Nothing to shut down."""
+        """Do nothing: there are no threads."""
 
     def _raise_if_closed(self) -> None:
         if self.is_closed():
@@ -239,11 +243,11 @@ class SimulatedLoop(asyncio.BaseEventLoop):
         return task
 
     def pending_tasks(self) -> list[SimulatedTask[Any]]:
-        """Those not done, of all hosts, in the order of their creation."""
+        """Return the unfinished tasks of all hosts, in the order of their creation."""
         return sorted((task for task in self.tasks if not task.done()), key=hash)
 
     def waiting(self) -> list[str]:
-        """A line for each task that waits: its host, its name, and the line it stands at."""
+        """Return a line for each waiting task: its host, its name, and where it waits."""
         return [
             f"  {task.process.host if task.process else OUTSIDE}: {task.get_name()} {where(task)}"
             for task in self.pending_tasks()
@@ -253,7 +257,7 @@ class SimulatedLoop(asyncio.BaseEventLoop):
     # Processes
 
     def forget(self, process: Process) -> None:
-        """`process` has died: drop all it wanted to do, but keep it reachable (see `remains`)."""
+        """Drop the callbacks, timers and tasks of a dead process, but keep them reachable (see `remains`)."""
         timers = [entry for entry in self._timers if entry[2].process is process]
         self.remains += [handle for *_, handle in timers]
         self.remains += process.held
@@ -266,14 +270,14 @@ class SimulatedLoop(asyncio.BaseEventLoop):
             heapq.heapify(self._timers)
 
     def release(self, process: Process) -> None:
-        """`process` goes on after a pause: all that became due meanwhile happens now."""
+        """Schedule the callbacks that became due while `process` was paused."""
         self._runnable += process.held
         process.held = []
 
     def add_signal_handler(  # type: ignore[override]
         self, sig: int, callback: Callable[..., object], *args: Any
     ) -> None:
-        """Remembered; the world sends signals (World.signal)."""
+        """Store a handler for the running process.  `World.signal` calls it."""
         process = RUNNING.get()
         if process is None:
             raise RuntimeError("only a process of a simulated host can be sent a signal")
@@ -286,7 +290,7 @@ class SimulatedLoop(asyncio.BaseEventLoop):
     # Errors
 
     def set_exception_handler(self, handler: Any) -> None:
-        """Of the running process only; what it is told is collected in `errors` all the same."""
+        """Set the handler of the running process only.  Its errors are still collected in `errors`."""
         process = RUNNING.get()
         if process is None:
             super().set_exception_handler(handler)
@@ -306,7 +310,7 @@ class SimulatedLoop(asyncio.BaseEventLoop):
     # Network
 
     async def getaddrinfo(self, host: Any, port: Any, **_: Any) -> list[Any]:
-        """Names are addresses here."""
+        """Return `host` unresolved, since names are addresses here."""
         return [(socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP, "", (host, port))]
 
     async def getnameinfo(self, sockaddr: Any, flags: int = 0) -> tuple[str, str]:

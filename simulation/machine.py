@@ -1,14 +1,14 @@
-"""Hiding the machine while a simulation runs: its clocks, its entropy, its global dice.
+"""Hiding the machine while a simulation runs: its clocks, its entropy, its global random generator.
 
-A server takes time from `loop.time()` or its Clock and randomness from its Random, and a lint test watches over that.
-Libraries do as they please, so while a world runs their usual doors lead into the simulation as well:
+A server takes time from `loop.time()` or its Clock and randomness from its Random, and a lint test checks that.
+Libraries do not follow this rule, so the functions that they usually call are replaced while a world runs:
 
     time.time, monotonic, perf_counter, process_time (and _ns)   virtual time
     time.sleep                                                   an error: it would stop every host at once
     os.urandom, and what uuid4 and secrets draw from             the seed
     random.random() and the others of the module                 the seed; the former state comes back afterwards
 
-A net, not a wall: `from time import monotonic`, done before, is past it.
+This does not catch everything.  A module that has already run `from time import monotonic` keeps the real function.
 """
 
 import os
@@ -42,13 +42,13 @@ class SimulatedClock:
         return int(self._now() * 1_000_000)
 
     def spent_us(self) -> int:
-        """Computing takes no time here."""
+        """Return 0, since computing takes no time here."""
         return 0
 
 
 @contextmanager
 def hidden_machine(loop: SimulatedLoop, dice: random.Random) -> Iterator[None]:
-    """Within it the modules time, os, random, uuid and secrets know the simulation only."""
+    """Make the modules time, os, random, uuid and secrets use the simulation inside the `with` block."""
     replacements: list[tuple[Any, str, Any]] = [
         *_clocks("time", lambda: EPOCH_MS / 1000 + loop.time()),
         *_clocks("monotonic", loop.time),

@@ -1,16 +1,17 @@
-"""The network between the hosts: who listens where, how long a segment takes, which links are cut.
+"""The network between the hosts: which ports listen, how long a segment takes, which links are cut.
 
-An address is (name of the host, port).  Of every pair of hosts each direction is a path of its own:
+An address is (name of the host, port).  Each direction between two hosts is a path of its own:
 
     delay      latency_min_s + exponential; a lost segment comes 0.2, 0.6, 1.4 ... s later (TCP sends it again)
     cut        segments wait; after retransmit_s the sender gets ETIMEDOUT; connecting hangs, then fails after connect_s
     down       the machine has no power: as if every path to it were cut
     reset      each connection of a pair breaks at once, on both sides
 
-Nobody listening is ConnectionRefusedError after a round trip, an unknown name is gaierror at once.
+If nobody listens, connecting raises ConnectionRefusedError after a round trip.  An unknown name raises gaierror at
+once.
 
-The dials are drawn from the seed (`NetworkOptions.drawn`), so each seed has its own weather: some calm and fast, so
-that much work gets done, some bad.  Source: VOPR of TigerBeetle ("swarm testing", Groce 2012).  Next: transport.py.
+The options are drawn from the seed (`NetworkOptions.drawn`).  Some seeds get a bad network, and others get a fast one,
+so that much work gets done.  Source: VOPR of TigerBeetle ("swarm testing", Groce 2012).  Next: transport.py.
 """
 
 import asyncio
@@ -29,7 +30,7 @@ from simulation.process import OUTSIDE, RUNNING, Process, running_host
 from simulation.transport import Address, SimulatedSocket, SimulatedTransport, connect
 
 LOOPBACK = ("localhost", "127.0.0.1", "::1")
-FAMILIES = {  # of addresses that are no names: 4, 6 or both, as one port can be bound once for each
+FAMILIES = {  # the IP versions of wildcard and loopback addresses; a port can be bound once for each version
     None: (4, 6),
     "": (4, 6),
     "0.0.0.0": (4,),
@@ -46,7 +47,7 @@ SPLIT_PIECES_MAX = 4
 
 @dataclass(frozen=True)
 class NetworkOptions:
-    """The dials.  Times in seconds, chances between 0 and 1."""
+    """How the network behaves.  Times are in seconds, and chances between 0 and 1."""
 
     latency_min_s: float = 0.0001
     latency_mean_s: float = 0.0004  # of the exponential part
@@ -117,14 +118,14 @@ class SimulatedServer(asyncio.AbstractServer):
         self._wake()
 
     async def wait_closed(self) -> None:
-        """Until closed and the last connection is gone: as Python 3.12 does, and 3.11 meant to."""
+        """Wait until the server is closed and its last connection is gone.  Python 3.12 does so, and 3.11 meant to."""
         if not self._closed or self._connections:
             waiting = self.network.loop.create_future()
             self._waiting.append(waiting)
             await waiting
 
     def accept(self, transport: SimulatedTransport) -> None:
-        """A connection has come: the kernel has taken it, the process will as soon as it runs."""
+        """Take a new connection, as the kernel does.  The process gets it as soon as it runs."""
         transport.server = self
         self._connections += 1
         self.network.loop.call_soon(self._accepted, transport, context=transport.context)
@@ -143,7 +144,7 @@ class SimulatedServer(asyncio.AbstractServer):
             transport.abort()
 
     def detach(self) -> None:
-        """One connection fewer."""
+        """Note that one of the server's connections has ended."""
         self._connections -= 1
         self._wake()
 
@@ -172,16 +173,16 @@ class Network:
         self.cut_paths: set[tuple[str, str]] = set()
         self.slowness_s: dict[tuple[str, str], float] = {}
         self.stalled: dict[Flow, None] = {}
-        self._listeners: dict[Place, tuple[SimulatedServer, bool]] = {}  # True: for the host itself alone
+        self._listeners: dict[Place, tuple[SimulatedServer, bool]] = {}  # True: on loopback only
         self._transports: dict[SimulatedTransport, None] = {}
         self._connecting: list[asyncio.Future[None]] = []
         self._ports = count(EPHEMERAL_PORT_FIRST)
-        self._context = Context()  # of nobody: wires belong to no process
+        self._context = Context()  # empty, since the network belongs to no process
 
-    # What a segment meets
+    # What happens to a segment
 
     def delay(self, path: tuple[str, str]) -> float:
-        """Seconds from sending to arrival."""
+        """Draw the seconds that a segment takes on `path`."""
         random, options = self.random, self.options
         if path[0] == path[1]:
             return LOCAL_LATENCY_S + random.expovariate(1 / LOCAL_LATENCY_S)
@@ -194,7 +195,7 @@ class Network:
         return seconds + self.slowness_s.get(path, 0.0)
 
     def split(self, data: bytes) -> list[bytes]:
-        """`data`, whole or in pieces."""
+        """Return `data` whole, or cut at random points."""
         if len(data) < 2 or self.random.random() >= self.options.split:
             return [data]
         cuts_wanted = min(self.random.randint(1, SPLIT_PIECES_MAX - 1), len(data) - 1)
@@ -202,11 +203,11 @@ class Network:
         return [data[start:end] for start, end in pairwise(cuts)]
 
     def gap(self) -> float:
-        """Seconds between two pieces: above 0, so that they are not read as one."""
+        """Draw the seconds between two pieces.  The gap is above 0, so that they are not read as one."""
         return self.random.uniform(0.000001, 0.0005)
 
     def patience(self) -> float:
-        """Seconds until a sender gives up on a path that is cut."""
+        """Draw the seconds until a sender gives up on a path that is cut."""
         return self.random.uniform(*self.options.retransmit_s)
 
     def is_blocked(self, path: tuple[str, str]) -> bool:
@@ -221,12 +222,12 @@ class Network:
     # What the world does to it
 
     def cut(self, source: str, target: str) -> None:
-        """One way: segments from `source` to `target` wait from now on, those under way included."""
+        """Cut one direction.  Segments from `source` to `target` wait from now on, including those in flight."""
         self.note(f"cut {source}>{target}")
         self.cut_paths.add((source, target))
 
     def partition(self, *groups: Iterable[str]) -> None:
-        """No path between hosts of different groups, in either direction; other hosts are not concerned."""
+        """Cut all paths between hosts of different groups, in both directions.  Other hosts are not affected."""
         sides = [sorted(group) for group in groups]
         for side in sides:
             for other in sides:
@@ -240,7 +241,7 @@ class Network:
         self.partition([host], self.hosts - {host})
 
     def heal(self, *paths: tuple[str, str]) -> None:
-        """These paths, or all."""
+        """Heal the given paths, or all paths if none is given."""
         self.note(f"heal {' '.join(f'{source}>{target}' for source, target in paths) or 'all'}")
         self.cut_paths -= set(paths or self.cut_paths)
         self._unblocked()
@@ -260,7 +261,7 @@ class Network:
                     end.fail_soon(errno.ECONNRESET)
 
     def power(self, host: str, on: bool) -> None:
-        """A machine without power answers nothing; its peers learn of it by their own timeouts."""
+        """Switch a machine's power.  Without power it answers nothing, and its peers notice only by their timeouts."""
         if on:
             self.down.discard(host)
             self._unblocked()
@@ -268,7 +269,7 @@ class Network:
             self.down.add(host)
 
     def process_died(self, process: Process, *, power_failed: bool = False) -> None:
-        """Close all that `process` had open, as its kernel would; without power nobody is told."""
+        """Close all that `process` had open, as its kernel would.  After a power failure, nothing is sent to the peers."""
         for server, _ in list(self._listeners.values()):
             if server.process is process:
                 self.unlisten(server)
@@ -289,7 +290,7 @@ class Network:
     # What processes ask of it
 
     def listen(self, factory: Callable[[], asyncio.BaseProtocol], host: Any, port: int) -> SimulatedServer:
-        """A server on the running host, bound and not yet serving.
+        """Return a server on the running host, bound and not yet serving.
 
         host  None, "0.0.0.0", "::", the running host's own name; "localhost", "127.0.0.1", "::1": for this host alone
         port  0 picks a free one
@@ -318,14 +319,14 @@ class Network:
                 del self._listeners[place]
 
     def _listening(self, host: str, name: str | None, port: int) -> list[tuple[SimulatedServer, bool]]:
-        """Who listens on this port of a host that is called by `name`, with whether for itself alone."""
+        """Return the servers that the address `name` reaches on this host and port, each with its loopback-only flag."""
         places = [(host, family, port) for family in FAMILIES.get(name, (4, 6))]
         return [self._listeners[place] for place in places if place in self._listeners]
 
     async def connect(
         self, factory: Callable[[], asyncio.BaseProtocol], host: str, port: int
     ) -> tuple[asyncio.Transport, asyncio.BaseProtocol]:
-        """A connection from the running host; three crossings of the network take place as in a TCP handshake.
+        """Connect from the running host.  This takes one round trip, as a TCP handshake does for the client.
 
         Raises socket.gaierror, ConnectionRefusedError, ConnectionResetError, TimeoutError (ETIMEDOUT).
         """
@@ -334,6 +335,7 @@ class Network:
         if target not in self.hosts:
             raise socket.gaierror(socket.EAI_NONAME, f"Name or service not known: {target!r}")
         deadline = self.loop.time() + self.random.uniform(*self.options.connect_s)
+        # The SYN goes to the target, which refuses it if no server listens.
         await self._cross((source, target), deadline)
         open_doors = [
             server
@@ -343,6 +345,7 @@ class Network:
         if not open_doors:
             await self._cross((target, source), deadline)
             raise ConnectionRefusedError(errno.ECONNREFUSED, f"Connect call failed ({target!r}, {port})")
+        # The server accepts, and its SYN-ACK comes back.
         client = self._establish(open_doors[0], (source, next(self._ports)), (target, port))
         try:
             await self._cross((target, source), deadline)
@@ -356,7 +359,7 @@ class Network:
         return client, protocol
 
     async def _cross(self, path: tuple[str, str], deadline: float) -> None:
-        """Until a segment sent now has arrived.  Raises TimeoutError when the path stays blocked until `deadline`."""
+        """Wait until a segment sent now has arrived.  Raises TimeoutError if the path stays blocked until `deadline`."""
         await asyncio.sleep(self.delay(path))
         while self.is_blocked(path):
             change: asyncio.Future[None] = self.loop.create_future()

@@ -1,7 +1,7 @@
-"""Many seeds of one scenario, over all cores: progress while it runs, and for each failure the way back to it.
+"""Many seeds of one scenario, run on all cores.  It shows progress, and for each failure the command that replays it.
 
-Workers are fresh interpreters, each with a hash seed of its own, so an order that hangs on hashes will not replay;
-`twice` runs each seed two times in one worker, which finds what hangs on addresses or on the machine's clock.
+Workers are fresh interpreters, each with a hash seed of its own, so an order that depends on hashes will not replay.
+`twice` runs each seed two times in one worker, which finds what depends on memory addresses or on the machine's clock.
 
 The scenario is a function `async def scenario(world)` that raises when an invariant is broken; it is handed to other
 processes, so it must live at the top of a module (or be a functools.partial of one that does).
@@ -28,12 +28,12 @@ QUEUED_PER_WORKER = 2
 
 
 class NotDeterministic(Exception):
-    """The same seed took two different courses; the text shows where they part."""
+    """Two runs of one seed differed.  The text shows where they diverge."""
 
 
 @dataclass(frozen=True)
 class SeedResult:
-    """What one seed led to."""
+    """The result of one seed."""
 
     seed: int
     failure: str | None  # a traceback, and the last lines of the trace
@@ -44,7 +44,7 @@ class SeedResult:
 
 @dataclass
 class Summary:
-    """What all of them led to."""
+    """The results of all seeds together."""
 
     seeds: int = 0
     events: int = 0
@@ -93,7 +93,7 @@ def _how_they_part(scenario: Scenario[object], seed: int, until: float) -> str:
         traces.append(world.trace.lines)
     parting = first_difference(*traces)
     if parting is None:
-        return f"{NotDeterministic.__name__}: seed {seed} took two courses, though not when both were written down"
+        return f"{NotDeterministic.__name__}: seed {seed} gave two different runs, but not with full traces"
     number, one, other = parting
     return f"{NotDeterministic.__name__}: seed {seed} takes two courses, from line {number} on:\n    {one}\n    {other}"
 
@@ -130,7 +130,7 @@ def run_seeds(
     failures_max    after this many failures no further seed is begun
     twice           run each seed two times and compare the traces
     output          where progress and failures go; None is stderr
-    on_result       called with each as it ends, here
+    on_result       called in this process with the result of each seed
 
     Ctrl-C ends it early, with the summary so far.
     """
@@ -140,16 +140,18 @@ def run_seeds(
     summary = Summary()
     began = time.monotonic()
     workers = workers or os.cpu_count() or 1
+    # Spawned workers inherit no state from this process.
     context = multiprocessing.get_context("spawn")
     with ProcessPoolExecutor(workers, mp_context=context) as pool:
         remaining = iter(seeds)
         running: dict[Future[SeedResult], int] = {}
 
         def begin(count: int) -> None:
-            with suppress(BrokenExecutor):  # a worker died: what was running fails, nothing more is begun
+            with suppress(BrokenExecutor):  # a worker died: the running seeds fail, and no more are started
                 for seed in islice(remaining, count):
                     running[pool.submit(run_seed, scenario, seed, until=until, twice=twice)] = seed
 
+        # Queue only a few seeds for each worker, so that the run can end soon after `failures_max` failures.
         try:
             begin(workers * QUEUED_PER_WORKER)
             while running:
@@ -174,7 +176,7 @@ def _finished(running: dict[Future[SeedResult], int]) -> Iterator[SeedResult]:
         seed = running.pop(future)
         try:
             yield future.result()
-        except Exception as error:  # the worker itself fell over: it was killed, or could not import the scenario
+        except Exception as error:  # the worker itself failed: it was killed, or could not import the scenario
             yield SeedResult(seed, f"the worker failed: {error!r}", 0, 0.0, "")
 
 
@@ -188,7 +190,7 @@ def _count(summary: Summary, result: SeedResult, progress: "Progress", replay_co
 
 
 class Progress:
-    """A line that is overwritten on a terminal; elsewhere a new line now and then."""
+    """A progress line.  On a terminal it is overwritten; elsewhere a new line is printed now and then."""
 
     def __init__(self, output: TextIO, total: int | None) -> None:
         self._output, self._total = output, total

@@ -1,4 +1,4 @@
-"""Handles, futures and tasks that know whose they are and hash the same in every run.
+"""Handles, futures and tasks that know their process.  Futures and tasks also hash the same in every run.
 
 asyncio.wait, TaskGroup and the loop itself keep sets of tasks, and a set's order follows its members' hashes.  By
 default those are addresses in memory; here they are the order of creation.
@@ -53,7 +53,7 @@ class SimulatedTask(asyncio.Task[T]):
 
 
 def where(task: asyncio.Task[Any]) -> str:
-    """The innermost line at which a task is suspended."""
+    """Return the innermost line at which a task is suspended."""
     frame: Any = None
     inner: Any = task.get_coro()
     while inner is not None:

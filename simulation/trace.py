@@ -1,6 +1,6 @@
 """The trace: one line for everything that happened, and a hash over all lines.
 
-Two runs of one seed must have the same hash; where they do not, something in the server asked the machine (the clock,
+Two runs of one seed must have the same hash.  If they do not, the server depends on the machine (the clock,
 an address in memory, the order of a set), and `first_difference` says when.  Each line holds the virtual time and the
 number of callbacks run so far, so even a callback that leaves no line of its own shows in the next one.
 """
@@ -25,12 +25,12 @@ class Trace:
         self.lines.append(line)
 
     def hash(self) -> str:
-        """Of all lines so far: 32 hexadecimal digits."""
+        """Return the hash of all lines so far, as 32 hexadecimal digits."""
         return self._hash.hexdigest()
 
 
 def first_difference(one: Iterable[str], other: Iterable[str]) -> tuple[int, str | None, str | None] | None:
-    """The first line where two traces part: its number, from 0, and both lines (None where one has ended)."""
+    """Return where two traces first differ: the line's number, from 0, and both lines (None if a trace has ended)."""
     for number, (left, right) in enumerate(zip_longest(one, other)):
         if left != right:
             return number, left, right

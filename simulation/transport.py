@@ -3,9 +3,9 @@
     write() → unsent ──window──▶ flow: segments with their arrival times ──▶ received → data_received()
               (this process)          (kernels and wires)                    (kernel of the other side)
 
-Bytes come in order and once (flow.py).  What can happen is all else: segments split anywhere, an end or a reset behind
-them, a sender that dies with bytes still unsent, a receiver that does not read, so that the window closes and the
-sender's buffer grows until it is asked to pause.
+Bytes arrive once and in order (flow.py), but anything else can happen.  Segments may be split anywhere, and an end or a
+reset may follow them.  A sender may die with bytes unsent.  If a receiver does not read, the window closes, and the
+sender's buffer grows until its protocol is asked to pause.
 
 Source: RFC 9293 (§3.6 closing, §3.10.7 arrivals at a closed connection); asyncio/selector_events.py for what a protocol
 is told, and when.  Next: network.py, which decides how long a segment takes.
@@ -82,7 +82,7 @@ class SimulatedTransport(asyncio.Transport):
         self._end_wanted = self._end_sent = self._reset_sent = False
         self._closing = False
         self._lost = False
-        self._told_nobody = False  # it was lost before `start`
+        self._told_nobody = False  # the connection was lost before `start`
         self._lost_by: Exception | None = None
         self._push_due = self._read_due = False
 
@@ -95,9 +95,9 @@ class SimulatedTransport(asyncio.Transport):
     # The protocol
 
     def start(self, protocol: asyncio.BaseProtocol) -> None:
-        """The connection stands: `protocol` is told, and then given what has arrived.
+        """Call the protocol's `connection_made`, and then give it what has arrived.
 
-        It may have broken before its protocol was there: then the protocol is told of both, one after the other.
+        If the connection has already broken, `connection_lost` follows instead.
         """
         self._protocol = protocol
         protocol.connection_made(self)
@@ -146,10 +146,10 @@ class SimulatedTransport(asyncio.Transport):
         self._push()
 
     def _push(self) -> None:
-        """Send what the window allows, and then whatever was to follow the last byte.
+        """Send what the window allows.  After the last byte, finish a pending `close` or `write_eof`.
 
-        A little room is not used: it waits until all that is left fits, or half of the window is open.  Otherwise each small
-        segment, once read, would make room for another small one, and a connection could go on in single bytes for ever: the
+        Sending waits until all unsent bytes fit, or half of the window is open.  Otherwise each small segment, once
+        read, would make room for another small one, and a connection could go on in single bytes forever.  That is the
         silly window syndrome of RFC 9293 §3.8.6.2.
         """
         self._push_due = False
@@ -173,7 +173,7 @@ class SimulatedTransport(asyncio.Transport):
                 self.outgoing.send(Mark.END)
 
     def window_opened(self) -> None:
-        """The peer has read something."""
+        """Try to send more, because the peer has read something."""
         if self._unsent and not self._push_due and not self._lost:
             self._push_due = True
             self.network.loop.call_soon(self._push, context=self.context)
@@ -199,7 +199,7 @@ class SimulatedTransport(asyncio.Transport):
     # Reading
 
     def arrived(self, item: Item) -> None:
-        """A segment has come to this machine; called by the flow, outside of any process."""
+        """Receive a segment on this machine.  The flow calls this outside of any process."""
         host = self.local[0]
         what = f"{len(item)} {crc32(item):08x}" if isinstance(item, bytes) else item.value
         self.network.note(f"{self.remote[0]}:{self.remote[1]}>{host}:{self.local[1]} {what}")
@@ -235,7 +235,7 @@ class SimulatedTransport(asyncio.Transport):
             self._read()
 
     def _refuse(self, item: Item) -> None:
-        """Nobody reads any more: bytes are answered by a reset."""
+        """Handle a segment that nobody will read.  Bytes are answered with a reset."""
         if isinstance(item, bytes):
             self.incoming.unread -= len(item)
             self._reset()
@@ -266,7 +266,7 @@ class SimulatedTransport(asyncio.Transport):
                 self._protocol_failed(error)
 
     def _joined(self, data: bytes) -> bytes:
-        """`data` and all bytes that arrived behind it, as one read from a kernel would return them."""
+        """Return `data` joined with the bytes that arrived after it, as one read from a kernel would."""
         pieces, size = [data], len(data)
         while self._received and isinstance(following := self._received[0], bytes):
             size += len(following)
@@ -302,7 +302,7 @@ class SimulatedTransport(asyncio.Transport):
         return not self._closing and not self._reading_paused
 
     def pause_reading(self) -> None:
-        """Data, an end and even a reset wait, unnoticed, until reading goes on."""
+        """Stop reading.  Data, an end and even a reset wait unnoticed until reading goes on."""
         if not self._closing:
             self._reading_paused = True
 
@@ -317,7 +317,7 @@ class SimulatedTransport(asyncio.Transport):
         return self._closing
 
     def close(self) -> None:
-        """No more reading; what was written still goes out, then the end."""
+        """Stop reading, send the remaining output, and then end the connection."""
         if not self._closing:
             self._closing = True
             self._push()
@@ -328,7 +328,7 @@ class SimulatedTransport(asyncio.Transport):
             self._finish(None)
 
     def _say_goodbye(self) -> None:
-        """A socket closed with bytes unread resets the connection (RFC 2525 §2.17); else its end is announced."""
+        """Send the end of the stream, or a reset if received bytes are still unread (RFC 2525 §2.17)."""
         if any(isinstance(item, bytes) for item in self._received):
             self._reset()
         elif not self._end_sent:
@@ -341,7 +341,7 @@ class SimulatedTransport(asyncio.Transport):
             self.outgoing.send(Mark.RESET)
 
     def fail_soon(self, number: int) -> None:
-        """The connection breaks with this errno, outside of anybody's doing."""
+        """Break the connection with this errno in the next turn.  The network calls this, not a process."""
         if not self._lost:
             self.network.loop.call_soon(self._fail, connection_error(number), context=self.context)
 
@@ -382,7 +382,7 @@ class SimulatedTransport(asyncio.Transport):
                 self.server.detach()
 
     def process_died(self, *, power_failed: bool) -> None:
-        """What the kernel does for a process that was killed; without power it does nothing."""
+        """Close the socket as the kernel does for a killed process.  After a power failure, nothing is sent."""
         was_lost, self._lost, self._closing = self._lost, True, True
         self._unsent.clear()
         self.network.forget(self)

@@ -1,21 +1,21 @@
-"""A world: hosts with software, clock, disk and dice, a network between them, and everything that can go wrong.
+"""A world: hosts with software, clock, disk and random generator, a network between them, and faults.
 
     world = World(seed=7)
     world.start("redis-1", software)        software(host) -> coroutine; called again at each restart
     world.run(scenario, until=60)           scenario(world) -> coroutine; it watches, breaks things, and raises
 
-What happens follows from the seed alone.  Each concern has dice of its own, forked from the seed by name, so that one
-more draw in the network does not change what the workload does.
+What happens follows from the seed alone.  Each concern has its own random generator, derived from the seed and a name.
+So one more draw in the network does not change what the workload does.
 
     what             process          page cache, disk             its peers see
     kill             gone at once     kept                         the end of the stream, or a reset
     power_loss       gone at once     only what is durable         nothing, until their own deadlines
     pause            stands still     kept                         nothing; bytes wait
-    leaving by itself (its coroutine ends, or raises)              as kill
+    exiting by itself (its coroutine ends, or raises)              as kill
     clock_rate, slow_disk: the machine goes on, a little faster or slower than its neighbours, or much slower
 
-A failed run raises: what the scenario raised; `HostFailure` when a host let an exception through that nobody expected;
-Deadlock, OutOfEvents or OutOfTime when it does not come to an end.  Next: runner.py runs a scenario over many seeds.
+A failed run raises the scenario's exception, or `HostFailure` if a host left an unexpected exception unhandled.  A run
+that does not end raises Deadlock, OutOfEvents or OutOfTime.  Next: runner.py runs a scenario over many seeds.
 """
 
 import asyncio
@@ -56,11 +56,11 @@ class Host:
         self.oscillator = Oscillator()
         self.clock = SimulatedClock(lambda: self.oscillator.read(world.loop.now))
         self.disk = SimulatedDisk(world.random(f"disk of {name}"), world.disk_options(name))
-        self.random = world.random(f"{name}, life 0")  # of the running process: drawn anew at each start
+        self.random = world.random(f"{name}, life 0")  # each start replaces it
         self.process = Process(name, self.oscillator)
         self.software: Software | None = None
         self.main: SimulatedTask[Any] | None = None
-        self.exit_code: int | None = None  # how the last process left by itself; None when it was killed, or runs
+        self.exit_code: int | None = None  # of the last process; None if it was killed or is still running
         self.lives = 0
 
     @property
@@ -71,7 +71,7 @@ class Host:
 class World:
     """One simulation.  `run` may be called once.
 
-    network, disk  the dials; None draws them from the seed (the disks': for each host apart)
+    network, disk  their options; None draws them from the seed, separately for each host's disk
     event_budget   callbacks that may run
     trace_lines    how many of the last lines of the trace are kept; None keeps all
     """
@@ -97,14 +97,14 @@ class World:
         self._over = False
 
     def random(self, concern: str) -> Random:
-        """Dice for `concern`; the same name gives the same dice."""
+        """Return a random generator for `concern`.  The same name gives the same sequence."""
         return Random(f"{self.seed}/{concern}")
 
     def disk_options(self, name: str) -> DiskOptions:
         return self._disk_options or DiskOptions.drawn(self.random(f"weather of the disk of {name}"))
 
     def host(self, name: str) -> Host:
-        """The host of that name; it comes into being when it is first named."""
+        """Return the host of that name, and create it if it is new."""
         if name not in self.hosts:
             self.hosts[name] = Host(self, name)
             self.network.hosts.add(name)
@@ -116,17 +116,17 @@ class World:
         return [error for error in self.loop.errors if not self._is_expected(error)]
 
     def expect(self, kind: type[BaseException], host: str | None = None) -> None:
-        """Unhandled exceptions of this kind (on that host) do not fail the run."""
+        """Allow unhandled exceptions of this kind (only on `host`, if given), so that they do not fail the run."""
         self._expected.append((kind, host))
 
     def note(self, event: str) -> None:
-        """A line in the trace, and so in its hash."""
+        """Add a line to the trace, and so to its hash."""
         self.trace.note(event)
 
-    # Life and death
+    # Starting and stopping hosts
 
     def start(self, name: str, software: Software | None = None) -> Host:
-        """Run `software` on a host, or again what it ran before.  Raises RuntimeError while it still runs."""
+        """Run `software` on a host; by default, what it ran before.  Raises RuntimeError if the host is running."""
         host = self.host(name)
         if host.running:
             raise RuntimeError(f"{name} is running already")
@@ -148,7 +148,7 @@ class World:
         try:
             await software(host)
         except Exception as error:
-            if process.alive:  # not when its remains are cleared away
+            if process.alive:  # a dead process may raise when `_bury` closes its coroutine
                 message = "the process ended with an exception"
                 self.loop.errors.append(HostError(host.name, self.loop.now, message, error))
             self._leave(host, process, 1)
@@ -169,7 +169,7 @@ class World:
             self._end(host)
 
     def spawn(self, name: str, coroutine: Coroutine[Any, Any, T]) -> SimulatedTask[T]:
-        """A task on a host, beside whatever runs there: a client, for instance.  It dies with the host's process."""
+        """Start another task on a host, such as a client.  The task dies with the host's process."""
         host = self.host(name)
         if name in self.network.down:
             coroutine.close()
@@ -179,12 +179,12 @@ class World:
         return self.loop.create_task(coroutine, context=host.process.context())
 
     def kill(self, name: str) -> None:
-        """SIGKILL: nothing more runs, no `finally` either; the kernel closes what was open."""
+        """Kill a process as SIGKILL does.  Nothing more runs, not even `finally`.  The kernel closes what was open."""
         self.note(f"kill {name}")
         self._end(self.host(name))
 
     def power_loss(self, name: str) -> None:
-        """The machine goes dark, until it is started again."""
+        """Cut a machine's power until it is started again."""
         self.note(f"power loss {name}")
         self._end(self.host(name), power_failed=True)
 
@@ -195,12 +195,12 @@ class World:
         return self.start(name)
 
     def pause(self, name: str) -> None:
-        """SIGSTOP: connections stay open, bytes wait, timers pass."""
+        """Pause a process as SIGSTOP does.  Connections stay open, bytes wait, and time goes on."""
         self.note(f"pause {name}")
         self.host(name).process.paused = True
 
     def resume(self, name: str) -> None:
-        """SIGCONT: what became due meanwhile happens at once."""
+        """Resume a process as SIGCONT does.  What became due during the pause happens at once."""
         self.note(f"resume {name}")
         process = self.host(name).process
         process.paused = False
@@ -208,12 +208,12 @@ class World:
             self.loop.release(process)
 
     def clock_rate(self, name: str, rate: float) -> None:
-        """From now on `rate` seconds pass on that machine in one second of the world; its wall clock drifts with it."""
+        """Let `rate` seconds pass on a machine in each second of the world.  Its wall clock drifts too."""
         self.note(f"clock rate {name} {rate}")
         self.host(name).oscillator.change(rate, self.loop.now)
 
     def slow_disk(self, name: str, factor: float) -> None:
-        """From now on every fsync of that machine takes `factor` times as long."""
+        """Make every later fsync of a machine take `factor` times as long."""
         self.note(f"slow disk {name} {factor}")
         self.host(name).disk.options.slowness = factor
 
@@ -246,13 +246,13 @@ class World:
     # Running
 
     def run(self, scenario: Scenario[T] | None = None, *, until: float = 3600.0) -> T | None:
-        """Run `scenario` to its end; without one, everything until virtual second `until`.
+        """Run `scenario` to its end.  Without a scenario, run the hosts until virtual second `until`.
 
         Returns what the scenario returns.  Raises what it raises, HostFailure, Deadlock, OutOfEvents, or OutOfTime when
         virtual time passes `until`.
         """
         if self._over:
-            raise RuntimeError("a world ends with its run")
+            raise RuntimeError("a world can be run only once")
         self.loop.end_time = until
         with hidden_machine(self.loop, self.random("machine")):
             try:
@@ -274,7 +274,7 @@ class World:
         return None
 
     def _close(self) -> None:
-        """End everybody, find the exceptions that nobody asked about, and let nothing run any more."""
+        """End all processes, collect the exceptions that nobody retrieved, and close the loop."""
         self._over = True
         self.note(f"end after {self.loop.events} callbacks")
         for task in sorted(self.loop.tasks, key=hash):
@@ -289,7 +289,7 @@ class World:
         self.loop.close()
 
     def _ask(self, task: SimulatedTask[Any]) -> None:
-        """An exception that nobody retrieved, of a task that is still referred to and so would not say it itself."""
+        """Report a task's exception if nobody retrieved it.  A task that is still referenced would not report it."""
         if task.done() and getattr(task, "_log_traceback", False) and (task.process is None or task.process.alive):
             error = task.exception()
             context = {"message": "Task exception was never retrieved", "exception": error, "task": task}

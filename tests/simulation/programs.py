@@ -8,7 +8,7 @@ from simulation.world import Host, World
 
 
 async def counter(host: Host) -> None:
-    """A server that counts, on disk: "add" and a newline is answered by the new value, once it is durable."""
+    """Serve a counter on disk.  The line "add" is answered with the new value, once that is durable."""
     file = host.disk.open("counter", "a")
     host.disk.fsync_dir(".")
 
@@ -25,7 +25,7 @@ async def counter(host: Host) -> None:
 
 
 async def forgetful_counter(host: Host) -> None:
-    """The same with a bug: it answers before the fsync."""
+    """Serve a counter with a bug: it answers before the fsync."""
     file = host.disk.open("counter", "a")
     host.disk.fsync_dir(".")
 
@@ -76,7 +76,7 @@ async def count_forgetfully(world: World) -> None:
 
 
 async def gossip(world: World) -> None:
-    """Hosts that tell each other sets of words, under kills and cuts: much that could go another way next time."""
+    """Let hosts exchange sets of words under kills and cuts, which gives nondeterminism many chances."""
     world.expect(OSError)
     names = [f"node-{number}" for number in range(4)]
 
@@ -121,7 +121,7 @@ SERIAL_NUMBERS = count()
 
 
 async def remembers_earlier_runs(world: World) -> None:
-    """Not deterministic: what it does hangs on a global of its module."""
+    """Depend on a global of the module, and so break determinism."""
     world.note("begins")
     await asyncio.sleep(next(SERIAL_NUMBERS))
     world.note("ends")

@@ -26,7 +26,7 @@ def durable_file(disk, path, content):
 
 
 def outcomes(break_it, read, seeds=200, options=None):
-    """All that `read(disk)` may answer after `break_it(disk)` and a power loss."""
+    """Return all that `read(disk)` may answer after `break_it(disk)` and a power loss."""
     found = set()
     for seed in range(seeds):
         disk = disk_with(options, seed)
@@ -391,7 +391,7 @@ COMMANDS = st.lists(
 @settings(max_examples=200, deadline=None)
 @given(COMMANDS, st.integers(0, 2**32))
 def test_after_power_loss_a_file_is_as_it_was_at_some_moment_since_its_last_fsync(commands, seed):
-    """Or as an append cut short would have left it: against a model that remembers every state."""
+    """The last append may also be torn.  The disk is compared with a model that remembers every state."""
     disk = disk_with(seed=seed)
     file = disk.open("f", "a")
     disk.fsync_dir(".")

@@ -1,4 +1,4 @@
-"""What one order of calls explains, and what none does."""
+"""Which histories are linearizable, and which are not."""
 
 from itertools import permutations
 from random import Random
@@ -22,7 +22,7 @@ from simulation.history import (
 
 
 def calls(*rows):
-    """(client, begin, end or None, operation, result)"""
+    """Build calls from rows of (client, begin, end or None, operation, result)."""
     return [Call(client, b"k", operation, begin, end, result) for client, begin, end, operation, result in rows]
 
 
@@ -139,7 +139,7 @@ def test_the_string_model_answers_as_redis_does(state, operation, after, result)
 
 
 def explained_by_force(history, apply):
-    """Every order of every choice of unknown calls, tried."""
+    """Try every order of the calls, with every subset of those whose outcome is unknown."""
     completed = [call for call in history if call.completed is not None]
     unknown = [call for call in history if call.completed is None]
     for chosen in range(1 << len(unknown)):

@@ -137,7 +137,7 @@ def test_a_real_thread_may_not_call_in(loop):
     thread = threading.Thread(target=call_in)
     thread.start()
     thread.join()
-    assert outcome == ["a thread called into the simulation; when it does so is not in the seed's hands"]
+    assert outcome == ["a thread called into the simulation, and the seed cannot control its timing"]
 
 
 def test_call_soon_threadsafe_from_the_loops_own_thread_is_call_soon(loop):

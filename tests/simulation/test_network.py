@@ -44,7 +44,7 @@ class Recorder(asyncio.Protocol):
 
 
 def listening(made, protocol=Recorder, host=None, port=80):
-    """Software that accepts on a port and puts its protocols into `made`."""
+    """Return software that accepts on a port and puts its protocols into `made`."""
 
     async def software(_):
         def factory():
@@ -58,7 +58,7 @@ def listening(made, protocol=Recorder, host=None, port=80):
 
 
 async def connected(world, host="client", server="server", protocol=Recorder, port=80):
-    """A connection from a host: the protocol of its end."""
+    """Connect from a host, and return the protocol of its end."""
 
     async def connect():
         _, made = await asyncio.get_running_loop().create_connection(protocol, server, port)
@@ -99,6 +99,7 @@ def test_bytes_come_in_order_and_once_whatever_happens(seed):
     async def server(_):
         await (await asyncio.start_server(accept, None, 80)).serve_forever()
 
+    # Each client sends its number, and then random bytes in random pieces.
     async def client(number):
         dice = world.random(f"client {number}")
         content = dice.randbytes(dice.randrange(20_000))
@@ -117,6 +118,7 @@ def test_bytes_come_in_order_and_once_whatever_happens(seed):
         await reader.read()
         writer.close()
 
+    # Only odd seeds get the faults that break connections.
     async def nemesis():
         dice = world.random("nemesis")
         for _ in range(20):
@@ -151,6 +153,7 @@ def test_bytes_come_in_order_and_once_whatever_happens(seed):
     world.expect(OSError)
     world.expect(ValueError)  # a connection that ended before its first line
     errors = world.run(scenario)
+    # Every stream arrived as a prefix of what was sent, and complete if nothing broke it.
     for number, content in sent.items():
         got = bytes(received.get(number, b""))
         assert content.startswith(got)
@@ -398,7 +401,7 @@ def test_transports_know_their_addresses():
 
 
 def failing(connect, start=True):
-    """The exception that a connection attempt ends with, and the seconds it took."""
+    """Return the exception that a connection attempt ends with, and the seconds it took."""
     world = World(1, network=CALM)
     world.host("server")
     world.host("other")
@@ -626,7 +629,7 @@ def test_drawn_options_differ_by_seed_and_repeat():
 
 @pytest.mark.parametrize("seed", range(40))
 def test_a_connection_that_breaks_while_it_is_made_is_told_of_both(seed):
-    """Made and lost, in this order, or never made at all: no protocol may wait for an end that nobody tells."""
+    """A protocol gets `connection_made` and then `connection_lost`, or neither.  Otherwise it would wait forever."""
 
     async def scenario(world):
         connecting = asyncio.create_task(connected(world))

@@ -1,4 +1,4 @@
-"""Many seeds at once, and the way back to one."""
+"""Running many seeds at once, and replaying one."""
 
 import asyncio
 import io

@@ -1,4 +1,4 @@
-"""Hosts that live, die, stand still and come back."""
+"""Hosts that are started, killed, paused and restarted."""
 
 import asyncio
 import gc
@@ -26,7 +26,7 @@ CALM = NetworkOptions(latency_min_s=0.001, latency_mean_s=0.0001, split=0.0)
 
 
 def forever(notes, text="tick", seconds=1.0):
-    """Software that notes the time, again and again."""
+    """Return software that notes the time at intervals."""
 
     async def software(host):
         try:
