@@ -1,6 +1,6 @@
-"""Rate limiting by the book: the textbook's algorithms, over memory or Redis, behind every kind of door.
+"""The textbook's rate limiters, over memory or Redis: as a library, as middleware, or as a service.
 
-The doors are imported when they are first asked for, since a limiter in Python code needs none of what they need.
+The middleware and the Redis stores are imported at first use, since a plain `Limiter` needs none of their dependencies.
 """
 
 from importlib import import_module
@@ -30,7 +30,7 @@ LATER = {
 
 
 def __getattr__(name: str) -> Any:
-    """What LATER names, from its module."""
+    """Import and return a name that is listed in LATER."""
     if name not in LATER:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     return getattr(import_module(LATER[name], __name__), name)

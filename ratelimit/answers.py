@@ -1,4 +1,4 @@
-"""What the service says of verdicts and rules, as JSON."""
+"""The service's JSON for verdicts and rules."""
 
 from __future__ import annotations
 
@@ -6,13 +6,14 @@ from collections.abc import Sequence
 from typing import Any
 
 from .decision import Decision
-from .rules import Policy, Rule, Verdict
+from .rules import Policy, Rule
+from .verdicts import Verdict
 
 
 def described(verdict: Verdict, silent: Sequence[str] = ()) -> dict[str, Any]:
-    """A verdict for programs: the strictest policy's words on top, each policy's below.
+    """Return a verdict for JSON: the strictest policy's numbers at the top level, and each policy's under "limits".
 
-    silent    rules that count nobody, as the question does not tell by what they count (`Asked.silent`)
+    silent    rules that could not count the request, because it lacks what they count by (`Asked.silent`)
     """
     said: dict[str, Any] = {"allowed": verdict.allowed}
     if verdict.policy is not None and verdict.decision is not None:
@@ -40,7 +41,7 @@ def _numbers(decision: Decision) -> dict[str, int]:
 
 
 def described_rule(rule: Rule) -> dict[str, Any]:
-    """A rule for programs."""
+    """Return a description of `rule` for JSON."""
 
     def limits(policies: tuple[Policy, ...]) -> list[dict[str, str]]:
         return [

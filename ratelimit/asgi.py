@@ -1,18 +1,18 @@
-"""The rules as ASGI middleware: before the application a decision, on its response the fields.
+"""The rules as ASGI middleware.  It decides before the application runs, and adds header fields to the response.
 
     app = Starlette(middleware=[Middleware(RateLimitMiddleware, rules="rules.toml")])
     app.add_middleware(RateLimitMiddleware, rules="rules.toml")                           FastAPI
 
     request ──> asks of the rules ──> store.hit ──> allowed: the application, its response with RateLimit fields
-                                                └──> denied: 429, problem+json; the application does not hear of it
+                                                └──> denied: 429, problem+json; the application is not called
 
-With a store in the process nothing is awaited on the way and no lock is waited for; with one in Redis the request waits
-for one round trip.  Several workers with a store each admit as many times as much: let them share a Redis.
+With a store in the process, a decision awaits nothing and waits for no lock.  With Redis it takes one round trip.  If n
+workers each have their own store, they admit n times the limit, so let them share a Redis.
 
-A mistake in the rules or the options fails the start of the server: late_start.py.  Other lifespan events pass untouched.  A
-WebSocket passes too, unless `websockets` is set: then its handshake counts as a
-request, and is answered with 429 where the server can, else by closing.  What was decided stands in the scope, under
-SCOPE_KEY, for the application to look at.
+A mistake in the rules or the options fails the start of the server (late_start.py).  Other lifespan events pass
+untouched.  So does a WebSocket, unless `websockets` is set.  Then its handshake counts as a request.  A denied
+handshake gets a 429 if the server supports that, and is closed otherwise.  The application finds the verdict in the
+scope, under SCOPE_KEY.
 
 Source: ASGI specification 3.0, HTTP & WebSocket message format, "WebSocket Denial Response".
 """
@@ -23,6 +23,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, MutableMapping, Sequence
 from typing import Any, cast
 
+from .callers import Request
 from .circuit_breaker import CircuitBreaker
 from .clock import steady_ms
 from .decision import CostTooHigh
@@ -33,7 +34,7 @@ from .limiter import AsyncStore, Store, awaits, check_functions
 from .memory_store import MemoryStore
 from .problem import Denial, answer, denial, never
 from .reload import RulesFile, Source, rules_of
-from .rules import Asked, Request, RuleSet
+from .rules import Asked, RuleSet
 from .rules_file import RulesError
 from .who import UNIX_SOCKET
 
@@ -44,7 +45,7 @@ Send = Callable[[Message], Awaitable[None]]
 App = Callable[[Scope, Receive, Send], Awaitable[None]]
 
 SCOPE_KEY = "mini.ratelimit"
-"""The Verdict stands in the scope under this name."""
+"""The key of the Verdict in the scope."""
 
 DENIAL_EXTENSION = "websocket.http.response"
 
@@ -52,17 +53,17 @@ DENIAL_EXTENSION = "websocket.http.response"
 class RateLimitMiddleware:
     """An ASGI application around another.
 
-    rules        a path, a RulesFile, or a RuleSet; what comes from a file is followed when it changes
-    store        where states are; None: a MemoryStore of its own.  One that must be awaited (RedisStore) is guarded here
-                 unless it is a GuardedStore already
-    user         who has signed in, read from the scope: for rules by user.  A number is as good as a text
-    cost         what a request costs, read from the scope, times the rules' own cost; 0 passes uncounted
-    charge       what a request has cost after all, by its scope and the status of its answer: the rest of `cost` is given
-                 back.  `lambda scope, status: status >= 400` counts failures alone
-    denied       an ASGI application that answers instead of ours, such as a response of Starlette's; it finds the
+    rules        a path, a RulesFile, or a RuleSet; a file is read again when it changes
+    store        keeps the state; None creates a MemoryStore.  An asynchronous store (RedisStore) is wrapped in a
+                 GuardedStore, unless it is one
+    user         returns the signed-in user of a scope, as text or number, for rules that count by user
+    cost         returns the cost of a scope's request, which multiplies the rules' own cost; 0 passes uncounted
+    charge       returns the final cost, from the scope and the response's status; the rest of `cost` is given back.
+                 `lambda scope, status: status >= 400` counts only failures
+    denied       an ASGI application that answers denied requests, such as a Starlette response; it finds the
                  Verdict in the scope, and the fields of the limits are added to its answer
     websockets   whether handshakes count as requests
-    now_ms       the wall clock, for legacy fields alone
+    now_ms       the wall clock, used only for legacy fields
     """
 
     def __init__(
@@ -78,7 +79,7 @@ class RateLimitMiddleware:
         websockets: bool = False,
         now_ms: Callable[[], int] = steady_ms,
     ) -> None:
-        """Raises RulesError, OSError, TypeError; while a loop runs, the start of the lifespan fails instead."""
+        """Load the rules.  Raises RulesError, OSError, TypeError; in a running loop, the lifespan's start fails instead."""
         self.app = app
         self._user, self._cost, self._charge, self._denied, self._now_ms = user, cost, charge, denied, now_ms
         self._limited = frozenset({"http", "websocket"} if websockets else {"http"})
@@ -111,6 +112,7 @@ class RateLimitMiddleware:
             return
         if self._mistake is not None:
             raise self._mistake
+        # Decide about the request.
         rules = self._rules or cast(RulesFile, self._file).current()
         user = None if self._user is None else self._user(scope)
         request = request_of(rules, scope, user if user is None else str(user))
@@ -128,6 +130,7 @@ class RateLimitMiddleware:
             await deny(answer(never(str(error))), scope, receive, send)
             return
         scope[SCOPE_KEY] = verdict
+        # A denied request never reaches the application.
         if not verdict.allowed:
             response = denial(rules, verdict, self._now_ms)
             if self._denied is None or scope["type"] != "http":
@@ -135,6 +138,7 @@ class RateLimitMiddleware:
             else:
                 await self._denied(scope, receive, with_fields(send, response.limits))
             return
+        # An admitted request waits if its limit is a queue, and then runs.
         if verdict.delay_ms:
             await asyncio.sleep(verdict.delay_ms / 1000)
         fields = rules.fields(verdict, self._now_ms)
@@ -145,7 +149,7 @@ class RateLimitMiddleware:
             await self._run_and_charge(scope, receive, answer_to, asked, cost)
 
     async def _run_and_charge(self, scope: Scope, receive: Receive, send: Send, asked: Asked, cost: int) -> None:
-        """Call the application, and give back what it has not cost.  One that raises counts as a 500."""
+        """Call the application, then give back the part of `cost` that is not charged.  An exception counts as a 500."""
         status = 500
 
         def send_and_see(message: Message) -> Awaitable[None]:
@@ -165,7 +169,7 @@ class RateLimitMiddleware:
                     await answer
 
     async def _starts(self, receive: Receive, send: Send) -> bool:
-        """What belongs to the start of the server: tell of a mistake, and reach the store."""
+        """Report a mistake in the setup, or else connect to the store.  Return whether the server may start."""
         if self._mistake is not None:
             await fail_the_start(f"RateLimitMiddleware: {self._mistake}", receive, send)
             return False
@@ -175,7 +179,7 @@ class RateLimitMiddleware:
 
 
 def with_fields(send: Send, fields: Sequence[Field]) -> Send:
-    """A `send` that adds `fields` to the head of the response."""
+    """Return a `send` that adds `fields` to the head of the response."""
 
     def send_with_fields(message: Message) -> Awaitable[None]:
         if message["type"] in ("http.response.start", "websocket.accept"):
@@ -186,7 +190,7 @@ def with_fields(send: Send, fields: Sequence[Field]) -> Send:
 
 
 async def deny(response: Denial, scope: Scope, receive: Receive, send: Send) -> None:
-    """Answer in the application's stead."""
+    """Send a denial without calling the application."""
     status, fields, body = response
     prefix = ""
     if scope["type"] == "websocket":
@@ -202,7 +206,7 @@ async def deny(response: Denial, scope: Scope, receive: Receive, send: Send) -> 
 
 
 def request_of(rules: RuleSet, scope: Scope, user: str | None = None) -> Request:
-    """What the rules look at, and no header more."""
+    """Return the Request of a scope, with only the headers that the rules read."""
     client = scope.get("client")
     peer = client[0] if client else ""
     method, root = scope.get("method", "GET"), scope.get("root_path", "")  # a handshake is a GET, and has no method

@@ -1,14 +1,14 @@
-"""Whom a limiter hears of most, in bounded memory.
+"""The keys with the most hits, found in bounded memory.
 
-Anybody chooses keys, so nobody can count them all.  But whoever matters comes often, and k counters are enough to find
-everyone with more than 1/k of the hits (Misra and Gries 1982): each known key has a counter; when a new key finds all
-counters taken, all are lowered, and those that reach zero are free again.  A frequent key loses no more than the few
-hits that others cost it; a rare one is forgotten.
+Clients choose the keys, so there can be too many to count.  But k counters are enough to find every key with more than
+1/k of the hits (Misra and Gries 1982).  Each known key has a counter.  When a new key finds all counters taken, all are
+lowered, and those that reach zero are free again.  A frequent key loses only a few hits that way, and a rare one is
+forgotten.
 
-Lowering by one a time costs k steps for each stranger.  Here all are lowered by the median instead, which frees half of
-them at once: a constant cost a hit, and an error of at most 2·hits/k.
+Lowering by one would cost k steps for each new key.  Here all are lowered by the median instead, which frees half of
+them at once.  So the cost per hit is constant, and the error is at most 2·hits/k.
 
-What is shown is of the last full interval and the one that runs, so that the table tells of now and not of yesterday.
+Only the current interval and the one before it are shown, so that the table describes recent traffic.
 
 Source: J. Misra, D. Gries, "Finding repeated elements" (1982); E. Anderson et al., "A high-performance algorithm for
 identifying frequent items in data streams" (2017), for the median.
@@ -29,11 +29,11 @@ class Busy(NamedTuple):
 
 
 class Counters:
-    """The frequent keys of one interval; `most` of them at most."""
+    """The frequent keys of one interval, in up to `most` counters."""
 
     def __init__(self, most: int) -> None:
         self.most = most
-        self.hits: dict[str, list[int]] = {}  # to [passed, denied]
+        self.hits: dict[str, list[int]] = {}  # [passed, denied] for each key
 
     def count(self, key: str, allowed: bool) -> None:
         counter = self.hits.get(key)
@@ -48,7 +48,7 @@ class Counters:
         for key, (passed, denied) in list(self.hits.items()):
             if passed + denied <= median:
                 del self.hits[key]
-            else:  # what is lowered is taken from both in proportion
+            else:  # lower both counts in proportion
                 kept = passed + denied - median
                 denied = denied * kept // (passed + denied)
                 self.hits[key] = [kept - denied, denied]
@@ -58,7 +58,7 @@ class Busiest:
     """The busiest keys of the last seconds.
 
     most          counters of each interval
-    interval_ms   how long one is counted
+    interval_ms   the length of an interval
     """
 
     def __init__(self, now_ms: int, most: int = 1024, interval_ms: int = 10_000) -> None:
@@ -79,7 +79,7 @@ class Busiest:
         self._began_ms = now_ms - (now_ms - self._began_ms) % self.interval_ms
 
     def top(self, count: int, now_ms: int) -> list[Busy]:
-        """The `count` keys with most hits a second, the busiest first."""
+        """Return the `count` keys with the most hits a second, the busiest first."""
         if now_ms - self._began_ms >= self.interval_ms:
             self._turn(now_ms)
         seconds = max(1, now_ms - self._began_ms + self._whole_before * self.interval_ms) / 1000

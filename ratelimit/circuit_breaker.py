@@ -1,7 +1,7 @@
 """A circuit breaker: after a few failures in a row, stop asking for a while.
 
-Each question to a dead server costs its asker the whole timeout, and the server, when it comes back, a burst of all who
-waited.  The breaker remembers how the last questions went, and answers "do not ask" at once.
+Each call to a dead server costs its caller the whole timeout.  When the server comes back, all waiting calls hit it at
+once.  The breaker remembers how the last calls went, and answers "do not ask" without waiting.
 
                   failures in a row                    open_ms later
       ┌──────────┐ ───────────────▶ ┌────────┐ ────────────────────▶ ┌───────────┐
@@ -10,9 +10,9 @@ waited.  The breaker remembers how the last questions went, and answers "do not 
             ▲                                      a probe fails:          │
             └──────────────────────────────────────open_ms doubles─────────┘ all probes succeed
 
-A question that began before the circuit last changed says nothing about now, and its outcome is not counted: a hundred
-that were on their way when the server died come back as failures during the first probe.  A probe that never reports
-(its caller was cancelled) is replaced after another `open_ms`.
+The outcome of a call is ignored if the state has changed since it began.  Otherwise the calls that were in flight when
+the server died could count as failures of the first probe.  A probe that never reports (its caller was cancelled) is
+replaced after another `open_ms`.
 
 Time is an argument: milliseconds of any clock that does not go back.  Source: M. Nygard, "Release It!" (2007), ch. 5.
 """
@@ -23,7 +23,7 @@ from enum import Enum
 
 
 class State(Enum):
-    """Where the breaker stands."""
+    """The state of a breaker."""
 
     CLOSED = "closed"
     OPEN = "open"
@@ -33,9 +33,9 @@ class State(Enum):
 class CircuitBreaker:
     """One server's breaker.
 
-    failures     in a row, that open it
-    open_ms      until it is tried again; doubled with each failed trial, up to `open_ms_max`
-    probes       that must succeed before it closes
+    failures     how many failures in a row open it
+    open_ms      the wait before a probe; it doubles with each failed probe, up to `open_ms_max`
+    probes       how many probes must succeed before it closes
     """
 
     def __init__(self, failures: int = 5, open_ms: int = 1000, *, open_ms_max: int = 30_000, probes: int = 1) -> None:
@@ -43,15 +43,15 @@ class CircuitBreaker:
             raise ValueError("a breaker needs 1 or more failures, milliseconds and probes")
         self.failures, self.open_ms, self.open_ms_max, self.probes = failures, open_ms, open_ms_max, probes
         self.state = State.CLOSED
-        self.opened = 0  # times
-        self._epoch = 0  # of the questions now allowed: each change of state begins another
+        self.opened = 0  # how often it has opened
+        self._epoch = 0  # the ticket of calls that begin now; it grows with each change of state
         self._failed = 0  # in a row
         self._wait_ms = open_ms
-        self._until_ms = 0  # open: when it is tried; half-open: when lost probes are replaced
+        self._until_ms = 0  # if open, when to probe; if half-open, when to replace lost probes
         self._begun = self._succeeded = 0  # probes
 
     def begin(self, now_ms: int) -> int | None:
-        """May the server be asked?  A ticket to hand to `end`, or None."""
+        """Begin a call.  Return a ticket to hand to `end`, or None if the server must not be called."""
         if self.state is State.CLOSED:
             return self._epoch
         if now_ms >= self._until_ms:
@@ -63,7 +63,7 @@ class CircuitBreaker:
         return self._epoch
 
     def end(self, ticket: int, succeeded: bool, now_ms: int) -> None:
-        """How it went."""
+        """Record the outcome of the call that got `ticket`."""
         if ticket != self._epoch:
             return
         if self.state is State.CLOSED:
@@ -78,19 +78,19 @@ class CircuitBreaker:
                 self._enter(State.CLOSED)
 
     def admits(self, now_ms: int) -> bool:
-        """Return whether a question may begin now, without beginning one.
+        """Return whether a call may begin now, without beginning one.
 
         A probe that has not reported counts as running, so a caller of this method must `end` or `cancel` every ticket.
         """
         return now_ms >= self._until_ms if self.state is State.OPEN else self._begun < self.probes
 
     def cancel(self, ticket: int) -> None:
-        """Forget a question that ended without an outcome.  If it was a probe, another one may begin."""
+        """Forget a call that ended without an outcome.  If it was a probe, another one may begin."""
         if ticket == self._epoch and self.state is State.HALF_OPEN:
             self._begun -= 1
 
     def retry_after_ms(self, now_ms: int) -> int:
-        """Until the server may be asked again; 0 when it may be now."""
+        """Return the time until the server may be called again, or 0 if it may be called now."""
         return 0 if self.state is State.CLOSED else max(0, self._until_ms - now_ms)
 
     def _open(self, wait_ms: int, now_ms: int) -> None:

@@ -1,6 +1,6 @@
 """The question to every store and the answer of every algorithm, in milliseconds.
 
-Tuples with names: they are made once for every request, and a tuple is what Python makes fastest.
+Both are named tuples, because they are created for every request and Python creates tuples fastest.
 """
 
 from typing import NamedTuple
@@ -17,26 +17,26 @@ class Ask(NamedTuple):
 
 
 class Decision(NamedTuple):
-    """May this hit pass, and what comes next.
+    """Whether a hit may pass, and what is left of its limit.
 
-    Durations count from now; where a clock that went back is held at a later time, from there.
+    Durations count from now.  If the clock went back and is held at a later time, they count from that time.
     """
 
     allowed: bool
     remaining: int
     """Hits of cost 1 that would pass now."""
     retry_after_ms: int
-    """0 when allowed; else the first moment at which the same hit would pass if nobody else came, counted from now."""
+    """The time until the same hit would pass if no other hit came.  It is 0 if the hit is allowed."""
     reset_ms: int
-    """Until everything this key has spent is restored, counted from now."""
+    """The time until everything that this key has spent is restored."""
     delay_ms: int = 0
-    """A leaking bucket as a queue: how long an admitted hit waits for its turn."""
+    """How long an admitted hit must wait, if the limit is a leaking bucket used as a queue."""
 
 
 class CostTooHigh(ValueError):
-    """A hit that costs more than the limit could ever admit: no waiting helps, so it is an error and no denial."""
+    """A hit costs more than the limit can ever admit.  Waiting would not help, so this is an error and not a denial."""
 
     def __init__(self, cost: int, capacity: int) -> None:
         never = f"a cost of {cost} can never pass: the limit admits {capacity} at most"
-        super().__init__(never if cost > 0 else f"a cost of {cost}: 1 or more")
+        super().__init__(never if cost > 0 else f"a cost of {cost}: expected 1 or more")
         self.cost, self.capacity = cost, capacity

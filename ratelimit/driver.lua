@@ -1,17 +1,17 @@
--- One call, one moment, all asks or none: what is common to all algorithms.
+-- The part that all algorithms share.  One call decides its asks at one moment, and consumes from all or from none.
 --
 --   KEYS  one for each ask
 --   ARGV  now in ms, or '' for the clock of this server; then for each ask: algorithm, cost, R, P, B, options;
 --         or once, when they are the same for all
 --   reply five integers for each ask: allowed, remaining, retry_after_ms, reset_ms, delay_ms
 --
--- Redis runs a script from its beginning to its end before it looks at anybody else, which is the lock.  One ask is
--- decided and written at once.  Several are first decided `dry`, and only if all allow decided again and written; unless
--- the mode is `each`: then they have nothing to do with each other and share the way only, and if one fails (its key holds
--- somebody else's list), the error stands where its decision would.
+-- Redis runs a script to its end before it serves another client, so no lock is needed.  A single ask is decided and
+-- stored at once.  Several asks get a `dry` run first.  Only if all allow are they decided again and stored.  In the
+-- mode `each` the asks are independent.  If one of them fails (its key has the wrong type), the error replaces its
+-- decision.
 --
--- Every key gets a TTL, never less than until its state says no more than no state, so that Redis forgets whom nobody
--- asks about.  Numbers are doubles: limit.py refuses what would pass 2^53, and %d writes all digits where `..` would not.
+-- Every key gets a TTL that lasts until its state has expired, so Redis forgets idle keys.  Numbers are doubles:
+-- limit.py refuses limits that would exceed 2^53, and %d writes all digits where `..` would not.
 
 local floor, ceil, min, max = math.floor, math.ceil, math.min, math.max
 local match, format, find, call, tonumber = string.match, string.format, string.find, redis.call, tonumber
@@ -29,7 +29,7 @@ local function time_to_live(expires)
   return expires - asked_at + TTL_SLACK_MS
 end
 
--- `keep` writes what a denied hit leaves behind too: the moment at which an empty bucket began to fill.
+-- `keep` also writes in a dry run, because a denied hit must store when an empty bucket began to fill.
 local function keep(key, expires, first, second, third)
   if MODE == 'peek' then return end
   call('SET', key, format(third and '%d:%d:%d' or '%d:%d', first, second, third), 'PX', time_to_live(expires))
@@ -39,7 +39,7 @@ local function store(key, expires, first, second, third)
   if not dry then keep(key, expires, first, second, third) end
 end
 
--- What is answered when a hit is admitted; while dry, how things stand as long as nothing is taken.
+-- Return the reply for an admitted hit.  A dry run reports the numbers from before the hit.
 local function admitted(cost, expired, remaining, reset, delay)
   if not dry then return 1, remaining, 0, reset, delay end
   return 1, remaining + cost, 0, expired and max(0, expired - asked_at) or 0, delay

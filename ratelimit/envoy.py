@@ -2,19 +2,20 @@
 
     envoy ──ShouldRateLimit(domain, [descriptor, ...], hits)──> OK or OVER_LIMIT, per descriptor what is left
 
-A descriptor is a list of names and values that Envoy's `actions` made of a request.  Here it is read as a request again,
-and the rules find what speaks about it; so one file of rules serves Envoy, nginx and an application alike:
+A descriptor is a list of names and values that Envoy's `actions` took from a request.  Here it is turned back into a
+request and matched against the rules.  So one file of rules serves Envoy, nginx and an application alike:
 
-    remote_address, masked_remote_address   the client        path, method, user     what they say
+    remote_address, masked_remote_address   the client        path, method, user     as named
     rule                                    this rule alone   any other name         a header of that name
 
 All descriptors of a question are decided together: when one is over its limit, none is consumed.  (Envoy's reference
-service counts them all; then a client that one limit denies drains its others.)  A denial carries the same header fields
-and problem document as every other face.  Limits that Envoy brings itself (`limit` of a descriptor) are not heeded: the
-file of rules says what holds.
+service counts them all; then a client that one limit denies drains its others.)  A denial carries the same header
+fields
+and problem document as in the middleware.  A descriptor's own `limit` is ignored, since the file of rules sets the
+limits.
 
-A descriptor may bring its own number of hits.  0 only looks, and negative hits are given back, as gateways do that learn
-what a request has cost from its answer.
+A descriptor may bring its own number of hits.  0 only peeks, and negative hits are given back.  Gateways use this when
+they learn the cost of a request from its response.
 
 grpclib speaks gRPC; the messages are tables of protobuf.py.
 Sources: envoy/service/ratelimit/v3/rls.proto, envoy/extensions/common/ratelimit/v3/ratelimit.proto.
@@ -31,13 +32,15 @@ from grpclib.exceptions import GRPCError
 from grpclib.server import Server, Stream
 
 from . import problem
+from .callers import Request
 from .decision import Ask, CostTooHigh, Decision
 from .limit import DAY_MS, HOUR_MS, MINUTE_MS, SECOND_MS, Limit
 from .limiter import AsyncStore
 from .paths import normal_path, path_of
 from .protobuf import Bytes, DecodeError, Integer, Message, Text
 from .questions import BadQuestion, asked_by_request
-from .rules import NOTHING, Asked, Policy, Request, RuleSet, Verdict
+from .rules import NOTHING, Asked, Policy, RuleSet
+from .verdicts import Verdict
 
 METHOD = "/envoy.service.ratelimit.v3.RateLimitService/ShouldRateLimit"
 OK, OVER_LIMIT = 1, 2
@@ -74,7 +77,7 @@ Decide = Callable[[RuleSet, Asked], Awaitable[Verdict]]
 
 
 class Refunding(AsyncStore, Protocol):
-    """A store that can also give back."""
+    """A store that can also give hits back."""
 
     async def give_back(self, asks: Sequence[Ask]) -> None: ...
 
@@ -95,10 +98,10 @@ class TableCodec(CodecBase):
 
 
 class RateLimitService:
-    """The service.
+    """The gRPC service that Envoy calls.
 
-    decide    asks the store and counts, as for every other face
-    store     for descriptors that only look or give back hits; without it they are refused
+    decide    asks the store and updates the metrics, as for a question over HTTP
+    store     for descriptors that only peek or give back hits; without it they are refused
     """
 
     def __init__(
@@ -116,17 +119,18 @@ class RateLimitService:
             answer = await self.answer(question)
         except (BadQuestion, CostTooHigh) as error:
             raise GRPCError(Status.INVALID_ARGUMENT, str(error)) from None
-        except OSError as error:  # of a look: Envoy's `failure_mode_deny` decides
+        except OSError as error:  # a peek failed: Envoy's `failure_mode_deny` decides
             raise GRPCError(Status.UNAVAILABLE, str(error)) from None
         await stream.send_message(answer)
 
     async def answer(self, question: Mapping[str, Any]) -> dict[str, Any]:
-        """A RESPONSE for a REQUEST.  Raises BadQuestion, CostTooHigh."""
+        """Return the RESPONSE to a REQUEST.  Raises BadQuestion, CostTooHigh."""
         if len(question["descriptors"]) > DESCRIPTORS_MOST:
             raise BadQuestion(f"more than {DESCRIPTORS_MOST} descriptors")
         rules = self._rules()
         cost = max(1, question["hits_addend"])
 
+        # Separate the descriptors that count from those that only peek.  Give negative hits back at once.
         askeds: list[Asked] = []
         counted: list[Asked] = []
         looking: list[Asked] = []
@@ -139,6 +143,7 @@ class RateLimitService:
                 asked = NOTHING
             askeds.append(asked)
             (counted if hits else looking).append(asked)
+        # Decide all together, and report a status for each descriptor.
         verdict, decided = await self._decided(rules, together(counted), together(looking))
         statuses = [
             status_of([(policy, decided[ask[:2]]) for policy, ask in zip(asked.policies, asked.asks, strict=True)])
@@ -154,15 +159,15 @@ class RateLimitService:
         return answer
 
     def _its_store(self) -> Refunding:
-        """Raises BadQuestion."""
+        """Return the store.  Raises BadQuestion if there is none."""
         if self._store is None:
-            raise BadQuestion("hits can neither be looked at nor given back: the service was made without a store")
+            raise BadQuestion("hits can neither be looked at nor given back: the service has no store")
         return self._store
 
     async def _decided(
         self, rules: RuleSet, counted: Asked, looking: Asked
     ) -> tuple[Verdict, dict[tuple[Any, ...], Decision]]:
-        """One verdict, and the decision of each ask.  When one that only looks is denied, the others consume nothing."""
+        """Return one verdict, and the decision of each ask.  If a peek is denied, the other asks consume nothing."""
         seen = await self._its_store().peek(looking.asks) if looking.asks else []
         verdict = RuleSet.verdict(looking.policies, seen)
         if not verdict.allowed:
@@ -177,7 +182,7 @@ class RateLimitService:
 
 
 def asked_by_descriptor(rules: RuleSet, entries: Sequence[Mapping[str, str]], cost: int) -> Asked:
-    """What to ask about one descriptor.  Raises BadQuestion for a rule that there is not."""
+    """Return what to ask the store about one descriptor.  Raises BadQuestion for an unknown rule."""
     said = {entry["key"]: entry["value"] for entry in entries}
     client = said.pop("remote_address", "") or said.pop("masked_remote_address", "").partition("/")[0]
     method, path = said.pop("method", "GET"), said.pop("path", "/")
@@ -188,7 +193,7 @@ def asked_by_descriptor(rules: RuleSet, entries: Sequence[Mapping[str, str]], co
 
 
 def together(askeds: Sequence[Asked]) -> Asked:
-    """Several questions as one.  What two descriptors ask about one key is asked once, at the higher cost."""
+    """Merge the asks of several descriptors.  If two have the same limit and key, the higher cost counts."""
     asks: dict[tuple[Limit, str], tuple[Policy, Ask]] = {}
     shadows: dict[str, tuple[Sequence[Policy], list[Ask]]] = {}
     for asked in askeds:
@@ -202,7 +207,7 @@ def together(askeds: Sequence[Asked]) -> Asked:
 
 
 def status_of(parts: Sequence[tuple[Policy, Decision]]) -> dict[str, Any]:
-    """A STATUS of one descriptor: of its strictest policy; without a policy it is OK."""
+    """Return the STATUS of one descriptor, taken from its strictest policy.  Without a policy it is OK."""
     verdict = RuleSet.verdict([policy for policy, _ in parts], [decision for _, decision in parts])
     status: dict[str, Any] = {"code": OK if verdict.allowed else OVER_LIMIT}
     if verdict.policy is None or verdict.decision is None:
@@ -218,5 +223,5 @@ def status_of(parts: Sequence[tuple[Policy, Decision]]) -> dict[str, Any]:
 
 
 def grpc_server(service: RateLimitService) -> Server:
-    """The service on grpclib, not yet listening."""
+    """Return a grpclib server for `service` that does not listen yet."""
     return Server([service], codec=TableCodec())

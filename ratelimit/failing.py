@@ -1,9 +1,9 @@
-"""When the store does not answer: who is let through then, and how long that question may take.
+"""When the store does not answer: which hits pass then, and how long a decision may take.
 
-A limiter guards something; it must not become the reason why that something is down.  So each rule says what a hit is
-worth without a store, and a guard around the store sees to it that nobody waits for longer than `timeout_ms`:
+A limiter protects a service, so it must not be the reason why that service is down.  A guard around the store makes
+sure that no hit waits longer than `timeout_ms`.  Each rule says what happens to a hit then:
 
-    open     let it pass.  For limits that protect budgets and manners; what most want (Stripe and Envoy do this)
+    open     let it pass.  For limits on cost and fair use; the usual choice (Stripe and Envoy do this)
     closed   deny it.  For limits that protect secrets: logins, one-time codes, payments
     local    let a limiter in this process decide.  With n nodes each admits R/n (`nodes`), or R if nobody knows n
 
@@ -13,12 +13,12 @@ worth without a store, and a guard around the store sees to it that nobody waits
                           ▼
                     open / closed / local
 
-A hit that timed out may have been counted by the store nonetheless: with a store that is slow and not dead, callers may
-spend more than they were told.  Never less is counted than was admitted *by the store*; what `open` and `local` let
-through meanwhile the store never hears of.  That limits are decided without their store stands in the log: outage.py.
+A slow store may still count a hit that timed out, so callers may spend more than they were told.  The store counts
+every hit that it admitted itself, but it never learns of the hits that `open` and `local` let through.  outage.py logs
+when hits are decided without the store.
 
-The first connection is made before the first hit where somebody calls `connect` (the service does, and the middleware when
-its server starts); otherwise the first hits wait for it, a second at most, and then have their whole timeout.
+`connect` opens the first connection before the first hit.  The service and the middleware call it when they start.
+Otherwise the first hits wait up to a second for the connection, and their timeout begins after that.
 
 Next: circuit_breaker.py; redis_store.py is what usually fails.
 """
@@ -44,27 +44,27 @@ logger = logging.getLogger("ratelimit")
 
 OnFailure = Literal["open", "closed", "local"]
 CONNECT_MS = 1000
-"""So long `connect` waits for a store at the start."""
+"""How long `connect` waits for a store at the start."""
 RETRY_MS = 1000
-"""What a closed rule tells its callers at least, while nobody knows when the store is back."""
+"""The shortest wait that a closed rule reports, since nobody knows when the store will be back."""
 LOCAL_KEYS = 100_000
-"""That `local` remembers of each limit."""
+"""How many keys `local` remembers for each limit."""
 
 
 @lru_cache(maxsize=10_000)
 def share(limit: Limit, nodes: int) -> Limit:
-    """One node's part of a limit, rounded down, at least 1: how many may be admitted altogether stays about the same."""
+    """Return one node's part of a limit, rounded down but at least 1.  All parts together are about the whole limit."""
     if nodes == 1 or not limit.rate:
         return limit
     burst = None if limit.burst is None else max(1, limit.burst // nodes)
     try:
         return replace(limit, rate=max(1, limit.rate // nodes), burst=burst)
-    except LimitError:  # a large limit whose part cannot be reckoned with exactly
+    except LimitError:  # the part's numbers are too large to compute with exactly
         return limit
 
 
 class Blind(Decision):
-    """Made without asking anybody: an open or a closed rule's.  A face may say so (503 rather than 429)."""
+    """An open or closed rule's decision, taken without any store.  Such a denial is answered with 503, not 429."""
 
     __slots__ = ()
 
@@ -72,9 +72,9 @@ class Blind(Decision):
 class Substitute:
     """Decides without the store.
 
-    on_failure  for asks that say nothing themselves
-    nodes       that share a limit, for `local`
-    memory      where `local` counts; it starts from nothing at each outage, and is kept small
+    on_failure  the default, for hits that do not bring their own
+    nodes       how many nodes share a limit, for `local`
+    memory      the small store in which `local` counts; it sees only the hits of outages
     """
 
     def __init__(self, on_failure: OnFailure, nodes: int, memory: MemoryStore) -> None:
@@ -83,7 +83,7 @@ class Substitute:
     def hit(
         self, asks: Sequence[Ask], now_ms: int | None, policies: Sequence[OnFailure] | None, retry_after_ms: int
     ) -> list[Decision]:
-        """All or none again: nothing is consumed locally when a closed rule denies anyway."""
+        """Decide all `asks` together.  If a closed rule denies, nothing is consumed locally."""
         policies = policies or [self.on_failure] * len(asks)
         local = [self._local(ask) for ask, policy in zip(asks, policies, strict=True) if policy == "local"]
         once: dict[tuple[Limit, str], Ask] = {}  # limits that differ may have equal shares
@@ -99,7 +99,7 @@ class Substitute:
 
     def _local(self, ask: Ask) -> Ask:
         limit = share(ask.limit, self.nodes)
-        if ask.cost <= ask.limit.capacity:  # what fits into the whole limit is not too much for a part of it
+        if ask.cost <= ask.limit.capacity:  # a cost that fits the whole limit must not raise CostTooHigh
             return Ask(limit, ask.key, min(ask.cost, limit.capacity))
         return Ask(limit, ask.key, ask.cost)
 
@@ -126,11 +126,11 @@ class Guard:
         memory: MemoryStore | None,
         now_ms: Callable[[], int],
     ) -> None:
-        """Raises ValueError."""
+        """Check the options.  Raises ValueError."""
         if on_failure not in get_args(OnFailure):
-            raise ValueError(f"on_failure {on_failure!r}: one of {', '.join(get_args(OnFailure))}")
+            raise ValueError(f"on_failure {on_failure!r}: expected one of {', '.join(get_args(OnFailure))}")
         if nodes < 1:
-            raise ValueError(f"nodes {nodes}: 1 or more")
+            raise ValueError(f"nodes {nodes}: expected 1 or more")
         self.breaker, self.failures = breaker, 0
         self.outage = Outage(logger, "on_failure decides, and the default lets everybody pass", now_ms)
         self.last_error: OSError | None = None
@@ -180,17 +180,17 @@ class GuardedStore(Guard):
         memory: MemoryStore | None = None,
         now_ms: Callable[[], int] = steady_ms,
     ) -> None:
-        """Raises TypeError for a store that answers at once, ValueError for options that cannot be."""
+        """Wrap `store`.  Raises TypeError for a synchronous store, ValueError for invalid options."""
         super().__init__(on_failure, nodes, breaker, memory, now_ms)
         if timeout_ms is not None and timeout_ms < 1:
-            raise ValueError(f"timeout_ms {timeout_ms}: 1 or more, or None")
+            raise ValueError(f"timeout_ms {timeout_ms}: expected 1 or more, or None")
         check_for_loops(store)
         self.store = store
         self._timeout_s = None if timeout_ms is None else timeout_ms / 1000
-        self._connected_on: asyncio.AbstractEventLoop | None = None  # or tried to be
+        self._connected_on: asyncio.AbstractEventLoop | None = None  # the last loop that tried to connect
 
     async def connect(self, timeout_ms: int = CONNECT_MS) -> bool:
-        """Reach the store before the first hit has to; a warning says when it cannot be reached.  Whether it answers."""
+        """Connect before the first hit has to, and return whether the store answers.  Log a warning if it does not."""
         self._connected_on = asyncio.get_running_loop()
         connect: Any = getattr(self.store, "connect", None)
         if connect is not None:
@@ -205,7 +205,7 @@ class GuardedStore(Guard):
     async def hit(
         self, asks: Sequence[Ask], now_ms: int | None = None, on_failure: Sequence[OnFailure] | None = None
     ) -> list[Decision]:
-        """As the store's; `on_failure` is for each ask.  Raises CostTooHigh."""
+        """Ask the store, or decide without it if it fails.  `on_failure` has one entry per ask.  Raises CostTooHigh."""
         if (ticket := self._begin()) is not None:
             try:
                 if self._connected_on is not asyncio.get_running_loop():
@@ -220,7 +220,7 @@ class GuardedStore(Guard):
         return self._instead(asks, now_ms, on_failure)
 
     async def close(self) -> None:
-        """Hang up, where the store has a connection."""
+        """Close the store's connection, if it has one."""
         close: Any = getattr(self.store, "close", None)
         if close is not None:
             await close()
@@ -232,18 +232,18 @@ class GuardedStore(Guard):
         self._connected_on = asyncio.get_running_loop()
 
     async def peek(self, asks: Sequence[Ask], now_ms: int | None = None) -> list[Decision]:
-        """As the store's.  Raises StoreUnavailable, TimeoutError: nothing is decided by it, so nothing is made up."""
+        """Peek in the store.  A peek has no fallback, so this raises StoreUnavailable or TimeoutError."""
         async with asyncio.timeout(self._timeout_s):
             return await self.store.peek(asks, now_ms)
 
     async def reset(self, limit: Limit, key: str) -> bool:
-        """As the store's, and what was counted here meanwhile.  Raises StoreUnavailable, TimeoutError."""
+        """Reset a key in the store and in the local fallback.  Raises StoreUnavailable, TimeoutError."""
         self._forget(limit, key)
         async with asyncio.timeout(self._timeout_s):
             return await self.store.reset(limit, key)
 
     async def give_back(self, asks: Sequence[Ask]) -> None:
-        """As the store's.  While it is away nothing is given back, and the log says that it is away."""
+        """Give hits back to the store.  If it does not answer, the outage is logged and there is no retry."""
         store: Any = self.store
         try:
             async with asyncio.timeout(self._timeout_s):
@@ -253,7 +253,7 @@ class GuardedStore(Guard):
 
 
 class SyncGuardedStore(Guard):
-    """The same around a store that blocks; how long it may is its own setting (redis-py's socket_timeout)."""
+    """A guard around a synchronous store.  The store must have its own timeout (redis-py's socket_timeout)."""
 
     answers_at_once = True
 
@@ -267,7 +267,7 @@ class SyncGuardedStore(Guard):
         memory: MemoryStore | None = None,
         now_ms: Callable[[], int] = steady_ms,
     ) -> None:
-        """Raises TypeError for a store whose answers must be awaited, ValueError for options that cannot be."""
+        """Wrap `store`.  Raises TypeError for an asynchronous store, ValueError for invalid options."""
         super().__init__(on_failure, nodes, breaker, memory, now_ms)
         check_for_threads(store)
         self.store = store
@@ -275,7 +275,7 @@ class SyncGuardedStore(Guard):
     def hit(
         self, asks: Sequence[Ask], now_ms: int | None = None, on_failure: Sequence[OnFailure] | None = None
     ) -> list[Decision]:
-        """As the store's; `on_failure` is for each ask.  Raises CostTooHigh."""
+        """Ask the store, or decide without it if it fails.  `on_failure` has one entry per ask.  Raises CostTooHigh."""
         if (ticket := self._begin()) is not None:
             try:
                 decisions = self.store.hit(asks, now_ms)
@@ -287,16 +287,16 @@ class SyncGuardedStore(Guard):
         return self._instead(asks, now_ms, on_failure)
 
     def peek(self, asks: Sequence[Ask], now_ms: int | None = None) -> list[Decision]:
-        """As the store's.  Raises StoreUnavailable: nothing is decided by it, so nothing is made up."""
+        """Peek in the store.  A peek has no fallback, so this raises StoreUnavailable."""
         return self.store.peek(asks, now_ms)
 
     def reset(self, limit: Limit, key: str) -> bool:
-        """As the store's, and what was counted here meanwhile.  Raises StoreUnavailable."""
+        """Reset a key in the store and in the local fallback.  Raises StoreUnavailable."""
         self._forget(limit, key)
         return self.store.reset(limit, key)
 
     def give_back(self, asks: Sequence[Ask]) -> None:
-        """As the store's.  While it is away nothing is given back, and the log says that it is away."""
+        """Give hits back to the store.  If it does not answer, the outage is logged and there is no retry."""
         store: Any = self.store
         try:
             store.give_back(asks)

@@ -1,10 +1,10 @@
--- Gives back what a hit took, as if it had not come.  The chapters say the same as `give_back`.
+-- Undo a hit.  This does what `give_back` does in algorithms/*.py.
 --
 --   KEYS  the key of one ask
 --   ARGV  algorithm, cost, R, P, capacity
---   reply 1, or 0 where nothing is kept of the key
+--   reply 1, or 0 if the key has no state
 --
--- A key keeps its time to live: its state now says less than before, and never for longer.
+-- The key keeps its TTL, since the new state never expires later than the old one.
 
 local call, floor, min, max = redis.call, math.floor, math.min, math.max
 local key, algorithm = KEYS[1], ARGV[1]

@@ -1,19 +1,20 @@
-"""What a response says of its limits: two fields of the IETF draft, Retry-After, and on request the older ones.
+"""The header fields that report limits: two of the IETF draft, Retry-After, and optionally the older ones.
 
     RateLimit-Policy: "burst";q=10;w=1, "daily";q=5000;w=86400     what is promised; the same from response to response
     RateLimit: "burst";r=4;t=1, "daily";r=4711;t=83021             what is left, and for how many seconds it has to last
     Retry-After: 1                                                 on a 429 alone: when asking again makes sense
 
-Both fields are Structured Fields Lists: names are Strings in quotes, numbers Integers of at most fifteen digits, and
-whatever cannot be written so is an error here rather than a field that clients must ignore.
+Both fields are Structured Fields Lists.  Names are quoted Strings, and numbers are Integers of at most fifteen digits.
+Clients must ignore a malformed field, so an invalid name is an error here, and a larger number is capped.
 
-`t` is the effective window: who uses no more than `r` within `t` seconds keeps to the limit.  A window begins anew when it
-is over.  A bucket fills all the time, so what is left of it lasts for as long as it took to fill; and when it is empty,
-`t` is the time to the next hit, and not to the last one that it could hold.
+`t` is the effective window: a client that uses at most `r` within `t` seconds keeps to the limit.  For a window
+algorithm, `t` is the time until the window resets.  A bucket fills all the time, so its `t` is the time in which `r`
+tokens come in.  For an empty bucket, `t` is the time until the next hit may pass, not until the bucket is full.
 
-Revision 12 of the draft calls `r` and `t` `a` and `w`.  Clients read the older names, so the newer ones are an option.
+Revision 12 of the draft renames `r` to `a` and `t` to `w`.  Clients read the older names, so the newer ones are an
+option.
 
-Milliseconds become seconds by rounding up: a client told "0" or a floor comes back too early and is denied again.  On a
+Milliseconds are rounded up to seconds, because otherwise a client would come back too early and be denied again.  On a
 denial `t` of the denying policy names the same moment as Retry-After.  A policy's partition key (`pk`) is never sent:
 it would show clients with whom they share a limit.
 
@@ -41,33 +42,33 @@ Draft = Literal[11, 12]
 
 
 def string(text: str) -> str:
-    """A Structured Fields String.  Raises ValueError for what is not printable ASCII."""
+    """Return `text` as a Structured Fields String.  Raises ValueError unless it is printable ASCII."""
     if not text.isascii() or not text.isprintable():
         raise ValueError(f"{text!r} has characters other than printable ASCII")
     return '"' + text.replace("\\", "\\\\").replace('"', '\\"') + '"'
 
 
 def integer(number: int) -> str:
-    """A Structured Fields Integer, not negative; what is larger than one can be is said as the largest."""
+    """Return a non-negative number as a Structured Fields Integer, capped at LARGEST_INTEGER."""
     assert number >= 0
     return str(min(number, LARGEST_INTEGER))
 
 
 def seconds(ms: int) -> int:
-    """Whole seconds that are over when `ms` milliseconds are."""
+    """Return `ms` in whole seconds, rounded up."""
     return -(-ms // 1000)
 
 
 def retry_after(decision: Decision) -> int:
-    """The value of Retry-After: at least 1, since 0 would be an invitation."""
+    """Return the value of Retry-After.  It is at least 1, since 0 would invite an immediate retry."""
     return max(1, seconds(decision.retry_after_ms))
 
 
 def policy_item(name: str, limit: Limit) -> str:
-    """One member of RateLimit-Policy.
+    """Return one member of RateLimit-Policy.
 
-    `w` is left out when the period is not of whole seconds, which the draft cannot say.  A bucket whose capacity is not
-    its rate says so in a parameter of our own: `mini-burst`.
+    The draft allows only whole seconds in `w`, so it is left out for other periods.  If a bucket's capacity differs
+    from its rate, it is given in a parameter of our own: `mini-burst`.
     """
     item = f"{string(name)};q={integer(limit.rate)}"
     if limit.per_ms % 1000 == 0:
@@ -80,7 +81,7 @@ def policy_item(name: str, limit: Limit) -> str:
 class Spoken(NamedTuple):
     """One policy and what it decided, ready to be written.
 
-    prefix    `"name";r=`, computed once a policy
+    prefix    `"name";r=`, computed once per policy
     """
 
     policy_item: str
@@ -90,12 +91,12 @@ class Spoken(NamedTuple):
 
 
 def limit_prefix(name: str) -> str:
-    """How the policy's member of RateLimit begins: `"burst";r=`."""
+    """Return the start of a policy's member of RateLimit: `"burst";r=`."""
     return f"{string(name)};r="
 
 
 def window_ms(limit: Limit, decision: Decision) -> int:
-    """The effective window: on a denial until the same hit would pass, as Retry-After says."""
+    """Return the effective window.  On a denial it is the time until the same hit would pass, as in Retry-After."""
     allowed, remaining, retry_after_ms, reset_ms, _ = decision
     if not allowed:
         return retry_after_ms
@@ -109,7 +110,7 @@ def window_ms(limit: Limit, decision: Decision) -> int:
 class HeaderWriter:
     """The fields of each response, as an operator wants them.
 
-    when      on every response that a rule spoke about, on denials alone, or never (Retry-After stays)
+    when      on every response that a rule applied to, only on denials, or never (Retry-After stays)
     draft     which revision's names the parameters of RateLimit have: 11 (`r`, `t`) or 12 (`a`, `w`)
     legacy    also the fields of older drafts, for the strictest policy: "ratelimit" (seconds left) or "x-ratelimit"
               (epoch seconds, which takes a wall clock)
@@ -117,10 +118,10 @@ class HeaderWriter:
 
     def __init__(self, when: When = "always", legacy: Legacy = "none", draft: Draft = 11) -> None:
         self.when, self.legacy, self.draft = when, legacy, draft
-        self._policies: dict[tuple[str, ...], bytes] = {}  # members joined: as many as there are sets of rules
+        self._policies: dict[tuple[str, ...], bytes] = {}  # caches the field for each combination of policies
 
     def fields(self, spoken: Sequence[Spoken], strictest: Spoken | None, epoch_ms: int = 0) -> list[Field]:
-        """Name and value of each field, names in lower case; none when no rule spoke.
+        """Return name and value of each field, with names in lower case.  There are none if no rule applied.
 
         epoch_ms    the wall clock, for legacy="x-ratelimit" alone
         """
@@ -147,7 +148,7 @@ class HeaderWriter:
         return fields
 
     def _limit_item(self, prefix: str, limit: Limit, decision: Decision) -> str:
-        """One member of RateLimit."""
+        """Return one member of RateLimit."""
         available = min(decision[1], LARGEST_INTEGER)
         window = min(-(-window_ms(limit, decision) // 1000), LARGEST_INTEGER)
         if self.draft == 12:
@@ -168,7 +169,7 @@ class HeaderWriter:
 
 
 def added(own: Sequence[Field], fields: Sequence[Field]) -> list[Field]:
-    """The application's fields and ours; where it sets one itself, its word stands."""
+    """Return the application's fields followed by ours.  If both have a field, the application's wins."""
     if not fields:
         return list(own)
     theirs = {name.lower() for name, _ in own}

@@ -1,8 +1,8 @@
-"""Mistakes in what a middleware is given: told when the server starts, and not by each request.
+"""Reporting a mistake in a middleware's setup when the server starts, instead of at each request.
 
-Starlette and FastAPI keep a middleware's class and its arguments, and build it when the server has begun to start.  A
-server takes an exception there for "this application has no lifespan": it starts, and answers 500 to everything.  So a
-middleware that is built while a loop runs keeps its mistake until the lifespan begins, and fails it there:
+Starlette and FastAPI build a middleware only when the server is already starting.  The server takes an exception at
+that point to mean "this application has no lifespan".  It starts anyway, and answers 500 to everything.  So a
+middleware that is built in a running loop keeps its mistake, and fails the lifespan's startup with it:
 
     ERROR:    RateLimitMiddleware: rules.toml, line 3: rules.a.limit: 'lots' is not a limit
     ERROR:    Application startup failed. Exiting.
@@ -20,7 +20,7 @@ Message = MutableMapping[str, Any]
 
 
 def in_a_loop() -> bool:
-    """Whether this code was called, however indirectly, by a running event loop."""
+    """Return whether an event loop is running in this thread."""
     try:
         asyncio.get_running_loop()
     except RuntimeError:
@@ -31,6 +31,6 @@ def in_a_loop() -> bool:
 async def fail_the_start(
     reason: str, receive: Callable[[], Awaitable[Message]], send: Callable[[Message], Awaitable[None]]
 ) -> None:
-    """Answer a lifespan in the application's stead: the server is not to start."""
+    """Answer the lifespan's startup with a failure, so that the server does not start."""
     await receive()  # lifespan.startup
     await send({"type": "lifespan.startup.failed", "message": reason})

@@ -1,16 +1,16 @@
-"""How much: so many hits in such a time, by this algorithm.
+"""A limit: how many hits may pass in which period, and which algorithm decides.
 
     Limit.parse("3 per minute")                        GCRA, a burst of 3
     Limit.parse("100 per 15 minutes burst 20")         20 at once, then one every 9 seconds
     Limit(5000, DAY_MS, algorithm="fixed_window")
 
-The letters of the field: R is `rate`, P is `per_ms`, B is `burst`, T = P/R is the time from one hit to the next.
+The formulas use the usual letters: R is `rate`, P is `per_ms`, B is `burst`, T = P/R is the time from one hit to the
+next.
 
-Nothing here is a fraction.  Time is whole milliseconds, and whatever lies between two milliseconds or two tokens is kept
-as a remainder: in units of 1/R ms, or 1/P of a token.  Python's integers never round, but the same decision is also
-taken in Redis by Lua, whose numbers are doubles, exact up to 2^53.  So a limit whose products would pass that is refused
-here, when the configuration is read, and not decided differently on two machines.  Buckets need the quotient P/R alone, so
-a common factor of the two is taken out where it would make the products too large: `pace`.
+All numbers are integers.  Time is whole milliseconds, and a fraction is kept as a remainder: in units of 1/R ms, or 1/P
+of a token.  Python's integers never round, but in Redis the same decision is taken by Lua, whose doubles are exact only
+up to 2^53.  So a limit whose products would exceed that is refused when the configuration is read.  Buckets need only
+the quotient P/R, so `pace` first tries to cancel common factors.
 """
 
 import re
@@ -26,7 +26,7 @@ UNITS = {
     "minute": MINUTE_MS, "h": HOUR_MS, "hour": HOUR_MS, "d": DAY_MS, "day": DAY_MS, "week": 7 * DAY_MS,
     "month": 30 * DAY_MS, "year": 365 * DAY_MS,
 }  # fmt: skip
-"""What may stand after `per`, with or without a plural s.  A month has 30 days: a calendar's would need a time zone."""
+"""The units after `per`, with or without a plural s.  A month has 30 days, since a calendar month needs a time zone."""
 
 VARIANTS: dict[str, tuple[str, ...]] = {
     "gcra": ("burst", "start_full"),
@@ -43,8 +43,10 @@ ONLY_COUNT = ("fixed_window", "sliding_window_log")
 """Algorithms that multiply nothing, so their limits may be as large as a count can be."""
 
 REMEMBERED_MS = DAY_MS
-"""For so long after it is full a bucket that started empty is kept: forgotten, it would be empty again, and whoever comes
-more slowly than it fills would be denied each time."""
+"""How long a bucket that started empty is kept after it is full.
+
+A forgotten bucket starts empty again.  If it were forgotten at once, a slow caller would be denied every time.
+"""
 
 EXACT = 2**53
 """Doubles hold every integer up to here."""
@@ -56,17 +58,17 @@ TEXT = re.compile(
 
 
 def in_ms(unit: str) -> int | None:
-    """A unit's milliseconds, singular or plural; None for an unknown one."""
+    """Return the milliseconds of a unit, singular or plural, or None if it is unknown."""
     return UNITS.get(unit) or UNITS.get(unit.removesuffix("s"))
 
 
 class LimitError(ValueError):
-    """A limit that cannot be kept as it is written."""
+    """An invalid limit."""
 
 
 @dataclass(frozen=True, slots=True)
 class Limit:
-    """R hits per P milliseconds.  Raises LimitError on what cannot be."""
+    """R hits per P milliseconds.  Raises LimitError for invalid values."""
 
     rate: int
     """R, hits per period.  0 is allowed and lets nothing pass."""
@@ -78,23 +80,23 @@ class Limit:
     aligned: bool = True
     """Windows begin at multiples of P since 1970; otherwise the first hit opens one."""
     log_denied: bool = False
-    """The log also holds what was denied: who keeps hammering stays out."""
+    """The log also records denied hits, so a client that keeps trying stays locked out."""
     rounding: str = "ceil"
     """What the sliding counter does with the fraction of a hit in the window before: `ceil` or `floor`."""
     queue: bool = False
     """Admitted hits of a leaking bucket wait for their turn (`Decision.delay_ms`)."""
     start_full: bool = True
-    """A key never seen may spend its whole burst; otherwise it begins with nothing, and again after a day's pause."""
+    """A new key may spend its whole burst.  If False, it starts with nothing, and does so again after a day's pause."""
 
     def __post_init__(self) -> None:
         if self.algorithm not in VARIANTS:
-            raise LimitError(f"unknown algorithm {self.algorithm!r}: one of {', '.join(VARIANTS)}")
+            raise LimitError(f"unknown algorithm {self.algorithm!r}: expected one of {', '.join(VARIANTS)}")
         if self.rate < 0 or self.per_ms < 1:
             raise LimitError(f"{self.rate} per {self.per_ms} ms: a rate is 0 or more, a period 1 ms or more")
         if self.burst is not None and self.burst < 1:
-            raise LimitError(f"a burst of {self.burst}: 1 or more")
+            raise LimitError(f"a burst of {self.burst}: expected 1 or more")
         if self.rounding not in ("ceil", "floor"):
-            raise LimitError(f"rounding {self.rounding!r}: ceil or floor")
+            raise LimitError(f"rounding {self.rounding!r}: expected ceil or floor")
         for field in fields(self)[4:]:
             self._only_where_it_means_something(field.name, field.default)
         self._only_where_it_means_something("burst", None)
@@ -105,7 +107,7 @@ class Limit:
             )
 
     def __hash__(self) -> int:
-        """Stores look a limit up at every hit: what seldom differs is left to the comparison."""
+        """Hash only the fields that usually differ, because stores look up a limit at every hit."""
         return hash((self.rate, self.per_ms, self.algorithm))
 
     def _only_where_it_means_something(self, option: str, default: object) -> None:
@@ -113,17 +115,17 @@ class Limit:
             raise LimitError(f"{self.algorithm} has no {option}")
 
     def _product(self, rate: int, per_ms: int) -> int:
-        """The largest number that a decision comes to."""
+        """Return the largest number that occurs while a decision is computed."""
         if self.algorithm in ONLY_COUNT:
             return self.capacity + per_ms
         return 2 * (self.capacity + 1) * per_ms + rate
 
     @property
     def pace(self) -> tuple[int, int]:
-        """R and P as algorithms reckon with them: the same quotient, in smaller numbers where these would be too large."""
+        """R and P as the algorithms use them.  Common factors are cancelled if the numbers would be too large."""
         rate, per_ms = self.rate, self.per_ms
         if self.algorithm in BUCKETS and rate:
-            for factor in (2, 3, 5):  # periods have no others
+            for factor in (2, 3, 5):  # the prime factors of the usual periods
                 while self._product(rate, per_ms) >= EXACT and rate % factor == 0 and per_ms % factor == 0:
                     rate, per_ms = rate // factor, per_ms // factor
         return rate, per_ms
@@ -135,10 +137,10 @@ class Limit:
 
     @property
     def fingerprint(self) -> str:
-        """A short text that differs when decisions would: part of every stored key.
+        """A short text that differs between limits that decide differently.  It is part of every stored key.
 
-        A rule changed while it runs so begins with fresh keys, and the old ones expire: nothing written under one limit
-        is read under another.  The price: just after the change, everybody has the whole of the new limit.
+        So a changed rule begins with fresh keys, and the old ones expire.  No state of one limit is read under another.
+        The price is that everybody has the whole new limit just after the change.
         """
         options = [
             f",{field.name}={getattr(self, field.name)}"
@@ -149,11 +151,11 @@ class Limit:
 
     @classmethod
     def parse(cls, text: str, **options: object) -> "Limit":
-        """`3 per minute`, `10/s`, `100 per 15 minutes burst 20`; options are this class's fields."""
+        """Parse `3 per minute`, `10/s` or `100 per 15 minutes burst 20`.  The options are this class's fields."""
         match = TEXT.fullmatch(text)
         if match is None or (unit_ms := in_ms(match["unit"].lower())) is None:
             if ";" in text:
-                raise LimitError(f"{text!r} has several limits, and one is wanted here")
+                raise LimitError(f"{text!r} has several limits, but only one is allowed here")
             raise LimitError(f"{text!r} is not a limit: write `3 per minute`, `10/s`, `100 per 15 minutes burst 20`")
         if match["burst"] is not None:
             if options.get("burst") is not None:
@@ -163,7 +165,7 @@ class Limit:
 
     @classmethod
     def parse_all(cls, text: str, **options: object) -> "tuple[Limit, ...]":
-        """Several limits in one text, `5/minute; 100/hour`: all of them hold."""
+        """Parse several limits that all apply, such as `5/minute; 100/hour`."""
         return tuple(cls.parse(one, **dict(options)) for one in text.rstrip("; ").split(";"))
 
     def __str__(self) -> str:

@@ -1,4 +1,4 @@
-"""One limit in Python code: ask, wait, decorate, or hold a place.
+"""One limit in Python code: as a call, a decorator or a `with` block.
 
     limiter = Limiter("10 per second")
     if limiter.hit("user:7").allowed: ...
@@ -9,8 +9,8 @@
     with limiter.waiting("mails"):                        sleeps until its turn
         send_mail()
 
-`AsyncLimiter` has the same words as coroutines, over a store in the process or in Redis.  The leaking bucket as a queue
-makes whoever `acquire`s wait for its turn; the others only wait when they are denied.
+`AsyncLimiter` has the same methods as coroutines, over a store in the process or in Redis.  `acquire` waits when a hit
+is denied.  If the limit is a leaking bucket used as a queue, an admitted hit waits too.
 """
 
 import asyncio
@@ -32,7 +32,7 @@ R = TypeVar("R")
 
 
 class RateLimited(Exception):
-    """Denied; `decision` says for how long."""
+    """A hit was denied.  `decision` says for how long."""
 
     def __init__(self, key: str, limit: Limit, decision: Decision) -> None:
         super().__init__(f"{key!r} may not pass: {limit}, try again in {decision.retry_after_ms / 1000:g} s")
@@ -56,7 +56,7 @@ class AsyncStore(Protocol):
 
 
 def read_limit(limit: Limit | str) -> Limit:
-    """Raises LimitError, and TypeError for what is neither a limit nor its text."""
+    """Return `limit`, parsed if it is a text.  Raises LimitError, or TypeError if it is neither a text nor a Limit."""
     if isinstance(limit, str):
         return Limit.parse(limit)
     if not isinstance(limit, Limit):
@@ -65,14 +65,14 @@ def read_limit(limit: Limit | str) -> Limit:
 
 
 def check_functions(**given: object) -> None:
-    """Raises TypeError for an option that is given and cannot be called."""
+    """Raise TypeError for an option that is given and cannot be called."""
     for name, function in given.items():
         if function is not None and not callable(function):
-            raise TypeError(f"{name} is a function, not {function!r}")
+            raise TypeError(f"{name} must be a function, not {function!r}")
 
 
 def awaits(store: object) -> bool:
-    """Whether a store's answers must surely be awaited.  Raises TypeError for what is no store."""
+    """Return whether the store's `hit` is a coroutine function.  Raises TypeError if `store` is not a store."""
     hit = getattr(store, "hit", None)
     if not callable(hit):
         raise TypeError(f"a store is a MemoryStore, a RedisStore or a SyncRedisStore, not {store!r}")
@@ -80,32 +80,32 @@ def awaits(store: object) -> bool:
 
 
 def check_for_threads(store: object) -> None:
-    """Raises TypeError for a store that a caller without an event loop cannot ask."""
+    """Raise TypeError for a store that needs an event loop."""
     if awaits(store):
         name = type(store).__name__
         raise TypeError(f"{name} must be awaited: take a SyncRedisStore here, or ask through an AsyncLimiter")
 
 
 def check_for_loops(store: object) -> None:
-    """Raises TypeError for a store whose answers cannot be awaited."""
+    """Raise TypeError for a store whose answers cannot be awaited."""
     if not awaits(store) and getattr(store, "answers_at_once", False):
         raise TypeError(f"{type(store).__name__} answers at once, which would block the event loop: take a RedisStore")
 
 
 def passes_deadline(decision: Decision, left_s: float | None) -> bool:
-    """Whether waiting for this decision's turn would pass the caller's deadline."""
+    """Return whether the wait for a retry is longer than the `left_s` seconds that the caller has left."""
     return left_s is not None and decision.retry_after_ms > left_s * 1000
 
 
 def key_of_call(key: str | Callable[..., str], function: Callable[..., Any]) -> Callable[..., str]:
-    """From a call of `function` to its key.  Raises TypeError for a key that is neither a text nor a function."""
+    """Return a function that maps the arguments of `function` to a key.  Raises TypeError for an invalid `key`."""
     if isinstance(key, str):
         return lambda *args, **kwargs: key
     if not callable(key):
         raise TypeError(f"a key is a text, or a function that makes one, not {key!r}")
     try:
         wanted, known = inspect.signature(key).parameters, inspect.signature(function)
-    except (TypeError, ValueError):  # something built in
+    except (TypeError, ValueError):  # a built-in function may have no signature
         return key
     names = list(known.parameters)
     if not set(wanted) < set(names) or any(one.kind in VARIADIC for one in wanted.values()):
@@ -120,43 +120,43 @@ def key_of_call(key: str | Callable[..., str], function: Callable[..., Any]) -> 
 
 
 class Limiter:
-    """One limit over a store that answers at once.
+    """One limit over a synchronous store.
 
-    sleep  how `acquire` waits: seconds to nothing
+    sleep  the function that `acquire` waits with; it takes seconds
     """
 
     def __init__(
         self, limit: Limit | str, store: Store | None = None, sleep: Callable[[float], object] = time.sleep
     ) -> None:
-        """Raises LimitError, TypeError."""
+        """Check the limit and the store.  Raises LimitError, TypeError."""
         self.limit = read_limit(limit)
         self.store = MemoryStore() if store is None else store
         check_for_threads(self.store)
         self._sleep = sleep
         if isinstance(self.store, MemoryStore):
-            # The quick way: a table answers without lists of one.
+            # The fast path: calling the table directly saves the lists of one ask and one decision.
             table = self.store.table(self.limit)
             self.hit, self.peek, self.reset = table.hit, table.peek, table.reset  # type: ignore[method-assign]
 
     def hit(self, key: str, cost: int = 1, now_ms: int | None = None) -> Decision:
-        """May this pass?  Consumes if so.  Raises CostTooHigh."""
+        """Decide whether a hit may pass, and consume its cost if so.  Raises CostTooHigh."""
         return self.store.hit([Ask(self.limit, key, cost)], now_ms)[0]
 
     def peek(self, key: str, cost: int = 1, now_ms: int | None = None) -> Decision:
-        """What `hit` would say, changing nothing."""
+        """Return what `hit` would decide, without changing anything."""
         return self.store.peek([Ask(self.limit, key, cost)], now_ms)[0]
 
     def reset(self, key: str) -> bool:
-        """Forget what this key has spent; whether there was anything."""
+        """Forget what `key` has spent, and return whether it was known."""
         return self.store.reset(self.limit, key)
 
     def give_back(self, key: str, cost: int = 1) -> None:
-        """Let a hit not have counted: what it was for has failed, or cost less than was thought."""
+        """Undo a hit, because its work failed or cost less than expected."""
         store: Any = self.store
         store.give_back([Ask(self.limit, key, cost)])
 
     def acquire(self, key: str, cost: int = 1, timeout_s: float | None = None) -> Decision:
-        """Hit, waiting for as long as it takes; with `timeout_s`, raise RateLimited as soon as it cannot be in time."""
+        """Wait until a hit passes.  Raises RateLimited as soon as it is clear that `timeout_s` is not enough."""
         waited_s = 0.0
         while True:
             decision = self.hit(key, cost)
@@ -171,12 +171,12 @@ class Limiter:
 
     @contextmanager
     def waiting(self, key: str, cost: int = 1, timeout_s: float | None = None) -> Iterator[Decision]:
-        """`with limiter.waiting(key):` the body runs when it is its turn."""
+        """Wait until a hit passes, and then run the body of the `with` block."""
         yield self.acquire(key, cost, timeout_s)
 
     @contextmanager
     def at_once(self, key: str, cost: int = 1) -> Iterator[Decision]:
-        """`with limiter.at_once(key):` the body runs, or RateLimited is raised."""
+        """Run the body of the `with` block if a hit passes now, or else raise RateLimited."""
         decision = self.hit(key, cost)
         if not decision.allowed:
             raise RateLimited(key, self.limit, decision)
@@ -185,15 +185,15 @@ class Limiter:
     def limited(
         self, key: str | Callable[..., str], cost: int = 1, wait: bool = False
     ) -> Callable[[Callable[P, R]], Callable[P, R]]:
-        """Decorate a function.  Raises RateLimited, or waits.
+        """Return a decorator that counts each call as a hit.  A denied call raises RateLimited, unless `wait` is set.
 
-        key     a text, or a function that makes one from those arguments of the call which it names:
-                `key=lambda request: request.client.host` does for `def page(request, number)`
+        key     a text, or a function that returns one.  The function gets only the arguments that it names:
+                `key=lambda request: request.client.host` works for `def page(request, number)`
         """
 
         def decorate(function: Callable[P, R]) -> Callable[P, R]:
             if inspect.iscoroutinefunction(function):
-                raise TypeError(f"{function.__qualname__} is a coroutine function: decorate it by an AsyncLimiter")
+                raise TypeError(f"{function.__qualname__} is a coroutine function: decorate it with an AsyncLimiter")
             name_of = key_of_call(key, function)
 
             @functools.wraps(function)
@@ -211,35 +211,35 @@ class AsyncLimiter:
     """One limit over a store in the process or in Redis; never blocks the loop."""
 
     def __init__(self, limit: Limit | str, store: AsyncStore | MemoryStore | None = None) -> None:
-        """Raises LimitError, TypeError."""
+        """Check the limit and the store.  Raises LimitError, TypeError."""
         self.limit = read_limit(limit)
         self.store = MemoryStore() if store is None else store
         awaits(self.store)
 
     async def hit(self, key: str, cost: int = 1, now_ms: int | None = None) -> Decision:
-        """May this pass?  Consumes if so.  Raises CostTooHigh."""
+        """Decide whether a hit may pass, and consume its cost if so.  Raises CostTooHigh."""
         answer: Any = self.store.hit([Ask(self.limit, key, cost)], now_ms)
         return (answer if isinstance(answer, list) else await answer)[0]  # type: ignore[no-any-return]
 
     async def peek(self, key: str, cost: int = 1, now_ms: int | None = None) -> Decision:
-        """What `hit` would say, changing nothing."""
+        """Return what `hit` would decide, without changing anything."""
         answer: Any = self.store.peek([Ask(self.limit, key, cost)], now_ms)
         return (answer if isinstance(answer, list) else await answer)[0]  # type: ignore[no-any-return]
 
     async def reset(self, key: str) -> bool:
-        """Forget what this key has spent; whether there was anything."""
+        """Forget what `key` has spent, and return whether it was known."""
         answer: Any = self.store.reset(self.limit, key)
         return answer if isinstance(answer, bool) else await answer
 
     async def give_back(self, key: str, cost: int = 1) -> None:
-        """Let a hit not have counted: what it was for has failed, or cost less than was thought."""
+        """Undo a hit, because its work failed or cost less than expected."""
         store: Any = self.store
         answer = store.give_back([Ask(self.limit, key, cost)])
         if answer is not None:
             await answer
 
     async def acquire(self, key: str, cost: int = 1, timeout_s: float | None = None) -> Decision:
-        """Hit, waiting for as long as it takes; with `timeout_s`, raise RateLimited as soon as it cannot be in time."""
+        """Wait until a hit passes.  Raises RateLimited as soon as it is clear that `timeout_s` is not enough."""
         loop = asyncio.get_running_loop()
         deadline = None if timeout_s is None else loop.time() + timeout_s
         while True:
@@ -254,12 +254,12 @@ class AsyncLimiter:
 
     @asynccontextmanager
     async def waiting(self, key: str, cost: int = 1, timeout_s: float | None = None) -> AsyncIterator[Decision]:
-        """`async with limiter.waiting(key):` the body runs when it is its turn."""
+        """Wait until a hit passes, and then run the body of the `async with` block."""
         yield await self.acquire(key, cost, timeout_s)
 
     @asynccontextmanager
     async def at_once(self, key: str, cost: int = 1) -> AsyncIterator[Decision]:
-        """`async with limiter.at_once(key):` the body runs, or RateLimited is raised."""
+        """Run the body of the `async with` block if a hit passes now, or else raise RateLimited."""
         decision = await self.hit(key, cost)
         if not decision.allowed:
             raise RateLimited(key, self.limit, decision)
@@ -270,7 +270,7 @@ class AsyncLimiter:
     ) -> Callable[[Callable[P, Awaitable[R] | R]], Callable[P, Awaitable[R]]]:
         """Decorate a function, which becomes a coroutine function; `key` is as in `Limiter.limited`.
 
-        A plain function is called on the loop, as coroutines call one.
+        A plain function runs on the event loop, not in a thread.
         """
 
         def decorate(function: Callable[P, Awaitable[R] | R]) -> Callable[P, Awaitable[R]]:

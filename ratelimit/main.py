@@ -1,4 +1,4 @@
-"""The program: argv in, an exit code out.  Here alone the real clock, dice and files are chosen."""
+"""The program: argv in, an exit code out.  Only this module chooses the real clock, random generator and files."""
 
 from __future__ import annotations
 
@@ -22,16 +22,16 @@ if TYPE_CHECKING:
 
 USAGE = """Usage: mini ratelimit start rules.toml [--option value ...] [--override key=value ...]
 
-A rate limiter that anything asks over HTTP: POST /check answers 200 or 429.  The file holds the rules, and may hold
-these options in a table [server]; they can also stand in the environment (MINI_RATELIMIT_PORT=8430) or here, and the
-later wins.  The rules are read again when the file changes, and on SIGHUP.
+A rate limiter that programs ask over HTTP: POST /check answers 200 or 429.  The file holds the rules, and may hold
+these options in a table [server].  The environment (MINI_RATELIMIT_PORT=8430) overrides the file, and arguments
+override both.  The rules are read again when the file changes, and on SIGHUP.
 
 """
 
 
 def build(process: Process) -> Server:
-    """The service of this process.  Raises StartError."""
-    from .server import Server, store_of  # aiohttp, which --help need not wait for
+    """Create the service of this process.  Raises StartError."""
+    from .server import Server, store_of  # imported late, so that --help does not wait for aiohttp
 
     if not process.config_file:
         raise StartError("which rules? mini ratelimit start rules.toml")
@@ -49,7 +49,7 @@ def build(process: Process) -> Server:
 
 
 def arguments_of(argv: Sequence[str]) -> list[str]:
-    """`--override key=value` to `--key value`.  Raises SettingError."""
+    """Return `argv` with each `--override key=value` turned into `--key value`.  Raises SettingError."""
     words: list[str] = []
     rest = iter(argv)
     for word in rest:

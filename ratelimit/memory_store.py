@@ -1,22 +1,22 @@
-"""State in the process: a sharded table a limit, keys that expire, and never more of them than allowed.
+"""State in the process: a sharded table for each limit, with keys that expire and a bound on their number.
 
     store = MemoryStore(max_keys=1_000_000)
-    store.table(limit).hit("user:7")                         one limit: the quick way
+    store.table(limit).hit("user:7")                         one limit: the fast path
     store.hit([Ask(minute, "user:7"), Ask(hour, "user:7")])  several: all are checked, then all consumed
 
 **Shards.**  A table of a million keys grows by copying itself, tens of milliseconds at once.  So the keys are spread
 over up to 64 small dicts, each with its own lock: threads may share a store, and while one shard grows the others answer.
 
-**Expiry.**  A state that says no more than "never seen" is dropped.  Keys are filed in a wheel under the tick at which
-theirs would expire; when the tick has passed, each is looked at again, and dropped or filed anew.  It costs 8 bytes a
-key, no thread, and each hit does a bounded part of it.
+**Expiry.**  A state expires when it means the same as "never seen".  Each key is filed in a timing wheel, under the
+tick at which its state would expire.  When that tick has passed, the key is checked, and dropped or filed again.  This
+costs 8 bytes a key and no thread, since each hit does a bounded part of the work.
 
-**Eviction.**  Whoever chooses keys can fill any memory, so each limit keeps at most `max_keys`.  A new key then takes
-the place of the one that would expire soonest: its state is nearest to none, so least is forgotten.  An attacker with
-ten million keys of one hit each so pushes out their own; a caller in debt stays.  What is forgotten is at most what the
-evicted keys had spent.
+**Eviction.**  Clients choose the keys and could fill any memory, so each limit keeps at most `max_keys`.  A new key
+then replaces the one that would expire soonest, which loses the least information.  So an attacker's ten million keys
+of one hit each evict one another, while a caller that has used up its limit stays.  At most what the evicted keys had
+spent is forgotten.
 
-Locks are of `threading`, which server code here does not use; but this is also a library, and its callers may be threads.
+Our servers use no `threading` locks elsewhere.  This store does, because a library may be called from threads.
 """
 
 from collections.abc import Callable, Collection, Sequence
@@ -31,11 +31,11 @@ from .decision import Ask, Decision
 from .limit import Limit
 
 TICKS = 64
-"""Slots of the wheel from now to the horizon: a dead key stays at most a 64th of it."""
+"""Slots of the wheel between now and the algorithm's `horizon_ms`.  An expired key stays for at most a 64th of that."""
 SWEPT_AT_ONCE = 64
-"""Keys that one hit looks at for others' sake: some 10 microseconds."""
+"""How many due keys one hit checks.  That takes some 10 microseconds."""
 TRIES = 4
-"""Keys found longer-lived than filed before one is evicted nonetheless."""
+"""How many keys an eviction checks.  The last one is evicted even if it expires later than its tick says."""
 SHARDS = 64
 KEYS_A_SHARD = 1024
 """A small table is not split further than this."""
@@ -78,7 +78,7 @@ class Table:
         return sum(len(shard.states) for shard in self._shards)
 
     def hit(self, key: str, cost: int = 1, now_ms: int | None = None) -> Decision:
-        """May this pass?  Consumes if so.  Raises CostTooHigh."""
+        """Decide whether a hit may pass, and consume its cost if so.  Raises CostTooHigh."""
         if now_ms is None:
             now_ms = self._now_ms()
         shard = self._shards[hash(key) & self._mask]
@@ -95,13 +95,13 @@ class Table:
         return decision
 
     def peek(self, key: str, cost: int = 1, now_ms: int | None = None) -> Decision:
-        """What `hit` would say, changing nothing."""
+        """Return what `hit` would decide, without changing anything."""
         shard = self._shards[hash(key) & self._mask]
         with shard.lock:
             return self.algorithm.peek(shard.states.get(key), self._now_ms() if now_ms is None else now_ms, cost)
 
     def reset(self, key: str) -> bool:
-        """Forget what this key has spent; whether there was anything."""
+        """Forget what `key` has spent, and return whether it was known."""
         shard = self._shards[hash(key) & self._mask]
         with shard.lock:
             known = shard.states.get(key) is not None
@@ -110,7 +110,7 @@ class Table:
             return known
 
     def give_back(self, key: str, cost: int = 1) -> bool:
-        """Let a hit of `cost` not have counted; whether anything was known of the key."""
+        """Undo a hit of `cost`, and return whether the key was known."""
         shard = self._shards[hash(key) & self._mask]
         with shard.lock:
             state = shard.states.get(key)
@@ -150,7 +150,7 @@ class Table:
             self._file(shard, key, state)
 
     def _evict(self, shard: Shard) -> None:
-        """Make room for one key: the one that expires soonest, as far as a few looks can tell."""
+        """Make room for one key.  Evict the one that expires soonest, as far as TRIES checks can find it."""
         for tries in range(TRIES):
             if shard.due:
                 key, tick = shard.due.pop(), -1
@@ -176,14 +176,14 @@ class MemoryStore:
 
     def __init__(self, max_keys: int = 1_000_000, now_ms: Callable[[], int] = steady_ms) -> None:
         if max_keys < 1:
-            raise ValueError(f"max_keys {max_keys}: 1 or more")
+            raise ValueError(f"max_keys {max_keys}: expected 1 or more")
         self.max_keys = max_keys
         self.now_ms = now_ms
         self._tables: dict[Limit, Table] = {}
         self._numbers = count()
 
     def table(self, limit: Limit) -> Table:
-        """The keys of one limit: made when it is first asked for, `max_keys` for each."""
+        """Return the table of `limit`, and create it at first use.  Each table holds up to `max_keys` keys."""
         table = self._tables.get(limit)
         if table is None:
             made = Table(limit, self.max_keys, self.now_ms, self._numbers)
@@ -191,12 +191,12 @@ class MemoryStore:
         return table
 
     def keep_only(self, limits: Collection[Limit]) -> None:
-        """Forget every key of limits that are not in use any more: nobody hits them, so nothing would sweep them."""
+        """Drop the tables of all other limits.  They get no more hits, so nothing would sweep them."""
         for limit in [known for known in list(self._tables) if known not in limits]:
             self._tables.pop(limit, None)
 
     def hit(self, asks: Sequence[Ask], now_ms: int | None = None) -> list[Decision]:
-        """Consume from all, if all allow it; from none otherwise.  No two asks are about the same limit and key.
+        """Consume from all asks if all allow it, or else from none.  No two asks may have the same limit and key.
 
         Taking from the first and being denied by the second would drain the first for nothing.
         """
@@ -208,7 +208,7 @@ class MemoryStore:
         return self.hit_in([self.table(ask.limit) for ask in asks], asks, now_ms)
 
     def hit_in(self, tables: Sequence[Table], asks: Sequence[Ask], now_ms: int | None = None) -> list[Decision]:
-        """The same for a caller that knows the asks' tables, and that no two are about the same limit and key."""
+        """Do what `hit` does, for a caller that already knows the asks' tables and that the asks are distinct."""
         if now_ms is None:
             now_ms = self.now_ms()
         shards = [table.shard_of(ask.key) for table, ask in zip(tables, asks, strict=True)]
@@ -231,14 +231,14 @@ class MemoryStore:
                 lock.release()
 
     def peek(self, asks: Sequence[Ask], now_ms: int | None = None) -> list[Decision]:
-        """What `hit` would say of each alone, changing nothing."""
+        """Return what `hit` would decide for each ask alone, without changing anything."""
         return [self.table(limit).peek(key, cost, now_ms) for limit, key, cost in asks]
 
     def reset(self, limit: Limit, key: str) -> bool:
-        """Forget what this key has spent of this limit; whether there was anything."""
+        """Forget what `key` has spent of `limit`, and return whether it was known."""
         return self.table(limit).reset(key)
 
     def give_back(self, asks: Sequence[Ask]) -> None:
-        """Let hits that were admitted not have counted."""
+        """Undo hits that were admitted."""
         for limit, key, cost in asks:
             self.table(limit).give_back(key, cost)

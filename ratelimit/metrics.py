@@ -1,4 +1,4 @@
-"""What `/metrics` shows of the service, as a table; read when somebody asks, never counted twice."""
+"""The service's table of metrics.  Each scrape of `/metrics` reads the counters that the service keeps anyway."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ BREAKER_STATES = ("closed", "half-open", "open")
 
 
 def metrics_of(server: Server) -> list[Metric]:
-    """One row a figure."""
+    """Return the metrics of `server`."""
     file, store = server.rules_file, server.store
 
     def decided() -> Mapping[Labels, Figure]:
@@ -32,8 +32,8 @@ def metrics_of(server: Server) -> list[Metric]:
         Metric("decisions", "counter", doc, decided, ("policy", "result")),
         Metric("responses", "counter", "Answers by route and status.", answered, ("route", "status")),
         Metric("rules", "gauge", "Rules in use.", lambda: len(file.rules.rules)),
-        Metric("rules_loaded", "counter", "How often rules were taken from the file.", lambda: file.loaded),
-        Metric("rules_refused", "counter", "How often a changed file was not good.", lambda: file.refused),
+        Metric("rules_loaded", "counter", "How often rules were loaded from the file.", lambda: file.loaded),
+        Metric("rules_refused", "counter", "How often a changed file was refused.", lambda: file.refused),
         Metric("rules_bad", "gauge", "1 while older rules are in use.", lambda: int(file.trouble is not None)),
         *(memory_metrics(server, store) if isinstance(store, MemoryStore) else guard_metrics(store)),
     ]
@@ -58,7 +58,7 @@ def guard_metrics(store: GuardedStore) -> list[Metric]:
 
 
 def admin_of(server: Server) -> Admin:
-    """The side door of `server`.  A bad file is no reason to send requests elsewhere: the old rules are in use."""
+    """Return the admin port of `server`.  An invalid rules file does not make it unhealthy, since the old rules stay."""
 
     def trouble() -> str | None:
         store = server.store

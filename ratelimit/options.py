@@ -18,12 +18,12 @@ from serving.readers import Include, read_toml
 
 
 def fixed(name: str, kind: type, default: object, doc: str, **rest: object) -> Option:
-    """An option that does not change while the service runs: all of them, as only rules are read again."""
+    """Return an option that cannot change while the service runs.  No option can, since only rules are reloaded."""
     return Option(name, kind, default, doc, mutable=False, ours=False, **rest)  # type: ignore[arg-type]
 
 
 def store_url(text: str) -> None:
-    """Raises ValueError."""
+    """Raise ValueError unless `text` is "memory" or a Redis URL."""
     if text != "memory" and not text.startswith(("redis://", "rediss://", "unix://")):
         raise ValueError("expected memory, or redis://host:port, rediss://host:port, unix:///path")
 
@@ -33,7 +33,7 @@ OPTIONS = Table(
         fixed("bind", Text, "127.0.0.1", "Address to listen on; the service trusts whoever can reach it."),
         fixed("port", Integer, 8429, "Port to listen on; 0 lets the kernel choose.", minimum=0, maximum=65535),
         fixed("grpc-port", Integer, 0, "Port of Envoy's rate limit service; 0 means none.", minimum=0, maximum=65535),
-        fixed("store", Text, "memory", "Where states are: memory, or the URL of a Redis.", check=store_url),
+        fixed("store", Text, "memory", "Where state is kept: memory, or the URL of a Redis.", check=store_url),
         fixed(
             "store-timeout-ms",
             Milliseconds,
@@ -46,20 +46,20 @@ OPTIONS = Table(
             "nodes",
             Integer,
             1,
-            'Services that share the Redis: while it is away, a rule with on_failure = "local" admits its share.',
+            'Services that share the Redis: while it is down, a rule with on_failure = "local" admits its share.',
             minimum=1,
             maximum=10_000,
         ),
-        fixed("max-keys", Integer, 1_000_000, "Keys that a store in memory holds of each limit.", minimum=1),
-        fixed("max-body", Memory, 1024 * 1024, "Bytes of a request's body at most.", minimum=1024),
-        fixed("loglevel", Choice, "notice", "What is worth a line in the log.", choices=tuple(LEVELS)),
+        fixed("max-keys", Integer, 1_000_000, "Keys that a store in memory holds for each limit.", minimum=1),
+        fixed("max-body", Memory, 1024 * 1024, "The largest request body, in bytes.", minimum=1024),
+        fixed("loglevel", Choice, "notice", "The lowest level that is logged.", choices=tuple(LEVELS)),
         *OUR_OPTIONS,
     ]
 )
 
 
 def read_file(text: str, file: str, include: Include) -> Iterable[Given]:
-    """What `[server]` in a file of rules says; the rest of it is rules_file.py's."""
+    """Return the settings in the `[server]` table of a rules file.  rules_file.py reads the rest."""
     try:
         document = tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:

@@ -1,9 +1,9 @@
-"""A store that does not answer is told of once, and so is its return.
+"""One log line when a store stops answering, and one when it is back.
 
-Limits that are off look like limits that nobody reaches: every request passes.  So whoever decides without a store says so
-in the log, at the first failure, with the store's own words (a wrong password, a wrong port, no memory left); and says how
-many were decided so when the store has answered for CALM_MS without a failure.  A store that only stumbles now and then
-costs two lines a second at most, however many ask.
+If limits are not enforced, every request passes, which looks the same as limits that nobody reaches.  So the first
+failure is logged with the store's own error (a wrong password, a wrong port, no memory left).  When the store has
+answered for CALM_MS without a failure, a second line says how many requests were decided without it.  A store that
+fails now and then costs at most two lines a second, whatever the load.
 """
 
 from __future__ import annotations
@@ -15,10 +15,10 @@ CALM_MS = 1000
 
 
 class Outage:
-    """What the log has heard about one store.
+    """Tracks and logs the outages of one store.
 
     logger      gets warnings, which Python shows even where nobody has set up logging
-    meanwhile   what happens to requests while the store is away, as the end of a sentence
+    meanwhile   what happens to requests while the store is down, as the end of a sentence
     """
 
     def __init__(self, logger: logging.Logger, meanwhile: str, now_ms: Callable[[], int]) -> None:
@@ -27,7 +27,7 @@ class Outage:
         self._failed_at_ms = 0
 
     def failed(self, error: BaseException) -> None:
-        """The store did not answer, or refused."""
+        """Note that the store did not answer, or refused.  Log it if this begins an outage."""
         self._failed_at_ms = self._now_ms()
         if not self.lasts:
             self.lasts, self.decided = True, 0
@@ -35,7 +35,7 @@ class Outage:
             self._logger.warning("The store does not answer: %s.  Until it does, %s.", reason, self._meanwhile)
 
     def answered(self) -> None:
-        """The store answered.  While nothing is wrong, nobody need call this: see `lasts`."""
+        """Note that the store answered.  This call is needed only while `lasts` is true."""
         if self.lasts and self._now_ms() - self._failed_at_ms >= CALM_MS:
             self.lasts = False
             self._logger.warning("The store answers again.  Requests decided without it: %d.", self.decided)

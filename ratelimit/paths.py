@@ -5,7 +5,7 @@
                      /api/login, where the application is served below /api
 
 An application below a prefix (uvicorn's `--root-path`, a `Mount`, WSGI's SCRIPT_NAME) has two names for each page: with the
-prefix and without it.  Frameworks disagree about which of them a middleware is told, so a rule may be written with either.
+prefix and without it.  Frameworks disagree about which of them a middleware gets, so a rule may be written with either.
 
 Sources: RFC 3986 §5.2.4 (`.` and `..`), §6.2.2 (escapes); UAX #15 (NFC); ASGI specification 3.0, `root_path`.
 """
@@ -21,21 +21,21 @@ PART = re.compile(r"(/\*\*)|(\*\*)|(\*|\{\w+\})")
 
 
 class Where:
-    """Paths and methods; none of either means all.
+    """A set of paths and methods.  No paths means all paths, and no methods means all methods.
 
     A path is compared as servers route it, so that "//login/" does not escape a rule for "/login":
     `*` is one segment, `**` any number of them, `{id}` the same as `*`.  GET means HEAD as well.
     """
 
     def __init__(self, paths: Iterable[str] = (), methods: Iterable[str] = ()) -> None:
-        """Raises ValueError for a path that does not begin with a slash or two stars."""
+        """Compile the paths.  Raises ValueError for a path that does not begin with a slash or two stars."""
         self.paths, self.methods = tuple(paths), frozenset(method.upper() for method in methods)
         self._path = re.compile("|".join(map(_path_pattern, self.paths)), re.DOTALL) if self.paths else None
         if "GET" in self.methods:
             self.methods |= {"HEAD"}
 
     def matches(self, method: str, *spellings: str) -> bool:
-        """Whether one of the `spellings` of a path is meant; each must be normal already."""
+        """Return whether `method` and one of the `spellings` of a path match.  They must come from `normal_path`."""
         if self.methods and method not in self.methods:
             return False
         return self._path is None or any(self._path.fullmatch(path) is not None for path in spellings)
@@ -55,7 +55,7 @@ def _path_pattern(path: str) -> str:
 
 
 def normal_path(path: str) -> str:
-    """A decoded path without doubled and trailing slashes, `.` and `..`, without a query, and in Unicode's form NFC."""
+    """Normalise a decoded path: drop its query and extra slashes, resolve `.` and `..`, and use Unicode's form NFC."""
     path = path.partition("?")[0]
     if not path.isascii():
         path = normalize("NFC", path)
@@ -71,12 +71,12 @@ def normal_path(path: str) -> str:
 
 
 def path_of(target: str) -> str:
-    """The decoded path of a target as it stands in a request line: what proxies pass on."""
+    """Return the decoded path of a request target.  Proxies pass the target on as it was in the request line."""
     return unquote(target.partition("?")[0])
 
 
 def spellings(path: str, root: str = "") -> Sequence[str]:
-    """The normal forms of a path: as it was told, and with or without the prefix `root` of the application."""
+    """Return the normal forms of `path` with and without the application's prefix `root`.  The given form comes first."""
     normal, prefix = normal_path(path), normal_path(root)
     if prefix == "/":
         return (normal,)

@@ -1,4 +1,4 @@
-"""The body of a denial: a problem document that says which promises were broken, for programs and for people.
+"""The body of a denial: a problem document that names the exceeded policies, for programs and for people.
 
     HTTP/1.1 429 Too Many Requests
     Content-Type: application/problem+json
@@ -20,19 +20,20 @@ from typing import Any, NamedTuple
 
 from .decision import Decision
 from .headers import Field, retry_after
-from .rules import RuleSet, Verdict
+from .rules import RuleSet
+from .verdicts import Verdict
 
 CONTENT_TYPE = "application/problem+json"
 TYPES = "https://iana.org/assignments/http-problem-types#"
 
 FIELDS: list[Field] = [(b"content-type", CONTENT_TYPE.encode()), (b"cache-control", b"no-store")]
-"""Of every response whose body is a problem."""
+"""The header fields of every response whose body is a problem document."""
 
 
 def document(status: int, title: str, detail: str, kind: str = "about:blank", **members: Any) -> dict[str, Any]:
-    """A problem as RFC 9457 has it; `members` are extensions, which follow its own.
+    """Return a problem document of RFC 9457.  `members` are extensions, which follow the standard members.
 
-    One without a type of its own is titled as its status is (§4.2.1), and its detail says everything.
+    A problem without a type gets the phrase of its status as title (§4.2.1), so `detail` must say everything.
     """
     if kind == "about:blank":
         title = HTTPStatus(status).phrase
@@ -40,7 +41,7 @@ def document(status: int, title: str, detail: str, kind: str = "about:blank", **
 
 
 def quota_exceeded(violated: Sequence[str], strictest: Decision) -> dict[str, Any]:
-    """429: the caller has used up what these policies promise."""
+    """Return the problem for a 429: the caller has used up the `violated` policies."""
     wait = retry_after(strictest)
     return document(
         429,
@@ -51,7 +52,7 @@ def quota_exceeded(violated: Sequence[str], strictest: Decision) -> dict[str, An
 
 
 def reduced_capacity(violated: Sequence[str]) -> dict[str, Any]:
-    """503: the limiter's store does not answer, and the rule says that then nobody passes."""
+    """Return the problem for a 503: the store does not answer, and the rule fails closed."""
     return document(
         503,
         "Request cannot be satisfied due to temporary server capacity constraints",
@@ -61,12 +62,12 @@ def reduced_capacity(violated: Sequence[str]) -> dict[str, Any]:
 
 
 def never(reason: str) -> dict[str, Any]:
-    """400: the request costs more than a policy ever admits, so coming back would not help."""
+    """Return the problem for a 400: the request costs more than a policy ever admits, so a retry would not help."""
     return document(400, "Request costs more than its quota can ever admit", reason)
 
 
 def body(problem: Mapping[str, Any]) -> bytes:
-    """As it goes over the wire."""
+    """Encode a problem document as JSON."""
     return json.dumps(problem, ensure_ascii=False, separators=(",", ":")).encode("utf-8", "replace")
 
 
@@ -84,7 +85,7 @@ class Denial(NamedTuple):
 
 
 def denial(rules: RuleSet, verdict: Verdict, now_ms: Callable[[], int], **members: Any) -> Denial:
-    """The response that tells a client of a denial; `members` are extensions of its problem document."""
+    """Return the response to a denied request.  `members` are extensions of its problem document."""
     assert verdict.decision is not None
     if verdict.blind:
         content = reduced_capacity(verdict.violated)
@@ -96,6 +97,6 @@ def denial(rules: RuleSet, verdict: Verdict, now_ms: Callable[[], int], **member
 
 
 def answer(content: Mapping[str, Any], fields: Sequence[Field] = ()) -> Denial:
-    """A problem document as a whole response with `fields`."""
+    """Return a whole response with the problem document `content` and the extra header `fields`."""
     written = body(content)
     return Denial(content["status"], [*FIELDS, (b"content-length", b"%d" % len(written)), *fields], written)

@@ -1,13 +1,13 @@
 """Protocol Buffers' wire format, as much of it as Envoy's question and our answer need.
 
-A message is a run of fields, each a number and a value.  What a number means stands in a table beside the message:
+A message is a run of fields, each a number and a value.  A table says what each number means:
 
     RATE_LIMIT = Message({1: ("requests_per_unit", Integer), 2: ("unit", Integer), 3: ("name", Text)})
 
     tag = number << 3 | wire type         0: varint      2: length, then bytes      (1, 5: eight and four bytes)
 
 Values become plain dicts; a number that the table lacks is skipped, as the format demands of old programs, and a field
-that is missing has its kind's zero.  Writing leaves zeros out, so what is equal is written alike.
+that is missing has its kind's zero.  Writing leaves zeros out, so equal messages have equal bytes.
 
 A library would bring generated code, a compiled runtime and a registry of descriptors for seven small messages; this is
 the format itself, in a page.  Source: protobuf.dev, "Encoding".
@@ -24,7 +24,7 @@ DEPTH_MOST = 16
 
 
 class DecodeError(ValueError):
-    """Bytes that are no message of this kind."""
+    """The bytes are not a valid message of this kind."""
 
 
 @dataclass(frozen=True)
@@ -41,16 +41,16 @@ Bytes = Kind(LENGTH, b"")
 
 
 class Message(Kind):
-    """A message as a kind of value: number to name and kind; a list of one kind is a repeated field."""
+    """A message as a kind of value.  It maps each field number to a name and a kind; `[kind]` is a repeated field."""
 
     def __init__(self, fields: Mapping[int, tuple[str, Kind | list[Any]]]) -> None:
         super().__init__(LENGTH, None)
         self.__dict__["fields"] = dict(fields)
 
     def decode(self, data: bytes, depth: int = 0) -> dict[str, Any]:
-        """Every field of the table, present or not.  Raises DecodeError."""
+        """Decode a message into a dict with every field of the table, present or not.  Raises DecodeError."""
         if depth > DEPTH_MOST:
-            raise DecodeError("messages within messages without end")
+            raise DecodeError("messages are nested too deeply")
         fields: dict[int, tuple[str, Kind | list[Kind]]] = self.__dict__["fields"]
         found: dict[str, Any] = {name: [] if isinstance(kind, list) else kind.zero for name, kind in fields.values()}
         position = 0
@@ -71,7 +71,7 @@ class Message(Kind):
         return found
 
     def encode(self, values: Mapping[str, Any]) -> bytes:
-        """The fields of `values` that are not their kind's zero, in the order of the table."""
+        """Encode the fields of `values` that are not their kind's zero, in the order of the table."""
         pieces = []
         for number, (name, kind) in self.__dict__["fields"].items():
             value = values.get(name)
@@ -116,7 +116,7 @@ def _written(number: int, kind: Kind, value: Any) -> bytes:
 
 
 def varint(number: int) -> bytes:
-    """Seven bits a byte, the low ones first; the high bit says that more follow.  `number` is not negative."""
+    """Encode a non-negative number in seven bits a byte, the low ones first.  The high bit says that more follow."""
     pieces = bytearray()
     while number > 0x7F:
         pieces.append(number & 0x7F | 0x80)
@@ -126,7 +126,7 @@ def varint(number: int) -> bytes:
 
 
 def read_varint(data: bytes, position: int) -> tuple[int, int]:
-    """The number at `position`, and where it ends.  Raises DecodeError: more than ten bytes, or too few."""
+    """Return the number at `position`, and where it ends.  Raises DecodeError if it is cut off or exceeds ten bytes."""
     number = shift = 0
     while shift < 70:
         if position >= len(data):

@@ -1,9 +1,9 @@
-"""What may be asked of the service, as JSON: read strictly, and refused with the reason.
+"""The questions that the service accepts as JSON.  They are read strictly, and a refusal gives the reason.
 
     {"method": "POST", "path": "/login", "ip": "203.0.113.9", "headers": {"x-api-key": "..."}, "user": "ann"}
     {"rule": "per-address", "key": "203.0.113.9", "cost": 2}
 
-The first describes a request, and the rules find what speaks about it; the second names one rule and whom it counts.
+The first describes a request, which is matched against the rules.  The second names one rule and the key to count.
 """
 
 from __future__ import annotations
@@ -13,20 +13,21 @@ from collections.abc import Callable, Mapping
 from difflib import get_close_matches
 from typing import Any
 
+from .callers import Request, hashed, short
 from .decision import Ask
 from .paths import path_of
-from .rules import Asked, Request, Rule, RuleSet, hashed, key_of, short
+from .rules import Asked, Rule, RuleSet, key_of
 from .who import pack
 
 COST_MOST = 1_000_000
 KEY_MOST = 1000
-"""Characters of a key that is named: more than any key has that a rule makes."""
+"""The most characters of a key in a question.  No rule builds a longer key."""
 BATCH_MOST = 1000
 """Questions in one batch: more would keep the others waiting."""
 
 
 class BadQuestion(ValueError):
-    """The asker's mistake: 400, and `str()` is the detail.  `status` 404: it asks about a rule that there is not."""
+    """An invalid question.  `str()` is the detail, and `status` is 400, or 404 for a rule that does not exist."""
 
     def __init__(self, reason: str, status: int = 400) -> None:
         super().__init__(reason)
@@ -37,12 +38,12 @@ def _text(name: str, value: Any) -> str:
     if not isinstance(value, str):
         raise BadQuestion(f"{name}: expected text")
     if not value.isascii() and any("\ud800" <= letter <= "\udfff" for letter in value):
-        raise BadQuestion(f"{name}: half a surrogate pair is no text")
+        raise BadQuestion(f"{name}: half a surrogate pair is not valid text")
     return value
 
 
 def _address(name: str, value: Any) -> str:
-    """Addresses are kept as keys, so they must be some: not any text that a caller likes."""
+    """Return `value` if it is an IP address or empty.  Addresses are stored in keys, so other text is refused."""
     if _text(name, value) and pack(value) is None:
         raise BadQuestion(f"{name}: {value[:40]!r} is not an address")
     return str(value)
@@ -73,7 +74,7 @@ BY_RULE: dict[str, Callable[[str, Any], Any]] = {"rule": _text, "key": named_key
 
 
 def json_of(body: bytes) -> Any:
-    """Raises BadQuestion."""
+    """Parse `body` as JSON.  Raises BadQuestion."""
     try:
         return json.loads(body)
     except (ValueError, RecursionError) as error:
@@ -81,7 +82,7 @@ def json_of(body: bytes) -> Any:
 
 
 def batch_of(value: Any) -> list[Any]:
-    """The questions of a batch: an array, or an object that has one under `checks`.  Raises BadQuestion."""
+    """Return the questions of a batch: an array, or an object that has one under `checks`.  Raises BadQuestion."""
     if isinstance(value, dict) and set(value) == {"checks"}:
         value = value["checks"]
     if not isinstance(value, list):
@@ -92,7 +93,7 @@ def batch_of(value: Any) -> list[Any]:
 
 
 def asked_by(rules: RuleSet, value: Any) -> Asked:
-    """What to ask the store for one question.  Raises BadQuestion."""
+    """Return what to ask the store for one question.  Raises BadQuestion."""
     if not isinstance(value, dict):
         raise BadQuestion("expected an object that describes a request, or names a rule and a key")
     if "rule" in value or "key" in value:
@@ -122,7 +123,7 @@ def _read(value: Mapping[str, Any], known: Mapping[str, Callable[[str, Any], Any
 
 
 def asked_by_rule(rules: RuleSet, name: str, key: str, cost: int = 1) -> Asked:
-    """One rule or route by name, whomever it would count."""
+    """Return the asks that count `key` under the rule or route called `name`.  Raises BadQuestion."""
     for rule in rules.rules:
         for its_name, policies in (
             (rule.name, rule.policies),
@@ -140,7 +141,7 @@ def asked_by_rule(rules: RuleSet, name: str, key: str, cost: int = 1) -> Asked:
 
 
 def asked_by_request(rules: RuleSet, request: Request, rule: str = "", cost: int = 1) -> Asked:
-    """All rules about a request, or one by name, where it applies.  Raises BadQuestion for a rule that there is not."""
+    """Return the asks of all rules that match `request`, or only of `rule`.  Raises BadQuestion for an unknown rule."""
     _address("address", request.client)
     asked = rules.asks(request, cost)
     if not rule:
@@ -153,13 +154,13 @@ def asked_by_request(rules: RuleSet, request: Request, rule: str = "", cost: int
 
 
 def who_of(rule: Rule, key: str) -> str:
-    """Whom `key` means to `rule`: the text as keys have it (`user=ann`), or the value alone (`ann`)."""
+    """Return the caller that `key` names for `rule`.  `key` may be complete (`user=ann`) or only the value (`ann`)."""
     if rule.who.could_be(key):
         return named_key("key", key)
     names = rule.who.names
     if len(names) != 1:
         expected = "&".join(f"{name}=..." for name in names) or "everyone"
-        raise BadQuestion(f"rule {rule.name!r} counts {expected}, and {key!r} does not look so")
+        raise BadQuestion(f"rule {rule.name!r} counts {expected}, and {key!r} does not have that form")
     if names[0] == "ip":
         return f"ip={rule.who.prefixes.of(_address('key', key))}"
     return f"{names[0]}={hashed(key) if names[0] == 'api_key' else short(key)}"
@@ -168,7 +169,7 @@ def who_of(rule: Rule, key: str) -> str:
 def request_of(
     rules: RuleSet, method: str, path: str, peer: str, headers: Mapping[str, str], user: str | None
 ) -> Request:
-    """A request as somebody describes it who stands where the client connected."""
+    """Return the Request that a question describes.  `peer` is the address from which the asker received it."""
     client = rules.proxies.client(peer, headers.get(rules.proxies.field, ""))
     return Request(method.upper(), path, client, headers, user)
 
@@ -178,9 +179,10 @@ TARGET_FIELDS = ("x-original-uri", "x-original-url", "x-forwarded-uri")
 
 
 def forwarded_request(rules: RuleSet, peer: str, headers: Mapping[str, str]) -> Request:
-    """The request that a proxy asks about: nginx's X-Original-* (auth_request), Traefik's and Caddy's X-Forwarded-*.
+    """Return the request that a proxy asks about, from nginx's X-Original-* or Traefik's and Caddy's X-Forwarded-*.
 
-    Whoever asks here is a proxy: it is believed what it wrote into X-Forwarded-For, and those before it as always.
+    The asker is a proxy (nginx's auth_request), so its own entry in X-Forwarded-For is trusted.  Earlier entries are
+    checked as usual.
     """
     method = next((headers[name] for name in METHOD_FIELDS if name in headers), "GET")
     target = next((headers[name] for name in TARGET_FIELDS if name in headers), "/")

@@ -1,4 +1,4 @@
-"""Where a Redis is, and as whom to speak to it: from a URL to the first words on a connection."""
+"""The address and credentials of a Redis: from a URL to the first commands on a connection."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from urllib.parse import parse_qsl, unquote, urlsplit
 
 
 class AddressError(ValueError):
-    """Not a URL of a Redis."""
+    """The text is not a usable Redis URL."""
 
 
 @dataclass(frozen=True)
 class RedisAddress:
-    """Where a Redis is, and as whom to speak to it.
+    """The address of a Redis, and the credentials for it.
 
     redis://[[user]:password@]host[:port][/database]       over TCP
     rediss://...[?ca=FILE][&cert=FILE&key=FILE]            over TLS; the server's name is verified
@@ -33,7 +33,7 @@ class RedisAddress:
 
     @classmethod
     def parse(cls, url: str) -> RedisAddress:
-        """Raises AddressError."""
+        """Parse a Redis URL.  Raises AddressError."""
         try:
             parts = urlsplit(url)
             port = parts.port or 6379
@@ -50,7 +50,7 @@ class RedisAddress:
             if not database.isdecimal():
                 raise ValueError(f"no database is called {database!r}")
             if unix and not parts.path:
-                raise ValueError("which path?")
+                raise ValueError("the socket's path is missing")
         except ValueError as error:
             raise AddressError(f"{without_password(url)}: {error}") from None
         return cls(
@@ -68,9 +68,9 @@ class RedisAddress:
         return self.path or f"{self.host}:{self.port}"
 
     def greeting(self) -> list[tuple[str, ...]]:
-        """What is said first on every connection; nothing else leaves before it was answered.
+        """Return the first commands for every connection.  Nothing else is sent until they are answered.
 
-        The PING tells a server from a port that merely accepts, and hears NOAUTH and LOADING before a hit does.
+        The PING shows that a server is behind the port, and it meets NOAUTH or LOADING before a hit does.
         """
         said: list[tuple[str, ...]] = []
         if self.password is not None:
@@ -92,15 +92,15 @@ class RedisAddress:
         return context
 
     def check(self) -> None:
-        """Raises AddressError when the certificates cannot be read: at the start, not at each connection."""
+        """Raise AddressError if the certificates cannot be read, so that this shows at the start."""
         try:
             self.context()
-        except OSError as error:  # SSLError is one; neither names the file
+        except OSError as error:  # includes SSLError; the error does not name the file
             files = ", ".join(file for file in (self.ca, self.certificate, self.key) if file)
             raise AddressError(f"rediss://{self}: {files}: {error.strerror or error}") from None
 
 
 def without_password(url: str) -> str:
-    """For messages: the URL up to its secret, and from its host on."""
+    """Return `url` without user and password, for messages."""
     scheme, _, rest = url.partition("://")
     return f"{scheme}://{rest.rpartition('@')[2]}" if rest else url

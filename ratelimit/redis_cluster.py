@@ -1,11 +1,11 @@
-"""Redis Cluster: which node holds which keys, learnt from its own refusals.
+"""Redis Cluster: which node holds which keys, learnt from the cluster's redirections.
 
     EVALSHA ... {ip=203.0.113.9}:login  ──> any node
-    MOVED 7638 10.0.0.7:6379            <── nothing was done: the slot is there, for good
-    ASK   7638 10.0.0.7:6379            <── the slot is on its way there: this one question, after ASKING
+    MOVED 7638 10.0.0.7:6379            <── nothing was done: that node holds the slot from now on
+    ASK   7638 10.0.0.7:6379            <── the slot is moving: send only this command there, after ASKING
 
-A refused script has not begun, so it may be sent again.  What was learnt is kept until a node is lost: its slots go to a
-replica then, and any other node tells to which.
+A redirected script has not begun, so it may be sent again.  A slot's node is remembered until that node is lost.  Then
+a replica takes over its slots, and any other node can name that replica.
 
 Source: Redis Cluster specification, "Keys distribution model", "MOVED Redirection", "ASK redirection".
 """
@@ -26,12 +26,12 @@ class SlotsDiffer(StoreUnavailable):
 
 
 def slot_of(tag: str) -> int:
-    """The slot of what Redis hashes of a key."""
+    """Return the slot of a hash tag, which is the part of a key that Redis hashes."""
     return crc_hqx(tag.encode(), 0) % SLOTS
 
 
 class Nodes:
-    """The links to all nodes of a cluster that were heard of; `first` is the one that was given."""
+    """The links to all known nodes of a cluster.  `first` is the one that the user gave."""
 
     def __init__(self, first: RedisLink) -> None:
         self.first = first
@@ -49,11 +49,11 @@ class Nodes:
         return link
 
     def redirected(self, refusal: str) -> RedisLink:
-        """The link to the node that a MOVED or ASK names."""
+        """Return the link to the node that a MOVED or ASK names.  After MOVED, remember it for the slot."""
         kind, slot, place = refusal.split()[:3]
         link = self._nodes.get(place)
         if link is None:
-            host, _, port = place.rpartition(":")  # no host: the one that was asked
+            host, _, port = place.rpartition(":")  # without a host, the first node's host is used
             address = replace(self.first.address, host=host or self.first.address.host, port=int(port), path=None)
             link = self._nodes[place] = self.first.like(address)
         if kind == "MOVED":
@@ -61,11 +61,11 @@ class Nodes:
         return link
 
     def forget(self, link: object) -> None:
-        """A node does not answer: ask the others who holds its slots now."""
+        """Forget the slots of a node that does not answer, so that the other nodes are asked about them."""
         if self._slots:
             self._slots = {slot: one for slot, one in self._slots.items() if one is not link}
 
     async def close(self) -> None:
-        """Hang up on every node."""
+        """Close the links to all nodes."""
         for link in (self.first, *self._nodes.values()):
             await link.close()

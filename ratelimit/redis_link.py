@@ -4,24 +4,24 @@
     call ─┼─> unsent ──flush, once a turn──> in flight ──reply───┼─> its future         Redis answers in order, so the
     call ─┘                                                      └─> its future         oldest future gets the next reply
 
-Only who finds nothing in flight leaves at once: a lone caller gains nothing by the turn's end.
+If nothing is in flight, a command leaves at once, since a lone caller gains nothing by waiting for the end of the turn.
 A hundred callers that each wait for their own reply share one system call and one packet; none of them knows of the
-others.  A pool of a hundred connections would cost a hundred of each.  Who wants to put what they asked into fewer
-commands is called `before_next_write`.
+others.  A pool of a hundred connections would cost a hundred of each.  With `before_next_write`, a caller can also
+combine the work of one turn into fewer commands.
 
-What becomes of a command when things go wrong is the caller's to know, since a hit must not be counted twice:
+A hit must not be counted twice, so the caller needs to know what happened to a failed command:
 
     never sent      the connection is down: it waits for the next one, and leaves within its deadline or not at all
     sent, no reply  the connection was lost, or the deadline passed: StoreUnavailable with `sent` true.  It may have been
                     carried out; it is never sent again
     refused         an error reply, as ReplyError: redis_store.py knows what each means
 
-A connection belongs to the event loop that made it.  A second `asyncio.run`, a test client that makes a loop for each test,
-or a thread with a loop of its own therefore gets a connection of its own: `here`.
+A connection belongs to the event loop that created it.  So `here` gives each loop its own: a second `asyncio.run`, a
+test client with a loop for each test, or a thread with its own loop.
 
-One timer watches the oldest command, not one per command: deadlines pass in the order in which commands were asked.  A
-server that answers nothing at all for `SILENCE_TIMES` the timeout is dialled anew, since a connection to a machine
-without power looks healthy for many minutes.
+Deadlines pass in the order of the commands, so one timer for the oldest command is enough.  If a server answers nothing
+for `SILENCE_TIMES` the timeout, the link reconnects, since a connection to a machine without power looks healthy for
+many minutes.
 
 Source: Redis serialization protocol specification; redis.io/docs, "Redis pipelining".  redis-py keeps a pool and
 pipelines on request only.  Next: redis_store.py, the decisions that travel here.
@@ -47,14 +47,14 @@ BACKOFF_S = 0.02, 1.0  # the wait before dialling again: first, and at most
 SILENCE_TIMES, SILENCE_S_MIN = 4, 1.0
 TICK_S = 0.001
 FIRST_S = 1.0
-"""So long the first connection of a loop may take before it counts as a failure."""
+"""How long hits wait for the first connection of a loop."""
 NOT_YET = object()
-pack: Callable[[Sequence[str | bytes | int]], bytes] = hiredis.pack_command  # type: ignore[assignment]  # wants a tuple
+pack: Callable[[Sequence[str | bytes | int]], bytes] = hiredis.pack_command  # type: ignore[assignment]  # needs a tuple
 ReplyError = hiredis.ReplyError
 
 
 class StoreUnavailable(ConnectionError):
-    """The store could not decide.  `sent`: the hit had left, and may have been counted."""
+    """The store could not decide.  If `sent` is true, the hit was sent and may have been counted."""
 
     def __init__(self, text: str, *, sent: bool = False) -> None:
         super().__init__(text)
@@ -62,7 +62,7 @@ class StoreUnavailable(ConnectionError):
 
 
 class Waiter(Protocol):
-    """Who gets a reply: a future, or what behaves like one."""
+    """The receiver of a reply: a future, or something that behaves like one."""
 
     def done(self) -> bool: ...
     def set_result(self, reply: Any, /) -> None: ...
@@ -70,11 +70,11 @@ class Waiter(Protocol):
 
 
 class RedisLink:
-    """A connection that comes back.  The first call dials it.
+    """A connection to Redis that reconnects by itself.  The first call opens it.
 
-    timeout_ms   from the call to its reply; a call that waits for a connection included
-    waiting_max  calls without a reply, past which new ones fail at once: a bound to memory, and a sign of a dead server
-    random       spreads the redialling of many clients of one server
+    timeout_ms   from a call to its reply, including any wait for a connection
+    waiting_max  with this many unanswered calls, new ones fail at once; that bounds memory if the server is dead
+    random       adds jitter, so that many clients do not reconnect at the same moment
     """
 
     def __init__(
@@ -85,13 +85,13 @@ class RedisLink:
         waiting_max: int = 10_000,
         random: Random | None = None,
     ) -> None:
-        """Raises AddressError, ValueError."""
+        """Check the address and the options, without connecting.  Raises AddressError, ValueError."""
         if timeout_ms < 1 or waiting_max < 1:
             raise ValueError("a link needs 1 or more for timeout_ms and waiting_max")
         self.address = RedisAddress.parse(address) if isinstance(address, str) else address
         self.address.check()
         self.timeout_ms, self.waiting_max = timeout_ms, waiting_max
-        self.dials = 0  # connections that stood, greeting included
+        self.dials = 0  # connections that were opened and greeted
         self.last_error = "not dialled yet"
         self._timeout_s = timeout_ms / 1000
         self._silence_s = max(SILENCE_S_MIN, SILENCE_TIMES * self._timeout_s)
@@ -99,7 +99,7 @@ class RedisLink:
         self._loop: asyncio.AbstractEventLoop | None = None
         self._connection: Connection | None = None
         self._dialling: asyncio.Task[None] | None = None
-        self._first: asyncio.Future[None] | None = None  # until the first dialling of this loop has ended, either way
+        self._first: asyncio.Future[None] | None = None  # done when this loop's first attempt to connect has ended
         self._first_until = 0.0
         self._timer: asyncio.TimerHandle | None = None
         self._closed = False
@@ -112,7 +112,7 @@ class RedisLink:
         self._heard_at, self._backoff_s = 0.0, BACKOFF_S[0]
 
     def here(self) -> RedisLink:
-        """The link of the running loop: this one, or one like it while this one is in use by another loop."""
+        """Return the link for the running loop: this one, or a copy while another loop uses this one."""
         loop = asyncio.get_running_loop()
         return self if loop is self._loop else self._of(loop)
 
@@ -131,11 +131,11 @@ class RedisLink:
         return link
 
     def like(self, address: RedisAddress) -> RedisLink:
-        """A link to another address with the same options."""
+        """Return a link to another address with the same options."""
         return RedisLink(address, timeout_ms=self.timeout_ms, waiting_max=self.waiting_max, random=self._random)
 
     def _leave_the_loop(self) -> None:
-        """Forget everything that belongs to a loop which runs no more: nobody waits there, and nothing can be closed."""
+        """Forget all that belongs to a loop that has stopped.  Nobody waits there, and no clean close is possible."""
         if self._connection is not None:
             with suppress(RuntimeError, OSError):  # the loop is closed: the socket closes when it is collected
                 self._connection.transport.abort()
@@ -151,21 +151,21 @@ class RedisLink:
 
     @property
     def idle(self) -> bool:
-        """Connected, and nothing is on its way: what is asked now leaves at once."""
+        """Whether the link is connected and has nothing in flight, so that a command would leave at once."""
         return not self._waiting and self._connection is not None
 
     def call(self, *words: str | bytes | int) -> asyncio.Future[Any]:
-        """The reply, or a ReplyError as its exception.  Never raises by itself."""
+        """Send a command and return a future of its reply.  Errors, such as ReplyError, are set on the future."""
         return self.send(pack(words))
 
     def send(self, packed: bytes) -> asyncio.Future[Any]:
-        """The same for a command that is packed already."""
+        """Send a command that is already packed, and return a future of its reply."""
         future: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
         self.here().send_for(future, packed)
         return future
 
     def send_for(self, waiter: Waiter, packed: bytes) -> None:
-        """The same for somebody who gets the reply.  On the link that `here` has returned."""
+        """Send a packed command whose reply goes to `waiter`.  Call this on the link that `here` has returned."""
         loop = self._the_loop()
         if self._closed or len(self._waiting) >= self.waiting_max:
             reason = "the link is closed" if self._closed else f"{self.waiting_max} calls wait already"
@@ -188,7 +188,7 @@ class RedisLink:
             loop.call_soon(self._write)
 
     def before_next_write(self, callback: Callable[[], None]) -> None:
-        """Call it at the end of this turn of the loop, before what was asked meanwhile leaves."""
+        """Call `callback` at the end of this turn of the loop, before the queued commands are sent."""
         self._before_write.append(callback)
         if not self._write_is_due:
             self._write_is_due = True
@@ -200,10 +200,9 @@ class RedisLink:
         return self._loop
 
     async def connect(self, timeout_ms: int | None = None) -> None:
-        """Dial now rather than at the first call.
+        """Connect now rather than at the first call.
 
-        With `timeout_ms`, wait for the first attempt for so long, and not for the link's own time alone.  Raises
-        StoreUnavailable with the reason.
+        `timeout_ms` replaces the link's own timeout for the first attempt.  Raises StoreUnavailable with the reason.
         """
         link = self.here()
         if timeout_ms is not None and link._connection is None:
@@ -215,10 +214,9 @@ class RedisLink:
         await link.call("PING")
 
     async def first_connection(self) -> None:
-        """Wait until the first connection of this loop stands or an attempt has failed, FIRST_S at most.
+        """Wait until this loop's first attempt to connect has succeeded or failed, for FIRST_S at most.
 
-        Dialling and greeting take two ways to the server and back, and a hit should not have to pay for them out of its
-        own time.
+        Connecting and greeting take two round trips, which should not count against the timeout of a hit.
         """
         link = self.here()
         if link._connection is None:
@@ -227,7 +225,7 @@ class RedisLink:
             await asyncio.wait([link._first], timeout=max(0.0, link._first_until - link._the_loop().time()))
 
     async def close(self) -> None:
-        """Hang up; whatever waits fails."""
+        """Close the link.  All waiting calls fail."""
         self._closed = True
         for link in self._elsewhere.values():
             link._closed = True
@@ -264,13 +262,13 @@ class RedisLink:
         self.flush()
 
     def flush(self) -> None:
-        """Let what has been asked leave now, and not at the end of the turn."""
+        """Send the queued commands now, and not at the end of the turn."""
         if self._connection is not None and self._unsent:
             unsent, self._unsent = self._unsent, []
             self._connection.transport.write(unsent[0] if len(unsent) == 1 else b"".join(unsent))
 
     def _flush_those_that_still_wait(self) -> None:
-        """After a while without connection: what its caller gave up on does not leave any more."""
+        """Send the commands that waited for a connection, except those whose callers have given up."""
         count = len(self._unsent)
         tail = [self._waiting.pop() for _ in range(count)][::-1]
         kept = [(slot, packed) for slot, packed in zip(tail, self._unsent, strict=True) if not slot[0].done()]
@@ -281,13 +279,14 @@ class RedisLink:
     # Replies
 
     def answered(self, replies: list[Any]) -> bool:
-        """Whole replies came in.  False: there are more of them than questions."""
+        """Hand `replies` to the oldest waiters.  Return False if there are more replies than commands in flight."""
         assert self._loop is not None
         self._heard_at, self._backoff_s = self._loop.time(), BACKOFF_S[0]
         waiting = self._waiting
         if len(replies) > len(waiting) - len(self._unsent):
             return False
-        answered = [waiting.popleft()[0] for _ in replies]  # first: whoever hears a reply may send again, or redial
+        # Remove all waiters first, because a waiter may send or redial when it gets its reply.
+        answered = [waiting.popleft()[0] for _ in replies]
         for waiter, reply in zip(answered, replies, strict=True):
             if waiter.done():  # its caller has given up
                 continue
@@ -298,7 +297,7 @@ class RedisLink:
         return True
 
     def _look_at_the_oldest(self) -> None:
-        """Fail what is overdue, and come again when the next one will be."""
+        """Fail the overdue calls, and set the timer for the next deadline."""
         assert self._loop is not None
         now, self._timer = self._loop.time(), None
         in_flight = len(self._waiting) - len(self._unsent)
@@ -313,7 +312,7 @@ class RedisLink:
             if not future.done():
                 future.set_exception(self._unavailable(f"no reply within {self.timeout_ms} ms", overdue < in_flight))
             overdue += 1
-        if not in_flight:  # what has left keeps its place, as its reply may still come; the rest does not
+        if not in_flight:  # a sent command keeps its place, as its reply may still come; an unsent one does not
             del self._unsent[:overdue]
             for _ in range(overdue):
                 self._waiting.popleft()
@@ -351,7 +350,7 @@ class RedisLink:
                 try:
                     async with asyncio.timeout(self._silence_s):
                         connection = await self._connected()
-                except (OSError, ReplyError, UnicodeError) as error:  # the last: a name that no DNS can hold
+                except (OSError, ReplyError, UnicodeError) as error:  # UnicodeError: an invalid host name
                     self.last_error = str(error) or type(error).__name__
                 else:
                     self._connection, self._heard_at = connection, asyncio.get_running_loop().time()
@@ -367,7 +366,7 @@ class RedisLink:
                 self._dialling = None
 
     async def _connected(self) -> Connection:
-        """A connection that has been greeted.  Raises OSError, TimeoutError, ReplyError."""
+        """Open a connection, greet the server, and return the connection.  Raises OSError, TimeoutError, ReplyError."""
         loop, address = asyncio.get_running_loop(), self.address
         made = partial(Connection, self)
         opening: Awaitable[tuple[asyncio.Transport, Connection]]
@@ -384,7 +383,7 @@ class RedisLink:
         return connection
 
     def lost(self, connection: Connection | None, reason: str) -> None:
-        """What had left fails; what had not goes with the next connection."""
+        """Handle the loss of `connection`.  Commands in flight fail, and unsent ones wait for the next connection."""
         if connection is None or connection is not self._connection:
             return
         self._connection, self.last_error = None, reason
@@ -393,19 +392,19 @@ class RedisLink:
 
 
 class Connection(asyncio.Protocol):
-    """One socket's life: bytes in, whole replies to the link."""
+    """One socket to Redis.  It parses the incoming bytes and hands whole replies to the link."""
 
     def __init__(self, link: RedisLink) -> None:
         self._link = link
         self._reader = hiredis.Reader(notEnoughData=NOT_YET)
         self._greeting: asyncio.Future[None] | None = None
-        self._unanswered = 0  # of the greeting
+        self._unanswered = 0  # commands of the greeting
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast(asyncio.Transport, transport)
 
     async def greet(self, commands: list[tuple[str, ...]]) -> None:
-        """Raises ReplyError: a wrong password, no such database."""
+        """Send the greeting and wait for its replies.  Raises ReplyError for a wrong password or an unknown database."""
         self._unanswered = len(commands)
         self._greeting = asyncio.get_running_loop().create_future()
         self.transport.write(b"".join(map(pack, commands)))
@@ -425,7 +424,7 @@ class Connection(asyncio.Protocol):
         if self._greeting is not None:
             self._greeted(replies)
         elif not self._link.answered(replies):
-            self._end("more replies than questions")
+            self._end("more replies than commands")
 
     def _greeted(self, replies: list[Any]) -> None:
         assert self._greeting is not None

@@ -1,13 +1,15 @@
-"""What a decision is between a client and Redis: the program, its words, its answer.
+"""A decision as a call to Redis: the script, its arguments, and its reply.
 
     EVALSHA sha n key... now (algorithm cost R P B options)...      driver.lua and algorithms/*.lua; once for all keys, if
                                                                     they are the same for all
     <── allowed remaining retry_after_ms reset_ms delay_ms          for each ask
 
-The program is the driver with the algorithms that a call needs, in one of four modes: `hit` consumes from all asks or
-from none, `try` does not consume but leaves behind what a denied hit leaves, `peek` changes nothing, `each` decides every
-ask by itself.  A limit's words are the same at every hit, so they are packed once and kept; what is built anew is the
-key.  Next: redis_link.py, on which they travel.
+The script is the driver plus the algorithms that a call needs.  It has one of four modes.  `hit` consumes from all asks
+or from none.  `try` consumes nothing, but stores what a denied hit would store.  `peek` changes nothing.  `each`
+decides every ask by itself.
+
+A limit's arguments (its "words") are the same at every hit, so they are packed once and cached.  Only the key is built
+each time.  Next: redis_link.py sends the calls.
 """
 
 from __future__ import annotations
@@ -38,14 +40,14 @@ OPTIONS = (
 """A letter for each option that is not at its default, as driver.lua reads them."""
 
 ALONE = {name: frozenset([name]) for name in ALGORITHMS}
-"""The commonest questions are about one algorithm."""
+"""A ready set for each single algorithm, since most calls need only one."""
 
 Word = str | bytes | int
 Mode = Literal["hit", "try", "peek", "each"]
 
 
 class Script(NamedTuple):
-    """A program for Redis, and the name it has there."""
+    """A Lua script, and the SHA-1 by which Redis knows it."""
 
     sha: str
     text: str
@@ -58,7 +60,7 @@ def text_of(name: str) -> str:
 
 @cache
 def script(algorithms: frozenset[str], mode: Mode, client_time: bool) -> Script:
-    """The driver with the algorithms that are needed: what is not in the text costs nothing at each call."""
+    """Return the driver with only the needed algorithms, because each one in the text costs time at every call."""
     parts = "\n".join(text_of(f"algorithms/{name}.lua") for name in sorted(algorithms))
     slack_ms = CLIENT_SLACK_MS if client_time else SERVER_SLACK_MS
     text = text_of("driver.lua").replace("--[[algorithms]]", parts)
@@ -69,7 +71,7 @@ def script(algorithms: frozenset[str], mode: Mode, client_time: bool) -> Script:
 
 @lru_cache(maxsize=10_000)
 def words_of(limit: Limit, cost: int) -> tuple[Word, ...]:
-    """What driver.lua is told of one ask.  Raises CostTooHigh."""
+    """Return the arguments of driver.lua for one ask.  Raises CostTooHigh."""
     if not 0 < cost <= limit.capacity:
         raise CostTooHigh(cost, limit.capacity)
     letters = "".join(letter for letter, option, value in OPTIONS if getattr(limit, option) == value)
@@ -78,19 +80,19 @@ def words_of(limit: Limit, cost: int) -> tuple[Word, ...]:
 
 @lru_cache(maxsize=10_000)
 def packed_words(limit: Limit, cost: int) -> tuple[str, bytes]:
-    """The end of the key, and the words of one ask as RESP writes them.  Raises CostTooHigh."""
+    """Return the suffix of an ask's key, and its arguments in RESP.  Raises CostTooHigh."""
     return f":{limit.fingerprint}", b"".join(map(bulk, words_of(limit, cost)))
 
 
 @lru_cache(maxsize=1000)
 def packed_head(script: Script, asks: int, limits: int, whole: bool) -> bytes:
-    """A command up to its first key: EVALSHA, or EVAL with the whole text.  `limits` is how often words follow."""
+    """Pack a command up to its first key: EVALSHA, or EVAL if `whole`.  `limits` counts the argument groups that follow."""
     words: tuple[Word, ...] = ("EVAL", script.text, asks) if whole else ("EVALSHA", script.sha, asks)
     return b"*%d\r\n" % (len(words) + asks + 1 + 6 * limits) + b"".join(map(bulk, words))
 
 
 def giving_back(prefix: str, ask: Ask) -> tuple[Any, ...]:
-    """The words after EVAL of give_back.lua."""
+    """Return the arguments of the EVAL that runs give_back.lua for `ask`."""
     limit, key, cost = ask
     name = f"{prefix}{tagged(key)}:{limit.fingerprint}"
     return text_of("give_back.lua"), 1, name, limit.algorithm, cost, *limit.pace, limit.capacity
@@ -102,12 +104,12 @@ def bulk(word: Word) -> bytes:
 
 
 def tagged(key: str) -> str:
-    """The key with its hash tag: its own, as in `{user:7}:login`, or itself."""
+    """Return `key` in braces, as a hash tag, unless it already has a tag, as in `{user:7}:login`."""
     return key if key.startswith("{") and "}:" in key else "{" + key + "}"
 
 
 def tag_of(key: str) -> str:
-    """What Redis Cluster hashes of a key: between the first { and the next }, unless that is empty."""
+    """Return the part of a key that Redis Cluster hashes: between the first { and the next }, unless that is empty."""
     key = tagged(key)
     return key[1 : key.index("}", 1)] or key
 
@@ -119,12 +121,12 @@ def algorithms_of(asks: Sequence[Ask]) -> frozenset[str]:
 
 
 def moment(now_ms: int | None) -> bytes:
-    """The word between keys and limits: nothing stands for the server's clock."""
+    """Pack the time argument.  An empty string means the server's clock."""
     return b"$0\r\n\r\n" if now_ms is None else bulk(now_ms)
 
 
 def named(prefix: str, ask: Ask) -> tuple[bytes, bytes]:
-    """The key of one ask, and its words, packed.  Raises CostTooHigh."""
+    """Return the packed key and the packed arguments of one ask.  Raises CostTooHigh."""
     limit, key, cost = ask
     fingerprint, words = packed_words(limit, cost)
     name = f"{prefix}{tagged(key)}{fingerprint}".encode()
@@ -132,20 +134,20 @@ def named(prefix: str, ask: Ask) -> tuple[bytes, bytes]:
 
 
 class Command(NamedTuple):
-    """A call of a program, as it is sent."""
+    """A call of a script, as it is sent."""
 
     program: Script
     asks: int
     limits: int
     rest: bytes
-    """From the first key on."""
+    """The packed command from its first key on."""
 
     def packed(self, whole: bool) -> bytes:
         return packed_head(self.program, self.asks, self.limits, whole) + self.rest
 
 
 def command(program: Script, keys: Sequence[bytes], words: Sequence[bytes], now_ms: int | None) -> Command:
-    """Of asks whose keys and words are packed: `named`."""
+    """Return a call of `program` with the keys and arguments that `named` has packed."""
     if len(keys) == 1:
         return Command(program, 1, 1, b"%b%b%b" % (keys[0], moment(now_ms), words[0]))
     if len(set(words)) == 1:
@@ -154,12 +156,12 @@ def command(program: Script, keys: Sequence[bytes], words: Sequence[bytes], now_
 
 
 def decisions_of(reply: Sequence[Any]) -> list[Decision]:
-    """The answers to all asks.  Raises ReplyError, if one of them is none."""
+    """Return the decisions in a script's reply.  Raises ReplyError if one of them is an error."""
     return [decision_of(reply, first) for first in range(0, len(reply), 5)]
 
 
 def decision_of(reply: Sequence[Any], first: int = 0) -> Decision:
-    """The answer to the ask whose five words begin there.  Raises ReplyError."""
+    """Return the decision whose five values begin at `first`.  Raises ReplyError."""
     allowed = reply[first]
     if type(allowed) is not int:
         raise allowed
@@ -170,14 +172,14 @@ def decision_of(reply: Sequence[Any], first: int = 0) -> Decision:
 
 
 def closed(asks: Sequence[Ask]) -> bool:
-    """Whether some limit has a rate of 0, which no store needs to be asked about.  Raises ValueError."""
+    """Return whether some limit has a rate of 0, which denies without a store.  Raises ValueError for duplicate asks."""
     if len(asks) > 1 and len({ask[:2] for ask in asks}) < len(asks):
         raise ValueError("two asks about the same limit and key")
     return any(not ask.limit.rate for ask in asks)
 
 
 def with_closed(asks: Sequence[Ask], decided: Sequence[Decision]) -> list[Decision]:
-    """The decisions of all asks, when the store was asked about those that have a rate."""
+    """Return the decisions of all asks: a denial for each rate of 0, and the store's `decided` for the others."""
     rest = iter(decided)
     return [next(rest) if ask.limit.rate else algorithm(ask.limit).peek(None, 0) for ask in asks]
 
@@ -190,7 +192,7 @@ def by_tag(asks: Sequence[Ask]) -> list[list[Ask]]:
 
 
 def in_order(asks: Sequence[Ask], groups: list[list[Ask]], decided: list[list[Decision]]) -> list[Decision]:
-    """Decisions made in groups, in the order in which they were asked for."""
+    """Return the decisions of all `groups` in the order of `asks`."""
     found = {
         ask: decision
         for group, decisions in zip(groups, decided, strict=True)

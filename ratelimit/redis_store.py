@@ -6,28 +6,30 @@
       ask ──> EVALSHA sha n key... now (algorithm cost R P B options)... ──> driver.lua + algorithms/*.lua
                                                                                read, decide, write, set the TTL
 
-Reading, deciding and writing in three commands would let two nodes read the same state and both admit: the race of the
-textbook's chapter.  A script is run as a whole.  It is sent by the SHA-1 of its text; a server that does not know it
-(restarted, failed over, SCRIPT FLUSH) says NOSCRIPT before it has done anything, and then gets the text once.
+Reading, deciding and writing in three commands would let two nodes read the same state and both admit.  That is the
+textbook's race condition.  A script runs atomically.  It is sent as the SHA-1 of its text.  A server that does not know
+it (restarted, failed over, SCRIPT FLUSH) says NOSCRIPT before it has done anything, and then gets the text once.
 
-**Many hits, one script.**  Half of what a script costs Redis is to begin one.  So hits that are asked in one turn of the
-loop, by callers who know nothing of each other, share scripts that decide each of them by itself.  A full one leaves at
-once: Redis decides while the next is gathered.  And who finds the link idle goes alone, and waits for nobody.
+**Many hits, one script.**  Half of a script's cost in Redis is starting it.  So the unrelated hits of one turn of the
+loop share a call, which decides each of them by itself.  A full batch leaves at once, so that Redis works while the
+next is gathered.  A hit that finds the link idle is sent alone, without waiting.
 
-**Whose clock.**  The server's: one clock for all nodes, read within the script.  With `now_ms` the caller's, as tests
-and replays want it; clocks that differ by d then admit up to R·d/P more, or lock out for d.
+**The clock.**  The script reads the server's clock, so all nodes share one.  Tests and replays pass their own with
+`now_ms`.  Clocks that differ by d then admit up to R·d/P more, or lock a caller out for d.
 
-**Keys.**  `ratelimit:{user:7}:gcra:3/60000:3`.  What is asked about stands in braces, Redis Cluster's hash tag, unless
-the key brings its own (`{user:7}:login`): all limits of one tag lie in one slot, so one script may hold them all.
+**Keys.**  `ratelimit:{user:7}:gcra:3/60000:3`.  The ask's key is put in braces, as Redis Cluster's hash tag, unless it
+has its own tag (`{user:7}:login`).  All limits of one tag are in one slot, so one script may use them all.
 
-**Several asks** are decided all or none.  Asks of different tags are so on a single server too; a cluster refuses them
-(CROSSSLOT), and there they go in two steps: look at all, and if all allow, hit all.  Whoever is overtaken between the steps
-is denied and has consumed from the others: at most one hit of each, so too little is admitted then, never too much.
+**Several asks** are consumed all or none.  A cluster refuses a script with keys of different slots (CROSSSLOT), so
+there such asks take two steps: try all, and if all allow, hit all.  Another caller may use up a limit between the
+steps.  The hit is then denied, but has consumed once from the other limits.  So too little may be admitted, but never
+too much.
 
-**A cluster** says itself that it is one, by its first refusal, and redis_cluster.py follows it from node to node.
+**A cluster** is recognised by its first redirection or CROSSSLOT.  redis_cluster.py follows the redirections.
 
-Commands used, for an ACL: PING, EVALSHA, EVAL, DEL, in scripts TIME, GET, SET, and of the log LINDEX, LLEN, RPUSH, LTRIM,
-PEXPIRE.  Next: redis_script.py, what is said; redis_link.py, how it travels; failing.py, when there is no answer.
+Commands used, for an ACL: PING, EVALSHA, EVAL, DEL, ASKING; in scripts TIME, GET, SET, PTTL, and for the log LINDEX,
+LLEN, RPUSH, LTRIM, PEXPIRE.  Next: redis_script.py builds the calls, redis_link.py sends them, failing.py handles
+outages.
 """
 
 from __future__ import annotations
@@ -61,7 +63,7 @@ from .redis_script import (
 from .sync_redis_store import SyncRedisStore as SyncRedisStore
 
 EACH_AT_ONCE = 32
-"""Hits in one script at most.  It spares each of them half of the work, and whoever else asks Redis waits for it."""
+"""The most hits in one script.  Batching halves the work per hit, but other clients wait while the script runs."""
 
 Caller = asyncio.Future[list[Decision]]
 
@@ -69,11 +71,10 @@ Caller = asyncio.Future[list[Decision]]
 class RedisStore:
     """Every limit's keys in one Redis or Redis Cluster, for callers on event loops.
 
-    link     or the URL of the Redis
-    prefix   before every key
-    now_ms   the clock of the decisions where a call brings none; None is the server's
-    cluster  asks of different tags go in two steps, as one script may not hold them.  A cluster that is found to be one
-             sets it
+    link     a RedisLink, or the URL of the Redis
+    prefix   is put before every key
+    now_ms   the clock for calls that give no time; None is the server's clock
+    cluster  whether asks of different tags take two steps; it is set automatically when a cluster is recognised
 
     Every call raises StoreUnavailable when Redis does not answer within the link's timeout, or refuses.
     """
@@ -86,7 +87,7 @@ class RedisStore:
         now_ms: Callable[[], int] | None = None,
         cluster: bool = False,
     ) -> None:
-        """Raises AddressError for a URL that is none."""
+        """Create the store, without connecting.  Raises AddressError for an invalid URL."""
         link = RedisLink(link) if isinstance(link, str) else link
         if not isinstance(link, RedisLink):
             raise TypeError(
@@ -96,10 +97,10 @@ class RedisStore:
         self.link, self.prefix, self.cluster = link, prefix, cluster
         self.asking = 0  # callers whose script is under way
         self._now_ms = now_ms
-        self._gathered: list[tuple[str, bytes, bytes, Caller]] = []  # algorithm, key, words, who waits
+        self._gathered: list[tuple[str, bytes, bytes, Caller]] = []  # algorithm, key, arguments, caller
 
     async def hit(self, asks: Sequence[Ask], now_ms: int | None = None) -> list[Decision]:
-        """Consume from all, if all allow it; from none otherwise.  No two asks are about the same limit and key."""
+        """Consume from all asks if all allow it, or else from none.  No two asks may have the same limit and key."""
         cluster = self.cluster
         try:
             if len(asks) == 1 and now_ms is None and not cluster and asks[0].limit.rate:
@@ -113,13 +114,13 @@ class RedisStore:
                 return await self._hit_in_two_steps(asks, groups, now_ms)
             return await self._evaluate(asks, now_ms, "hit")
         except SlotsDiffer:
-            if cluster:  # they had gone slot by slot already
+            if cluster:  # the asks were already split by slot
                 raise
             self.cluster = True
             return await self.hit(asks, now_ms)
 
     async def peek(self, asks: Sequence[Ask], now_ms: int | None = None) -> list[Decision]:
-        """What `hit` would say of each alone, changing nothing."""
+        """Return what `hit` would decide for each ask alone, without changing anything."""
         if closed(asks):
             return with_closed(asks, await self.peek([ask for ask in asks if ask.limit.rate], now_ms))
         if not asks:
@@ -130,13 +131,13 @@ class RedisStore:
         try:
             return await self._evaluate(asks, now_ms, "peek")
         except SlotsDiffer:
-            if cluster:  # they had gone slot by slot already
+            if cluster:  # the asks were already split by slot
                 raise
             self.cluster = True
             return await self.peek(asks, now_ms)
 
     async def hit_each(self, batch: Sequence[Sequence[Ask]], now_ms: int | None = None) -> list[list[Decision]]:
-        """Many independent hits in one write; each is all or none by itself.  Raises when any of them failed."""
+        """Decide many independent hits in one write.  Each is all or none by itself.  Raises if any of them fails."""
         if any(map(closed, batch)):
             return [await self.hit(asks, now_ms) for asks in batch]
         if self.cluster or any(len(asks) != 1 for asks in batch):
@@ -147,26 +148,26 @@ class RedisStore:
         try:
             decided = await self._all(pieces, now_ms, "each")
         except SlotsDiffer:
-            if cluster:  # they had gone slot by slot already
+            if cluster:  # the asks were already split by slot
                 raise
             self.cluster = True
             return await self.hit_each(batch, now_ms)
         return [[decision] for piece in decided for decision in piece]
 
     async def reset(self, limit: Limit, key: str) -> bool:
-        """Forget what this key has spent of this limit; whether there was anything."""
+        """Forget what `key` has spent of `limit`, and return whether it was known."""
         if not limit.rate:
             return False
         return bool(await self._ask_the_node(key, "DEL", f"{self.prefix}{tagged(key)}:{limit.fingerprint}"))
 
     async def give_back(self, asks: Sequence[Ask]) -> None:
-        """Let hits that were admitted not have counted."""
+        """Undo hits that were admitted."""
         for ask in asks:
             if ask.limit.rate:
                 await self._ask_the_node(ask.key, "EVAL", *giving_back(self.prefix, ask))
 
     async def _ask_the_node(self, key: str, *words: str | bytes | int) -> Any:
-        """One command about one key, wherever a cluster has it."""
+        """Send one command to the node that holds `key`, and return its reply."""
         link = self.nodes.link_of(tag_of(key))
         for _ in range(REDIRECTIONS_MOST):
             try:
@@ -175,45 +176,45 @@ class RedisStore:
                 if not str(error).startswith("MOVED "):
                     raise self.refused(error, link) from error
                 link = self.nodes.redirected(str(error))
-        raise StoreUnavailable(f"Redis at {link.address}: sent from node to node")
+        raise StoreUnavailable(f"Redis at {link.address}: too many redirections")
 
     async def connect(self, timeout_ms: int | None = None) -> None:
-        """Reach the Redis before the first hit has to.  Raises StoreUnavailable."""
+        """Connect before the first hit has to.  Raises StoreUnavailable."""
         await self.link.connect(timeout_ms)
 
     async def first_connection(self) -> None:
-        """See RedisLink."""
+        """Wait for the link's first attempt to connect.  See `RedisLink.first_connection`."""
         await self.link.first_connection()
 
     async def close(self) -> None:
-        """Hang up."""
+        """Close all connections."""
         await self.nodes.close()
 
     async def _hit_in_two_steps(
         self, asks: Sequence[Ask], groups: list[list[Ask]], now_ms: int | None
     ) -> list[Decision]:
-        """Look at all, then hit all.  Who is overtaken in between has consumed from some without being let through."""
+        """Try all groups, then hit them all.  A hit that is denied in the second step may have consumed from some."""
         seen = in_order(asks, groups, await self._all(groups, now_ms, "try"))
         if not all(decision.allowed for decision in seen):
             return seen
         return in_order(asks, groups, await self._all(groups, now_ms, "hit"))
 
     async def _all(self, batch: Sequence[Sequence[Ask]], now_ms: int | None, mode: Mode) -> list[list[Decision]]:
-        commands = [self._command(asks, now_ms, mode) for asks in batch]  # all, before one of them leaves
+        commands = [self._command(asks, now_ms, mode) for asks in batch]  # build all before any is sent
         sent = [self._send(command, asks) for command, asks in zip(commands, batch, strict=True)]
         decided: list[list[Decision]] = []
         failure = None
         for decisions in sent:
             try:
                 decided.append(await decisions)
-            except StoreUnavailable as error:  # the others are waited for, or asyncio would call them forgotten
+            except StoreUnavailable as error:  # await the rest too, or asyncio logs their unretrieved errors
                 failure = error
         if failure is not None:
             raise failure
         return decided
 
     def _command(self, asks: Sequence[Ask], now_ms: int | None, mode: Mode) -> Command:
-        """Raises CostTooHigh."""
+        """Return the script call for `asks`.  Raises CostTooHigh."""
         now_ms = self._at(now_ms)
         keys, words = zip(*[named(self.prefix, ask) for ask in asks], strict=True)
         return command(script(algorithms_of(asks), mode, now_ms is not None), keys, words, now_ms)
@@ -228,7 +229,7 @@ class RedisStore:
         return caller
 
     def _gather(self, ask: Ask) -> Caller:
-        """A script for this ask and whatever else is asked in this turn.  Raises CostTooHigh."""
+        """Add `ask` to this turn's batch, and return the future of its decision.  Raises CostTooHigh."""
         key, words = named(self.prefix, ask)
         caller: Caller = asyncio.get_running_loop().create_future()
         if self.asking + len(self._gathered) >= self.link.waiting_max:
@@ -256,7 +257,7 @@ class RedisStore:
         return self._now_ms() if now_ms is None and self._now_ms is not None else now_ms
 
     def refused(self, error: ReplyError, link: RedisLink | None = None) -> StoreUnavailable:
-        """What an error reply means to whoever asked: `link` is the one that was asked."""
+        """Return the exception for an error reply that came over `link`.  After READONLY, also reconnect."""
         text, link = str(error), link or self.link
         if text.startswith("READONLY"):  # a master that was demoted: the name may lead to its successor
             link.here().redial(text)
@@ -266,9 +267,9 @@ class RedisStore:
 
 
 class Evaluation:
-    """A script under way, from the first sending to the answer: it takes its reply where a future would.
+    """A script call in flight, including its retries.  The link treats it like a future.
 
-    callers  one who wants all decisions; or many, an ask each
+    callers  one caller that gets all decisions, or one caller for each ask
     """
 
     __slots__ = ("_by_name", "_callers", "_command", "_link", "_over", "_redirections", "_store")
@@ -282,7 +283,7 @@ class Evaluation:
         self._link.here().send_for(self, command.packed(whole=False))
 
     def done(self) -> bool:
-        """Answered, or every caller has given up."""
+        """Return whether the call was answered or every caller has given up."""
         if not self._over:
             for caller in self._callers:
                 if not caller.done():

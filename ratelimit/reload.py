@@ -1,9 +1,10 @@
 """A file of rules that may change while it is used.
 
-Somebody saves the file, or sends SIGHUP: the new rules replace the old ones whole, between two requests.  State stays
-where rules stay: keys carry the rule's name and its limit, so an untouched rule goes on counting, and a changed one
-begins afresh.  A file with a mistake changes nothing: the old rules go on, and the log says what is wrong and where.  So
-does a file without any rule, which is what an editor or a full disk leaves behind: nobody means to take all limits away.
+When the file is saved or SIGHUP arrives, the new rules replace all old ones between two requests.  Keys contain the
+rule's name and its limit, so an unchanged rule goes on counting, and a changed one starts from zero.
+
+A file with a mistake is refused: the old rules stay, and the log says what is wrong and where.  A file without any rule
+is refused too.  An editor or a full disk can leave such a file, and it should not remove all limits.
 
 watched_file.py notices the changes.
 """
@@ -33,8 +34,8 @@ ALL_MAY_PASS = 'to let everybody pass, keep them and add path = ["/**"] to [allo
 class RulesFile(WatchedFile):
     """The rules of a file as they are now.
 
-    rules     replaced as a whole
-    loaded    how often rules were read and taken;  refused: how often a changed file was not
+    rules     the current rules, which are replaced as a whole
+    loaded    how often rules were loaded;  refused: how often a changed file was refused
     trouble   what is wrong with the file as it is now, or None
     """
 
@@ -46,7 +47,7 @@ class RulesFile(WatchedFile):
         read: Callable[[str], str] = read_text,
         sign: Callable[[str], Any] = signature,
     ) -> None:
-        """Raises RulesError, OSError: the first time there are no older rules to go on with."""
+        """Read the file.  Raises RulesError or OSError, since there are no older rules to fall back on."""
         path = os.fspath(path)
         super().__init__(path, now_ms, sign)
         self._read = read
@@ -58,23 +59,23 @@ class RulesFile(WatchedFile):
             logger.warning("%s: %s", path, EMPTY)
 
     def on_change(self, listener: Callable[[RuleSet, RuleSet], None]) -> None:
-        """Call `listener(before, now)` whenever new rules are taken."""
+        """Call `listener(before, now)` whenever new rules are loaded."""
         self._listeners.append(listener)
 
     def keep_small(self, store: MemoryStore) -> None:
-        """Let `store` forget limits that no rule has had for two generations: one, so that an edit can be undone."""
+        """Let `store` forget unused limits at each reload.  The previous rules' limits stay, so an edit can be undone."""
         self.on_change(
             lambda before, now: store.keep_only({one.limit for rules in (before, now) for one in rules.policies()})
         )
 
     def current(self) -> RuleSet:
-        """The rules; looks at the file when the last look is a second ago."""
+        """Return the current rules.  About once a second, first check whether the file has changed."""
         if self._now_ms() >= self._look_at_ms:
             self.follow()
         return self.rules
 
     def reload(self) -> bool:
-        """Read the file now; whether its rules were taken."""
+        """Read the file now, and return whether its rules were accepted."""
         changed = self.note_version()
         try:
             rules = self._read_rules()
@@ -83,9 +84,9 @@ class RulesFile(WatchedFile):
         except (RulesError, OSError) as error:
             trouble = f"{self.path}: {error.strerror}" if isinstance(error, OSError) else str(error)
             self._unread = isinstance(error, OSError)
-            if trouble != self.trouble or changed:  # a file that stays away is told of once
+            if trouble != self.trouble or changed:  # a file that stays missing is reported only once
                 self.refused += 1
-                logger.error("The old rules stay, the new ones are not good:\n%s", trouble)
+                logger.error("The old rules stay, since the new ones cannot be used:\n%s", trouble)
             self.trouble = trouble
             return False
         before, self.rules, self.trouble, self._unread = self.rules, rules, None, False
@@ -96,7 +97,7 @@ class RulesFile(WatchedFile):
         return True
 
     def _read_rules(self) -> RuleSet:
-        """Raises RulesError, OSError."""
+        """Read and parse the file.  Raises RulesError, OSError."""
         name = os.path.basename(self.path)
         try:
             return read_rules(self._read(self.path), name)
@@ -105,11 +106,11 @@ class RulesFile(WatchedFile):
 
 
 Source = str | os.PathLike[str] | RulesFile | RuleSet
-"""What a middleware takes for rules."""
+"""What a middleware accepts as its rules."""
 
 
 def rules_of(source: Source) -> RulesFile | RuleSet:
-    """Rules that are there, or a file that is followed.  Raises RulesError, OSError, TypeError."""
+    """Return a RulesFile for a path, or else `source` itself.  Raises RulesError, OSError, TypeError."""
     if isinstance(source, str | os.PathLike):
         return RulesFile(source)
     if not isinstance(source, RulesFile | RuleSet):

@@ -8,13 +8,13 @@
     @search.around                                             Starlette: the endpoint is given the request
     async def find(request): ...
 
-Whom it counts, and how much, may be functions of the request: `key=lambda request: request.user.username`, and instead of
-a limit `lambda request: "1000/hour" if request.user.pays else "10/hour"`; None does not limit.
+The key and the limit may be functions of the request: `key=lambda request: request.user.username`, and
+`lambda request: "1000/hour" if request.user.pays else "10/hour"`.  A limit of None lets everything pass.
 
-A denial is the exception TooManyRequests, an HTTPException of Starlette's: `app.add_exception_handler` makes another answer
-of it.  Rules for a whole application are asgi.py's.
+A denial raises TooManyRequests, which is a Starlette HTTPException.  `app.add_exception_handler` can give it another
+response.  For rules that cover a whole application, see asgi.py.
 
-FastAPI reads the annotations of `__call__`, so they must be classes here and no texts.
+FastAPI reads the annotations of `__call__`, so they must be classes here, not strings.
 """
 
 import functools
@@ -28,6 +28,7 @@ from starlette.exceptions import HTTPException
 from starlette.requests import Request
 from starlette.responses import Response
 
+from .callers import short
 from .circuit_breaker import CircuitBreaker
 from .decision import Ask, CostTooHigh, Decision
 from .failing import Blind, GuardedStore, OnFailure
@@ -35,7 +36,7 @@ from .headers import HeaderWriter, Spoken, limit_prefix, policy_item, retry_afte
 from .limit import Limit, LimitError
 from .limiter import AsyncStore, Store, awaits, check_functions
 from .memory_store import MemoryStore
-from .rules import short, strictness
+from .verdicts import strictness
 from .who import UNIX_SOCKET, Prefixes
 
 Result = TypeVar("Result")
@@ -43,7 +44,7 @@ HowMuch = str | Limit | Sequence[Limit] | None
 
 
 class TooManyRequests(HTTPException):
-    """429, or 503 where a closed limit cannot ask its store.  `limit` and `decision` say what was denied."""
+    """A 429, or a 503 if the store is down and the limit fails closed.  `limit` and `decision` say what was denied."""
 
     def __init__(self, status: int, limit: Limit, decision: Decision, headers: dict[str, str]) -> None:
         super().__init__(status, f"Ask again in {retry_after(decision)} s.", headers)
@@ -51,7 +52,7 @@ class TooManyRequests(HTTPException):
 
 
 def by_address(request: Request) -> str:
-    """The client's address, or its network where it is of IPv6."""
+    """Return the client's IPv4 address, or its IPv6 network."""
     return PREFIXES.of(request.client.host if request.client else UNIX_SOCKET)
 
 
@@ -60,7 +61,7 @@ PREFIXES = Prefixes()
 
 @lru_cache(maxsize=1000)
 def limits_of(limit: HowMuch) -> tuple[Limit, ...]:
-    """Raises LimitError, TypeError."""
+    """Return `limit` as a tuple of Limits.  Raises LimitError, TypeError."""
     if isinstance(limit, str):
         limits = Limit.parse_all(limit)
     else:
@@ -68,7 +69,7 @@ def limits_of(limit: HowMuch) -> tuple[Limit, ...]:
     if not all(isinstance(one, Limit) for one in limits):
         raise TypeError(f"a limit is a text like '3 per minute', or a Limit, not {limit!r}")
     if len(set(limits)) < len(limits):
-        raise LimitError(f"{limit!r} says the same twice")
+        raise LimitError(f"{limit!r} has the same limit twice")
     return limits
 
 
@@ -78,8 +79,8 @@ class RouteLimit:
     limit       a text, a Limit, several Limits, or a function of the request that returns one of these, or None
     key         whom to count, as a function of the request
     name        routes of one name share their count; without it each route has its own
-    store       where states are: a MemoryStore of its own, or a RedisStore
-    on_failure  while the store is away: open, closed or local
+    store       keeps the state: a RedisStore, or by default a new MemoryStore
+    on_failure  while the store is down: open, closed or local
     """
 
     def __init__(
@@ -92,7 +93,7 @@ class RouteLimit:
         store: Store | AsyncStore | None = None,
         on_failure: OnFailure = "open",
     ) -> None:
-        """Raises LimitError, TypeError, ValueError."""
+        """Check the limit and set up the store.  Raises LimitError, TypeError, ValueError."""
         check_functions(key=key)
         self._how_much: Callable[[Request], HowMuch] = limit if callable(limit) else lambda _: limit
         if not callable(limit):
@@ -109,7 +110,7 @@ class RouteLimit:
         response.headers.update(await self.count(request))
 
     async def count(self, request: Request) -> dict[str, str]:
-        """Count the request; the header fields that tell what is left.  Raises TooManyRequests."""
+        """Count the request, and return the header fields that say what is left.  Raises TooManyRequests."""
         how_much = self._how_much(request)
         limits = limits_of(how_much if how_much is None or isinstance(how_much, str | Limit) else tuple(how_much))
         if not limits:
@@ -153,6 +154,6 @@ class RouteLimit:
 
 
 def route_of(request: Request) -> str:
-    """A name for the request's route that does not depend on what stands in its path."""
+    """Return a name for the request's route that does not depend on the values of path parameters."""
     path = getattr(request.scope.get("route"), "path", None)
     return str(path or getattr(request.scope.get("endpoint"), "__qualname__", "route"))

@@ -1,4 +1,4 @@
-"""Which promises a request falls under, whom they count, and what they answer together.
+"""Which rules apply to a request, and what they decide together.
 
     Request ── RuleSet.asks ──> [Ask(limit, "{ip=203.0.113.9}:per-address", cost), ...] ── Store.hit ──> [Decision, ...]
                                                                                                               │
@@ -9,24 +9,19 @@ A rule says *who* is counted (an address, a user, an API key, a header, the path
 that match are asked at once, and the strictest decides: when one policy denies, none is consumed.  A route within a rule
 changes its limit or its cost for some paths.  A shadow rule counts and reports, and denies nobody.
 
-A rule by user or API key counts callers without one by their address instead (`absent = "ip"`): a limit that one escapes
-by leaving out a header is none.  Where nobody knows the address either, because somebody asks about a request and does not
-tell it, a rule by address says nothing: all such requests are not one caller.
-
-Keys never hold an API key, only its hash, and hold no text longer than VALUE_MOST, since callers choose it and stores keep
-it.
-
-The same rules serve every face: asgi.py, wsgi.py, server.py, and code that calls `check`.  paths.py compares the paths.
-Next: rules_file.py reads them from TOML.
+The same rules serve asgi.py, wsgi.py, server.py, and code that calls `check`.  paths.py compares the paths, callers.py
+names the caller, allow_list.py exempts requests, and verdicts.py holds the result.  Next: rules_file.py reads rules
+from TOML.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
-from hashlib import blake2b
-from typing import Literal, NamedTuple
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
 
+from .allow_list import AllowList
+from .callers import EVERYONE, VALUE_MOST, Absent, Request, WhoIsCounted, hashed, header_of, short
 from .decision import Ask, Decision
 from .failing import Blind, GuardedStore, OnFailure, SyncGuardedStore
 from .headers import HeaderWriter, Spoken, limit_prefix, policy_item
@@ -34,37 +29,19 @@ from .limit import Limit
 from .limiter import AsyncStore, Store
 from .memory_store import MemoryStore, Table
 from .paths import Where, normal_path, spellings
-from .who import Network, Prefixes, Proxies, pack
+from .verdicts import PASS, Verdict, strictness
+from .who import Proxies
 
-VALUE_MOST = 80
-"""Characters of a caller's own text in a key; what is longer is hashed."""
+__all__ = [
+    "EVERYONE", "MATCHES_MOST", "NOTHING", "PASS", "PATH_KNOWN_MOST", "VALUE_MOST", "Absent", "AllowList", "Asked", "Policy",
+    "Request", "Route", "Row", "Rule", "RuleSet", "Verdict", "Where", "WhoIsCounted", "hashed", "header_of", "key_of",
+    "normal_path", "short", "strictness",
+]  # fmt: skip
 
 MATCHES_MOST = 8192
-"""Pairs of method and path whose rules are remembered; beyond, all are forgotten at once."""
+"""For how many pairs of method and path the matching rules are cached.  A full cache is cleared."""
 PATH_KNOWN_MOST = 256
-"""Longer paths are matched each time, and not remembered: callers choose them."""
-
-Absent = Literal["ip", "skip", "together"]
-
-EVERYONE = "everyone"
-"""Whom a rule without `who` counts: all requests together."""
-
-
-class Request(NamedTuple):
-    """What rules may look at.
-
-    client     the address, proxies already seen through (`RuleSet.proxies`)
-    headers    names in lower case; those in `RuleSet.reads` suffice
-    user       who has signed in, as the application knows it
-    root       the prefix below which the application is served, or ""
-    """
-
-    method: str
-    path: str
-    client: str
-    headers: Mapping[str, str] = {}
-    user: str | None = None
-    root: str = ""
+"""Longer paths are not cached, since callers choose them and could fill the memory."""
 
 
 class Policy:
@@ -73,14 +50,14 @@ class Policy:
     __slots__ = ("_store", "_table", "item", "limit", "name", "prefix", "rule")
 
     def __init__(self, name: str, limit: Limit, rule: Rule) -> None:
-        """Raises ValueError when no header field can carry the name."""
+        """Prepare the policy's header items.  Raises ValueError if a header field cannot carry the name."""
         self.name, self.limit, self.rule = name, limit, rule
         self.item, self.prefix = policy_item(name, limit), limit_prefix(name)
         self._store: MemoryStore | None = None
         self._table: Table
 
     def table(self, store: MemoryStore) -> Table:
-        """Where a store in the process keeps this limit: looked for once, and not again for every request."""
+        """Return this limit's table in `store`.  It is cached, which saves a lookup for every request."""
         if store is not self._store:
             self._store, self._table = store, store.table(self.limit)
         return self._table
@@ -89,46 +66,12 @@ class Policy:
         return f"Policy({self.name!r}, {self.limit})"
 
 
-class Verdict(NamedTuple):
-    """What all rules say together.
-
-    policy      the strictest: of the denying ones the one with the longest wait, else the one with the least left
-    parts       every policy that was asked, and its decision; in the order of the rules
-    shadows     the same of shadow rules, which are asked about admitted requests alone
-    """
-
-    allowed: bool
-    policy: Policy | None = None
-    decision: Decision | None = None
-    parts: Sequence[tuple[Policy, Decision]] = ()
-    shadows: Sequence[tuple[Policy, Decision]] = ()
-
-    @property
-    def blind(self) -> bool:
-        """Whether the store did not answer, and the policy's `on_failure` has decided."""
-        return isinstance(self.decision, Blind)
-
-    @property
-    def violated(self) -> list[str]:
-        """Names of the policies that denied."""
-        return [policy.name for policy, decision in self.parts if not decision.allowed]
-
-    @property
-    def delay_ms(self) -> int:
-        """How long the admitted request waits for its turn in the slowest queue."""
-        return max([decision.delay_ms for _, decision in self.parts], default=0) if self.allowed else 0
-
-
-PASS = Verdict(True)
-"""No rule speaks about this request."""
-
-
 @dataclass(frozen=True)
 class Route:
-    """Where a rule is different.  The first route that matches counts.
+    """An exception within a rule, for some paths or methods.  The first route that matches counts.
 
-    policies    instead of the rule's, counted apart; empty: the rule's own, with another cost
-    cost        instead of the rule's;  exempt: the rule says nothing here
+    policies    replace the rule's policies and are counted separately; if empty, the rule's own apply
+    cost        replaces the rule's cost;  exempt: the rule does not apply here
     """
 
     where: Where
@@ -153,133 +96,6 @@ class Rule:
     routes: tuple[Route, ...] = ()
 
 
-def short(value: str) -> str:
-    """A caller's own text as a part of a key: at most VALUE_MOST characters, never like a hash, `&` and `%` escaped."""
-    if len(value) > VALUE_MOST or value.startswith("~"):
-        return "~" + hashed(value)
-    if "&" in value or "%" in value:
-        return value.replace("%", "%25").replace("&", "%26")
-    return value
-
-
-def hashed(value: str) -> str:
-    """128 bits that name a text without showing it."""
-    return blake2b(value.encode("utf-8", "surrogateescape"), digest_size=16).hexdigest()
-
-
-class WhoIsCounted:
-    """From a request to the text of whom it counts for: `ip=203.0.113.9`, `user=ann&path=/search`, `everyone`.
-
-    names     of `ip user api_key method path header:NAME`; together they are one who.  None of them: everyone
-    absent    a part is missing from the request: count its address, skip the rule, or count all such requests together
-    """
-
-    def __init__(
-        self,
-        names: Sequence[str],
-        prefixes: Prefixes,
-        absent: Absent = "ip",
-        *,
-        user_header: str = "",
-        api_key_header: str = "x-api-key",
-    ) -> None:
-        """Raises ValueError for an unknown name."""
-        self.names, self.absent, self.prefixes = tuple(names), absent, prefixes
-        self.reads = frozenset(
-            header
-            for name in names
-            if (header := {"user": user_header, "api_key": api_key_header}.get(name, header_of(name)))
-        )
-        self._parts = [self._reader(name, user_header, api_key_header) for name in names]
-
-    def _reader(self, name: str, user_header: str, api_key_header: str) -> Callable[[Request], str]:
-        """A function from the request to this part's value, "" when the request has none."""
-        prefixes = self.prefixes
-        if name == "ip":
-            return lambda request: prefixes.of(request.client)
-        if name == "user":
-            return lambda request: short(request.user or (user_header and request.headers.get(user_header, "")))
-        if name == "api_key":
-            return lambda request: (key := request.headers.get(api_key_header, "")) and hashed(key)
-        if name == "method":
-            return lambda request: short(request.method)
-        if name == "path":
-            return lambda request: short(normal_path(request.path))
-        if header := header_of(name):
-            return lambda request: short(request.headers.get(header, ""))
-        raise ValueError(f"unknown: {name!r}")
-
-    def of(self, request: Request) -> str | None:
-        """Whom the request counts for; None when the rule does not apply to it."""
-        if len(self._parts) == 1:
-            value = self._parts[0](request)
-            if value:
-                return f"{self.names[0]}={value}"
-        elif not self._parts:
-            return EVERYONE
-        else:
-            values = [part(request) for part in self._parts]
-            if all(values):
-                return "&".join([f"{name}={value}" for name, value in zip(self.names, values, strict=True)])
-        if self.absent == "together":
-            return f"{self.names[0]}="
-        if self.absent == "skip" or not request.client:
-            return None  # all whose address is not known are not one caller
-        return f"ip={self.prefixes.of(request.client)}"
-
-    def could_be(self, who: str) -> bool:
-        """Whether `who` is a text that `of` may return."""
-        names = [part.partition("=")[0] for part in who.split("&")]
-        if not self.names:
-            return who == EVERYONE
-        if self.absent == "ip" and names == ["ip"]:
-            return True
-        return names == list(self.names) or (self.absent == "together" and who == f"{self.names[0]}=")
-
-
-def header_of(name: str) -> str:
-    """`header:X-Tenant` to "x-tenant", "" for what is no such name."""
-    return name[7:].lower() if name.startswith("header:") else ""
-
-
-@dataclass
-class AllowList:
-    """Who is never limited: whoever is in one of these."""
-
-    networks: tuple[Network, ...] = ()
-    users: frozenset[str] = frozenset()
-    api_keys: frozenset[str] = frozenset()
-    where: Where | None = None
-    user_header: str = ""
-    api_key_header: str = "x-api-key"
-    _addresses: dict[str, bool] = field(default_factory=dict, repr=False)
-
-    def lets(self, request: Request) -> bool:
-        """Whether the request passes unseen by the rules."""
-        if self.networks:
-            known = self._addresses.get(request.client)
-            if known or (known is None and self._has(request.client)):
-                return True
-        if self.users and (request.user or request.headers.get(self.user_header)) in self.users:
-            return True
-        if self.api_keys and request.headers.get(self.api_key_header) in self.api_keys:
-            return True
-        return self.where is not None and self.where.matches(request.method, *spellings(request.path, request.root))
-
-    def _has(self, address: str) -> bool:
-        if len(self._addresses) >= MATCHES_MOST:
-            self._addresses.clear()
-        packed = pack(address)
-        answer = self._addresses[address] = packed is not None and any(packed in one for one in self.networks)
-        return answer
-
-    @property
-    def reads(self) -> frozenset[str]:
-        """Headers that must be in `Request.headers`."""
-        names = {self.user_header if self.users else "", self.api_key_header if self.api_keys else ""}
-        return frozenset(names - {""})
-
-
 class Row(NamedTuple):
     """A rule as it applies to one method and path: worked out once, and remembered."""
 
@@ -290,9 +106,9 @@ class Row(NamedTuple):
 
 
 class Asked(NamedTuple):
-    """What to ask the store: the enforced rules in one question, each shadow rule in one of its own.
+    """What to ask the store: the enforced rules in one call, and each shadow rule in a call of its own.
 
-    silent    rules that apply, but by what the request does not tell: they count nobody
+    silent    rules that match but cannot count the request, because it lacks what they count by
     """
 
     policies: list[Policy]
@@ -310,7 +126,7 @@ NOTHING = Asked([], [], [])
 
 
 def key_of(who: str, rule: str) -> str:
-    """The key of an ask: the braces make all keys of one who live in one slot of a Redis cluster."""
+    """Return the key of an ask.  The braces put all keys of one caller in one slot of a Redis Cluster."""
     return f"{{{who}}}:{rule}"
 
 
@@ -335,11 +151,11 @@ class RuleSet:
         self.reads = reads
         """Headers that rules look at, in lower case."""
         self.reads_raw = {name.encode("latin-1"): name for name in reads}
-        """The same as ASGI has them, to text."""
+        """Maps each name in `reads` from bytes, as ASGI has it, to text."""
         self._rows: dict[tuple[str, str, str], tuple[Row, ...]] = {}
 
     def policies(self) -> list[Policy]:
-        """Every policy of every rule and route."""
+        """Return every policy of every rule and route."""
         return [
             policy
             for rule in self.rules
@@ -349,9 +165,10 @@ class RuleSet:
     # From a request to what is asked
 
     def asks(self, request: Request, cost: int = 1) -> Asked:
-        """What to ask the store about `request`; `cost` multiplies the rules' own."""
+        """Return what to ask the store about `request`.  `cost` multiplies the rules' own cost."""
         if self.allow is not None and self.allow.lets(request):
             return NOTHING
+        # The key is (method, path, root).
         rows = self._rows.get((request[0], request[1], request[5]))
         if rows is None:
             rows = self._rows_of(request.method, request.path, request.root)
@@ -396,7 +213,7 @@ class RuleSet:
         return rows
 
     def asks_about(self, who: str, rule_name: str = "") -> list[tuple[Policy, Ask]]:
-        """Every policy that may have counted `who`, as asks of cost 1: to peek, or to reset."""
+        """Return every policy that may have counted `who`, each with an ask of cost 1, for a peek or a reset."""
         found = []
         for rule in self.rules:
             if not rule.who.could_be(who):
@@ -413,7 +230,7 @@ class RuleSet:
 
     @staticmethod
     def verdict(policies: Sequence[Policy], decisions: Sequence[Decision]) -> Verdict:
-        """What these decisions say together."""
+        """Combine the policies' decisions into a verdict.  The strictest one decides."""
         if len(policies) == 1:
             decision = decisions[0]
             return Verdict(decision.allowed, policies[0], decision, ((policies[0], decision),))
@@ -424,11 +241,11 @@ class RuleSet:
         return Verdict(decision.allowed, policy, decision, parts)
 
     def check(self, request: Request, store: Store, cost: int = 1) -> Verdict:
-        """Count the request.  Raises CostTooHigh, and what the store raises; a SyncGuardedStore raises nothing."""
+        """Count `request` and return the verdict.  Raises CostTooHigh, and the store's errors unless it is guarded."""
         return self.decide(self.asks(request, cost), store)
 
     async def check_async(self, request: Request, store: AsyncStore, cost: int = 1) -> Verdict:
-        """The same over a store whose answers must be awaited."""
+        """Count `request` in an asynchronous store, and return the verdict."""
         return await self.decide_async(self.asks(request, cost), store)
 
     def decide(self, asked: Asked, store: Store) -> Verdict:
@@ -451,7 +268,7 @@ class RuleSet:
         return verdict
 
     async def decide_async(self, asked: Asked, store: AsyncStore) -> Verdict:
-        """The same over a store whose answers must be awaited."""
+        """Ask an asynchronous store, and put its answers together."""
         if not asked.asks:
             verdict = PASS
         elif isinstance(store, GuardedStore):
@@ -463,9 +280,9 @@ class RuleSet:
         return verdict
 
     def fields(self, verdict: Verdict, now_ms: Callable[[], int]) -> list[tuple[bytes, bytes]]:
-        """The header fields that tell a client of `verdict`; none when nobody knows what is left.
+        """Return the header fields that report `verdict` to a client.  There are none if the remaining quota is unknown.
 
-        The wall clock is asked for legacy fields alone.
+        The wall clock is read only for legacy fields.
         """
         policy, decision = verdict.policy, verdict.decision
         if policy is None or decision is None or isinstance(decision, Blind):
@@ -482,10 +299,3 @@ def _with_shadows(verdict: Verdict, asked: Asked, answers: Sequence[Sequence[Dec
     pairs = [pair for (policies, _), answer in zip(asked.shadows, answers, strict=True)
              for pair in zip(policies, answer, strict=True)]  # fmt: skip
     return verdict._replace(shadows=pairs)
-
-
-def strictness(decision: Decision) -> tuple[bool, int, int]:
-    """Orders decisions, the strictest first: the longest wait, or the least that is left."""
-    if decision.allowed:
-        return True, decision.remaining, -decision.reset_ms
-    return False, -decision.retry_after_ms, 0

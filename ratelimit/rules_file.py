@@ -1,4 +1,4 @@
-"""Rules as TOML: what may be written, and every mistake in it at once.
+"""Rules as TOML: what a file may contain.  All its mistakes are reported at once.
 
     [client]
     trusted_proxies = ["10.0.0.0/8"]        # whose X-Forwarded-For is believed
@@ -26,7 +26,7 @@
     shadow = true                           # count and report, deny nobody
 
 Each table below names the keys a section may have and how each is read.  A mistake does not stop the reading: a file with
-five of them is answered with five lines, each with its place and, where one is near, the name that was meant.
+five of them is answered with five lines, each with its place and, for a misspelling, the likely name.
 
     rules.toml, line 9: rules.per-address.limt: unknown; do you mean limit?
 """
@@ -40,11 +40,13 @@ from dataclasses import dataclass, field
 from typing import Any, get_args
 from unicodedata import normalize
 
+from .allow_list import AllowList
+from .callers import Absent, WhoIsCounted, header_of
 from .failing import OnFailure
 from .headers import Draft, HeaderWriter, Legacy, When
 from .limit import VARIANTS, Limit, LimitError
 from .paths import Where
-from .rules import Absent, AllowList, Policy, Route, Rule, RuleSet, WhoIsCounted, header_of
+from .rules import Policy, Route, Rule, RuleSet
 from .toml_reading import Place, Reader, Reading, anything, choice, lines_of, meant, number, one_or_more, text, truth
 from .who import ForwardedBy, Network, Prefixes, Proxies
 
@@ -72,7 +74,7 @@ def who(value: Any) -> str:
 
 
 def forwarded(value: Any) -> str:
-    """Where proxies write the client's address: one of two lists, or any header that holds it alone."""
+    """Read the field in which proxies give the client's address: X-Forwarded-For, Forwarded, or a single-address header."""
     if HEADER.fullmatch(text(value)):
         return str(value)
     if value == "header:NAME":
@@ -106,8 +108,10 @@ def network(value: Any) -> Network:
 
 
 def as_received(texts: Iterable[str]) -> frozenset[str]:
-    """Every form in which `texts` may arrive: accents as one letter or as two, and in a header field as UTF-8 that is read
-    as Latin-1."""
+    """Return every form in which `texts` may arrive.
+
+    An accented letter may be one character or two.  In a header field, UTF-8 is read as Latin-1.
+    """
     forms = {normalize(form, text) for text in texts for form in ("NFC", "NFD")}
     return frozenset(forms | {form.encode().decode("latin-1") for form in forms})
 
@@ -177,13 +181,13 @@ HOMES = {"[client]": CLIENT, "[headers]": HEADERS, "[[rules]]": RULE, "[defaults
 
 
 def _home(key: str) -> str:
-    """For a key in the wrong section: the right ones."""
+    """Return a hint that names the right sections for a misplaced key, or ""."""
     homes = [title for title, keys in HOMES.items() if key in keys]
     return f"; it belongs in {' or '.join(homes)}" if homes else ""
 
 
 def read_rules(content: str, file: str = "rules.toml") -> RuleSet:
-    """The rules that `content` says.  Raises RulesError with every mistake in it."""
+    """Parse the text of a rules file.  Raises RulesError with every mistake in it."""
     try:
         document = tomllib.loads(content)
     except tomllib.TOMLDecodeError as error:
@@ -234,7 +238,7 @@ class _Reading(Reading):
         )
 
     def unique(self, rules: Sequence[Rule | None]) -> None:
-        """State is kept by name: two rules of one name would share it."""
+        """Report each name that is used twice.  State is kept by name, so two such rules would share it."""
         taken: set[str] = set()
         for index, rule in enumerate(rules):
             if rule is None:
@@ -312,7 +316,8 @@ class _Reading(Reading):
         return Route(where, route_name, policies, found.get("cost"), found.get("exempt", False))
 
     def policies(self, place: Place, base: str, rule: Rule, said: Mapping[str, Any]) -> tuple[Policy, ...]:
-        """One for each limit; of several, each bears the rule's name and a number unless it has its own."""
+        """Return a policy for each limit.  Its default name is `base`, followed by a number if there are several."""
+        # `limit` may be a text, several texts joined by `;`, a table, or a list of texts and tables.
         raw = said["limit"]
         if isinstance(raw, str) and ";" in raw:
             raw = [one.strip() for one in raw.rstrip("; ").split(";")]
@@ -333,23 +338,23 @@ class _Reading(Reading):
                 self.error(its_place, str(error))
                 continue
             if any(policy.limit == other.limit for other in found):
-                self.error(its_place, f"{policy.limit} stands here twice")
+                self.error(its_place, f"{policy.limit} is listed twice")
             elif any(policy.name == other.name for other in found):
-                self.error(its_place, f"the name {policy.name!r} stands here twice")
+                self.error(its_place, f"the name {policy.name!r} is listed twice")
             found.append(policy)
         if raw == []:
             self.error((*place, "limit"), "is empty")
         return tuple(found)
 
     def policy(self, its_name: str, its: Mapping[str, Any], options: Mapping[str, Any], rule: Rule) -> Policy:
-        """Raises LimitError."""
+        """Return the policy for one limit, whose own options override the rule's.  Raises LimitError."""
         options = {**options, **{key: value for key, value in its.items() if key != "limit"}}
         if "burst" in options and "burst" not in its and re.search(r"\bburst\b", its["limit"], re.IGNORECASE):
             raise LimitError(f"{its['limit']!r} has a burst, and `burst` is given as well")
         return Policy(its_name, Limit.parse(its["limit"], **options), rule)
 
     def costs(self, place: Place, rule: Rule) -> None:
-        """A cost over the capacity could never pass: that is a mistake now, not a denial for ever."""
+        """Report each cost that exceeds a policy's capacity, since such a request could never pass."""
         for at, cost, policies in [
             (place, rule.cost, rule.policies),
             *(

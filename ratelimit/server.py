@@ -3,17 +3,17 @@
     POST   /check           a request described in JSON, or a rule and a key: counts it
     POST   /check/batch     many of them at once, each by itself
     GET    /auth            the same for proxies that ask before they pass a request on: nginx, Traefik, Caddy
-    GET    /limits/{key}    what is left for whom; changes nothing          ?rule=NAME
-    DELETE /limits/{key}    forget what they have spent                     ?rule=NAME
-    GET    /rules           what is limited, and whether the file is good
-    GET    /busiest         whom the service hears of most                  ?top=20
+    GET    /limits/{key}    what a key has left; changes nothing            ?rule=NAME
+    DELETE /limits/{key}    forget what a key has spent                     ?rule=NAME
+    GET    /rules           what is limited, and whether the file is valid
+    GET    /busiest         the keys with the most hits                     ?top=20
 
-Every answer of /check and /auth carries the header fields that the application's own responses should carry.  What is
-asked wrongly is answered with 400 and the reason, as application/problem+json, and counts for nothing.
+Every answer of /check and /auth carries the header fields that the application's own responses should carry.  An invalid
+question is answered with 400 and the reason, as application/problem+json, and is not counted.
 
 With `grpc-port` it also answers Envoy: see envoy.py.
 
-The service has no keys and no TLS of its own: it listens on loopback, for the proxy or application beside it.  Its state
+The service has no authentication and no TLS: it listens on loopback, for the proxy or application beside it.  Its state
 is in memory, or in a Redis that several such services share.
 """
 
@@ -45,13 +45,14 @@ from .headers import Field
 from .memory_store import MemoryStore
 from .problem import Denial
 from .reload import SETTLE_MS, RulesFile
-from .rules import Asked, Policy, RuleSet, Verdict
+from .rules import Asked, Policy, RuleSet
+from .verdicts import Verdict
 
 logger = logging.getLogger("ratelimit")
 
 TOP_MOST = 200
 FORBIDDEN = 403
-"""nginx's auth_request passes on 401 and 403 alone and takes any other denial for a failure: `/auth?denied=403`."""
+"""The status of a denial at `/auth?denied=403`.  nginx's auth_request takes any denial but 401 or 403 for a failure."""
 
 USAGE = """mini ratelimit
 
@@ -66,7 +67,7 @@ Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 
 def store_of(settings: Settings, random: Random) -> MemoryStore | GuardedStore:
-    """Where the settings want states to be.  Raises StartError."""
+    """Create the store that the settings name.  Raises StartError."""
     if settings.store == "memory":
         return MemoryStore(settings.max_keys)
     try:
@@ -84,7 +85,7 @@ def store_of(settings: Settings, random: Random) -> MemoryStore | GuardedStore:
 
 
 class Awaited:
-    """A store in the process in the words of one that must be awaited."""
+    """A MemoryStore with the interface of an asynchronous store."""
 
     def __init__(self, store: MemoryStore) -> None:
         self.hit, self.peek, self.reset = _awaited(store.hit), _awaited(store.peek), _awaited(store.reset)
@@ -111,8 +112,8 @@ class Server:
     ) -> None:
         self.settings, self.rules_file, self.store, self.background = settings, rules, store, background
         self.now_ms = now_ms
-        self.admin: Any = None  # /metrics and /health, where asked for
-        self.decided: dict[tuple[str, str], int] = {}  # by policy, and "allowed", "denied" or "would deny"
+        self.admin: Any = None  # /metrics and /health, if `admin-port` is set
+        self.decided: dict[tuple[str, str], int] = {}  # by policy and result: see `decide`
         self.answered: dict[tuple[str, str], int] = {}  # by route and status
         self.busiest = Busiest(now_ms())
         if isinstance(store, MemoryStore):
@@ -137,13 +138,13 @@ class Server:
         self._addresses: list[tuple[str, int] | str] = []
         self._grpc: Any = None
 
-    # Its life
+    # Starting and stopping
 
     def addresses(self) -> list[tuple[str, int] | str]:
         return self._addresses
 
     async def start(self) -> None:
-        """Reach the store and listen.  Raises AddressInUse, ListenError; a store that is away is worth a warning only."""
+        """Connect to the store and listen.  Raises AddressInUse, ListenError; an unreachable store is only a warning."""
         if isinstance(self.store, GuardedStore):
             await self.store.connect()
         bind, port = self.settings.bind, self.settings.port
@@ -187,7 +188,7 @@ class Server:
             await self.store.close()
 
     def reload(self) -> None:
-        """SIGHUP."""
+        """Read the rules again.  SIGHUP calls this."""
         self.rules_file.reload()
 
     def _look(self) -> None:
@@ -197,7 +198,7 @@ class Server:
 
     @web.middleware
     async def _answer(self, request: web.Request, handler: Handler) -> web.StreamResponse:
-        """Mistakes become problem documents, and every answer is counted."""
+        """Call `handler`, turn its errors into problem documents, and count the response."""
         resource = request.match_info.route.resource
         route = "none" if resource is None else resource.canonical
         try:
@@ -211,7 +212,7 @@ class Server:
             response = as_response(problem.answer(problem.document(error.status, error.reason, error.text or "")))
             if isinstance(error, web.HTTPMethodNotAllowed):
                 response.headers["Allow"] = ", ".join(sorted(error.allowed_methods))
-        except OSError as error:  # of a peek or a reset: a hit is decided by on_failure
+        except OSError as error:  # from a peek or a reset; a hit is decided by on_failure
             document = problem.document(503, "The store does not answer", str(error))
             response = as_response(problem.answer(document, [(b"retry-after", b"1")]))
         key = route, str(response.status)
@@ -269,16 +270,16 @@ class Server:
         asked = rules.asks(questions.forwarded_request(rules, request.remote or "", headers))
         verdict = await self.decide(rules, asked)
         if verdict.allowed:
-            if verdict.delay_ms:  # the proxy waits for this answer, and so its client for its turn
+            if verdict.delay_ms:  # the proxy waits for this answer, so this delays its client
                 await asyncio.sleep(verdict.delay_ms / 1000)
             return as_response(Denial(200, rules.fields(verdict, self.now_ms), b""))
         denial = problem.denial(rules, verdict, self.now_ms)
         return as_response(denial._replace(status=FORBIDDEN) if request.query.get("denied") == "403" else denial)
 
-    # Looking, and forgetting
+    # Peeking and resetting
 
     def _about(self, request: web.Request) -> tuple[str, list[tuple[Policy, Any]]]:
-        """The key of the path, and all that may have counted it.  Raises BadQuestion."""
+        """Return the key in the URL's path, and the policies that may have counted it.  Raises BadQuestion."""
         key, rule = questions.named_key("key", request.match_info["key"]), request.query.get("rule", "")
         about = self.rules_file.rules.asks_about(key, rule)
         if not about:
@@ -336,7 +337,7 @@ class Server:
 
 
 def as_response(denial: Denial) -> web.Response:
-    """A response in aiohttp's terms."""
+    """Convert a response to aiohttp's type."""
     response = web.Response(status=denial.status, body=denial.body, headers={"Cache-Control": "no-store"})
     for name, value in denial.fields:
         response.headers[FIELD_NAMES.get(name) or name.decode().title()] = value.decode()
@@ -344,10 +345,10 @@ def as_response(denial: Denial) -> web.Response:
 
 
 FIELD_NAMES = {b"ratelimit": "RateLimit", b"ratelimit-policy": "RateLimit-Policy"}
-"""As the draft spells them: the case means nothing, and people read it."""
+"""The draft's spelling of the field names.  Case does not matter in HTTP, but people read these."""
 
 
 def json_response(content: Mapping[str, Any], fields: Sequence[Field] = ()) -> web.Response:
-    """200 with `content`."""
+    """Return a 200 response with `content` as JSON."""
     body = json.dumps(content, ensure_ascii=False).encode("utf-8", "replace") + b"\n"
     return as_response(Denial(200, [(b"content-type", b"application/json"), *fields], body))

@@ -3,7 +3,7 @@
     store = SyncRedisStore.from_url("redis://127.0.0.1:6379")
     [decision] = store.hit([Ask(Limit.parse("3 per minute"), "user:7")])
 
-The same keys and the same scripts, so that both kinds of callers share their limits.
+It uses the same keys and scripts, so that both kinds of callers share their limits.
 """
 
 from __future__ import annotations
@@ -37,10 +37,11 @@ if TYPE_CHECKING:
 
 
 class SyncRedisStore:
-    """The same over redis-py, for callers without an event loop.
+    """Every limit's keys in Redis, reached through redis-py, for callers without an event loop.
 
-    client  redis.Redis, or redis.RedisCluster with `cluster`.  Its socket_timeout bounds what a hit may take; and it should
-            not retry, as redis-py does ten times unless told otherwise: a hit whose answer was lost would count twice
+    client  redis.Redis, or redis.RedisCluster with `cluster`.  Its socket_timeout bounds the time of a hit.  Turn off
+    its
+            retries (ten by default), or a hit whose answer was lost counts twice
     """
 
     answers_at_once = True
@@ -53,7 +54,7 @@ class SyncRedisStore:
         now_ms: Callable[[], int] | None = None,
         cluster: bool = False,
     ) -> None:
-        """Raises TypeError for a client of asyncio, whose answers nobody would await."""
+        """Check the client.  Raises TypeError for an asyncio client, whose answers nobody would await."""
         import redis.asyncio
         import redis.exceptions
 
@@ -68,7 +69,7 @@ class SyncRedisStore:
 
     @classmethod
     def from_url(cls, url: str, *, timeout_ms: int = 100, cluster: bool = False, **options: Any) -> SyncRedisStore:
-        """`cluster`: the URL is of any node of a Redis Cluster.
+        """Return a store for the Redis at `url`.  With `cluster`, the URL may name any node of a Redis Cluster.
 
         Raises ImportError, with what to install, when redis-py is missing.
         """
@@ -85,7 +86,7 @@ class SyncRedisStore:
         return cls(client, **options)
 
     def hit(self, asks: Sequence[Ask], now_ms: int | None = None) -> list[Decision]:
-        """Consume from all, if all allow it; from none otherwise.  No two asks are about the same limit and key."""
+        """Consume from all asks if all allow it, or else from none.  No two asks may have the same limit and key."""
         if closed(asks):
             return with_closed(asks, self.peek([ask for ask in asks if ask.limit.rate], now_ms))
         if self.cluster and len(groups := by_tag(asks)) > 1:
@@ -96,7 +97,7 @@ class SyncRedisStore:
         return self._decide(asks, now_ms, "hit")
 
     def peek(self, asks: Sequence[Ask], now_ms: int | None = None) -> list[Decision]:
-        """What `hit` would say of each alone, changing nothing."""
+        """Return what `hit` would decide for each ask alone, without changing anything."""
         if closed(asks):
             return with_closed(asks, self.peek([ask for ask in asks if ask.limit.rate], now_ms))
         if not asks:
@@ -105,7 +106,7 @@ class SyncRedisStore:
         return in_order(asks, groups, [self._decide(group, now_ms, "peek") for group in groups])
 
     def reset(self, limit: Limit, key: str) -> bool:
-        """Forget what this key has spent of this limit; whether there was anything."""
+        """Forget what `key` has spent of `limit`, and return whether it was known."""
         if not limit.rate:
             return False
         try:
@@ -114,7 +115,7 @@ class SyncRedisStore:
             raise StoreUnavailable(f"Redis: {error}", sent=True) from error
 
     def give_back(self, asks: Sequence[Ask]) -> None:
-        """Let hits that were admitted not have counted."""
+        """Undo hits that were admitted."""
         try:
             for ask in asks:
                 if ask.limit.rate:
@@ -138,7 +139,7 @@ class SyncRedisStore:
         except self._errors.NoScriptError:
             pass
         except self._errors.MovedError as error:
-            raise StoreUnavailable(f"Redis is a cluster, and wants a redis.RedisCluster: {error}") from error
+            raise StoreUnavailable(f"Redis is a cluster, and needs a redis.RedisCluster: {error}") from error
         except self._errors.RedisError as error:
             raise StoreUnavailable(f"Redis: {error}", sent=True) from error
         try:

@@ -15,7 +15,7 @@ from difflib import get_close_matches
 from typing import Any
 
 Reader = Callable[[Any], Any]
-"""From a TOML value to ours.  Raises ValueError with the reason."""
+"""Checks and converts one TOML value.  Raises ValueError with the reason."""
 
 
 def text(value: Any) -> str:
@@ -51,7 +51,7 @@ def choice(*choices: str) -> Reader:
 
 
 def one_or_more(read: Reader) -> Reader:
-    """A value, or a list of such values; the result is a tuple."""
+    """Return a reader that accepts one value or a list of values, and gives a tuple."""
 
     def read_all(value: Any) -> tuple[Any, ...]:
         return tuple(read(one) for one in (value if isinstance(value, list) else [value]))
@@ -82,10 +82,10 @@ KEY = re.compile(r"""\s*((?:[A-Za-z0-9_-]+|"[^"]*"|'[^']*')(?:\s*\.\s*(?:[A-Za-z
 
 
 def lines_of(content: str) -> dict[Place, int]:
-    """Where each table and key stands, counted from 1: tomllib does not tell.
+    """Return the line of each table and key, counted from 1.  tomllib does not report lines.
 
-    It reads only how lines begin, which is enough for a file that tomllib has read already; texts over several lines
-    could hold what looks like a key, and would then name a line too many, never hide one.
+    This reads only how lines begin, which is enough for a file that tomllib has accepted.  A multi-line string may
+    contain what looks like a key.  That adds an entry, but never removes one.
     """
     lines: dict[Place, int] = {}
     counts: dict[Place, int] = {}
@@ -136,7 +136,7 @@ class Reading:
         self.errors.append((line, f"{where}: {title}: {reason}" if title else f"{where}: {reason}"))
 
     def title(self, place: Place) -> str:
-        """`rules.per-address.limit`: rules by name, or by number where they have none."""
+        """Return a name for `place`, such as `rules.per-address.limit`.  A rule without a name is given by its number."""
         words: list[str] = []
         for end in range(1, len(place) + 1):
             part = self.titles.get(place[:end], place[end - 1])
@@ -144,7 +144,7 @@ class Reading:
         return ".".join(words)
 
     def section(self, place: Place, value: Any, keys: Mapping[str, Reader]) -> dict[str, Any]:
-        """The values of a table that are right; the others become errors."""
+        """Read a table and return its valid values.  Record an error for each other one."""
         if not isinstance(value, dict):
             self.error(place, f"expected a table, not {_shown(value)}")
             return {}

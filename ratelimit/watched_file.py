@@ -1,9 +1,9 @@
 """A file that is read again when it changes: the rules of a limiter, or the backends of a load balancer.
 
-Whether the file changed is seen from its times, size and number, looked at once a second at most: no watcher, no thread,
-and it works on every file system.  An editor that writes aside and renames is seen as well as one that overwrites, and so
-is the link that Kubernetes turns to a new ConfigMap.  A file that has changed is read when it has stood still for
-SETTLE_MS, since half a file may be valid too, and then lacks entries.  One that cannot be read is tried again.
+The file's times, size and inode number are checked once a second.  That needs no watcher and no thread, and works on
+every file system.  It notices an editor that overwrites the file, one that renames a new file over it, and Kubernetes
+pointing a link to a new ConfigMap.  A changed file is read only after it has stayed the same for SETTLE_MS, since a
+half-written file may be valid but lack entries.  A file that cannot be read is tried again.
 """
 
 from __future__ import annotations
@@ -17,13 +17,13 @@ from typing import Any
 
 LOOK_MS = 1000
 SETTLE_MS = 100
-"""So long a changed file must stay as it is before it is read."""
+"""How long a changed file must stay the same before it is read."""
 
 
 def read_text(path: str) -> str:
-    """The text of a file in UTF-8, with or without a mark before it.  Raises OSError, and ValueError for another encoding.
+    """Read a UTF-8 file, with or without a byte order mark.  Raises OSError, or ValueError for another encoding.
 
-    Nothing is replaced: a path that is read wrongly would be a rule that never applies.
+    No bad byte is replaced, because a rule with a misread path would never apply.
     """
     data = Path(path).read_bytes().removeprefix(BOM_UTF8)
     if data.startswith((BOM_UTF16_LE, BOM_UTF16_BE)):
@@ -36,7 +36,7 @@ def read_text(path: str) -> str:
 
 
 def signature(path: str) -> Any:
-    """What changes when the file does; None when it is not there."""
+    """Return a value that changes when the file does, or None if the file is missing."""
     try:
         found = os.stat(path)
     except OSError:
@@ -55,11 +55,11 @@ class WatchedFile(ABC):
 
     @property
     def wait_ms(self) -> int:
-        """How long after this moment the file is to be looked at again."""
+        """The time until the next check of the file."""
         return max(0, self._look_at_ms - self._now_ms())
 
     def follow(self) -> bool:
-        """Reload if the file has changed and then stood still.  Returns whether new content was taken."""
+        """Reload if the file has changed and then settled.  Returns whether new content was taken."""
         now_ms, found = self._now_ms(), self._sign(self.path)
         self._look_at_ms = now_ms + LOOK_MS
         if found == self._signature and not self._unread:

@@ -1,16 +1,16 @@
-"""Whose request is it?  The client's address behind proxies, and the one number that stands for a whole network.
+"""The client's address behind proxies, and the network prefix by which it is counted.
 
-A limit by address is as good as the address.  The peer of the socket is the nearest proxy; behind it stands only what
-was written into X-Forwarded-For or Forwarded, and anybody can write there.  So the list is read from the right, where
-the nearest hop wrote, for as long as the writer is a proxy of ours:
+A limit by address works only if clients cannot forge the address.  The peer of the socket is the nearest proxy.
+Earlier hops are known only from X-Forwarded-For or Forwarded, and anybody can write there.  So the list is read from
+the right, where the nearest hop wrote, for as long as the writer is a trusted proxy:
 
     X-Forwarded-For: 1.1.1.1, 203.0.113.9, 10.0.0.7        peer 10.0.0.2, trusted 10.0.0.0/8
                      forged   the client   a proxy                a proxy
 
-    10.0.0.2 is trusted: what it wrote, 10.0.0.7, is true.  So is that one: 203.0.113.9 is true.  That one is a stranger,
-    so it is the client, and what it claims further left is not read.
+    10.0.0.2 is trusted, so its entry 10.0.0.7 is true.  10.0.0.7 is trusted too, so 203.0.113.9 is true.  That address
+    is not trusted, so it is the client, and its claims further left are not read.
 
-An element that is no address ("unknown", "_hidden") ends the walk at the proxy that wrote it.  A household has one IPv4
+An element that is not an address ("unknown", "_hidden") ends the walk at the proxy that wrote it.  A household has one IPv4
 address but at least 2**64 of IPv6, so addresses are cut to a prefix: 32 and 64 bits unless a rule says otherwise.
 
 Sources: RFC 7239 (Forwarded), §4 and §6; RFC 4291 §2.5.5.2 (IPv4-mapped addresses); RFC 6177 (/64 to /48 for a site).
@@ -24,20 +24,20 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Literal
 
 FORWARDED_MOST = 64
-"""Elements read of a chain at most: no honest request passed more proxies."""
+"""The most elements of a chain that are read.  No honest request passes more proxies."""
 
 CACHE_MOST = 16_384
-"""Addresses whose network is remembered; beyond, all are forgotten at once, which is cheaper than knowing the oldest."""
+"""How many addresses are cached.  A full cache is cleared, which is cheaper than tracking the oldest entry."""
 
 CHAIN_KNOWN_MOST = 256
 """Longer chains are walked each time, and not remembered."""
 
 ForwardedBy = Literal["none", "x-forwarded-for", "forwarded"]
 Packed = bytes
-"""An address in network order: 4 bytes or 16; IPv4 in IPv6's clothes is unpacked to 4."""
+"""An address in network order: 4 bytes or 16.  An IPv4-mapped IPv6 address is reduced to 4."""
 
 UNIX_SOCKET = "unix"
-"""Stands for the address of whoever is connected over a Unix socket: the machine itself, and so one caller."""
+"""The address of all clients on a Unix socket.  They are on this machine, and so count as one caller."""
 
 MAPPED = b"\0" * 10 + b"\xff\xff"
 
@@ -47,7 +47,7 @@ class AddressError(ValueError):
 
 
 def pack(text: str) -> Packed | None:
-    """The bytes of an address in any of its spellings, None when it is none; a zone ("%eth0") is dropped."""
+    """Return the bytes of an address in any spelling, or None if it is invalid.  A zone ("%eth0") is dropped."""
     try:
         if ":" not in text:
             return socket.inet_pton(socket.AF_INET, text)
@@ -58,12 +58,12 @@ def pack(text: str) -> Packed | None:
 
 
 def unpack(packed: Packed) -> str:
-    """The one canonical spelling."""
+    """Return the canonical spelling of an address."""
     return socket.inet_ntop(socket.AF_INET if len(packed) == 4 else socket.AF_INET6, packed)
 
 
 def without_port(text: str) -> str:
-    """`1.2.3.4:80`, `[::1]:80` and `[::1]` to the address in them."""
+    """Return the bare address in `1.2.3.4:80`, `[::1]:80` or `[::1]`."""
     if text.startswith("["):
         return text[1:].partition("]")[0]
     return text.partition(":")[0] if text.count(":") == 1 else text
@@ -73,7 +73,7 @@ class Network:
     """A range of addresses: "10.0.0.0/8", "2001:db8::/32", or one address."""
 
     def __init__(self, text: str) -> None:
-        """Raises AddressError."""
+        """Parse `text`.  Raises AddressError."""
         address, slash, length = text.strip().partition("/")
         packed = pack(address)
         if packed is None:
@@ -102,10 +102,10 @@ class Network:
 
 
 class Prefixes:
-    """Addresses cut to the network they stand for, as text: "203.0.113.7", "2001:db8:1:2::/64"."""
+    """Cuts addresses to their network, as text: "203.0.113.7", "2001:db8:1:2::/64"."""
 
     def __init__(self, ipv4: int = 32, ipv6: int = 64) -> None:
-        """Raises AddressError for lengths beyond 32 and 128."""
+        """Set the prefix lengths.  Raises AddressError for lengths beyond 32 and 128."""
         for family, length, most in (("IPv4", ipv4, 32), ("IPv6", ipv6, 128)):
             if not 0 <= length <= most:
                 raise AddressError(f"an {family} prefix has 0 to {most} bits, not {length}")
@@ -113,7 +113,7 @@ class Prefixes:
         self._known: dict[str, str] = {}
 
     def of(self, address: str) -> str:
-        """The network of `address`; what is no address (the path of a Unix socket) stands for itself."""
+        """Return the network of `address`.  Other text, such as the path of a Unix socket, is returned unchanged."""
         network = self._known.get(address)
         if network is None:
             if len(self._known) >= CACHE_MOST:
@@ -141,17 +141,17 @@ class Proxies:
     """
 
     def __init__(self, trusted: Iterable[str] = (), field: ForwardedBy | str = "x-forwarded-for") -> None:
-        """Raises AddressError."""
+        """Parse the trusted networks.  Raises AddressError."""
         self.trusted = tuple(Network(text) for text in trusted)
         self.field = field.removeprefix("header:").lower()
         self._known: dict[tuple[str, str, bool], str] = {}
 
     def client(self, peer: str, chain: str, *, believe_peer: bool = False) -> str:
-        """The client's address.
+        """Return the client's address.
 
-        peer            who is connected, "" over a Unix socket, where only our own proxies are
-        chain           the field's value, of several lines joined by commas, or ""
-        believe_peer    the peer is a proxy whatever its address: it calls on behalf of its clients
+        peer            the address of the socket's peer; "" for a Unix socket, whose peer counts as a trusted proxy
+        chain           the field's value, with several lines joined by commas, or ""
+        believe_peer    trust the peer whatever its address, since it is a proxy that asks on behalf of its clients
         """
         if not chain or self.field == "none" or not (believe_peer or self.trusted):
             return peer
@@ -185,7 +185,7 @@ class Proxies:
 
 
 def x_forwarded_for(value: str) -> list[str]:
-    """The elements, the nearest hop first; at most FORWARDED_MOST.  Empty ones do not count (RFC 9110 §5.6.1)."""
+    """Return up to FORWARDED_MOST elements, the nearest hop first.  Empty ones are skipped (RFC 9110 §5.6.1)."""
     elements = reversed(value.rsplit(",", FORWARDED_MOST)[-FORWARDED_MOST:])
     return [element for each in elements if (element := each.strip())]
 
@@ -196,9 +196,9 @@ FOR = re.compile(rf'(?:^|;)\s*for\s*=\s*({QUOTED}|[^\s;,"]*)', re.IGNORECASE)
 
 
 def forwarded_for(value: str) -> Sequence[str]:
-    """`for` of each element of a Forwarded field, the nearest hop first, "" where there is none.
+    """Return the `for` of each element of a Forwarded field, the nearest hop first, or "" where there is none.
 
-    A quote that stays open makes everything unreadable: then there is no element.
+    An unclosed quote makes the whole field unreadable, and the result is empty.
     """
     if ELEMENT.sub("", value).strip(", "):
         return []
@@ -213,9 +213,9 @@ def forwarded_for(value: str) -> Sequence[str]:
 
 
 def one_address(value: str) -> list[str]:
-    """A field that holds the client's address and nothing else; of several lines the last, which the proxy has added."""
+    """Read a field that holds only the client's address.  If it is repeated, the last counts, as the proxy added it."""
     return [value.rpartition(",")[2].strip()]
 
 
 ELEMENTS: dict[str, Callable[[str], Sequence[str]]] = {"x-forwarded-for": x_forwarded_for, "forwarded": forwarded_for}
-"""How a field is read; any other holds one address."""
+"""The parser for each field with a list.  Any other field holds one address."""

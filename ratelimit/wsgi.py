@@ -1,12 +1,11 @@
-"""The rules as WSGI middleware, for Flask, Django and what else runs in threads.
+"""The rules as WSGI middleware, for Flask, Django and other frameworks that run in threads.
 
     app.wsgi_app = RateLimitMiddleware(app.wsgi_app, "rules.toml")
 
-The same decisions as asgi.py, over a store that answers at once: in the process, where threads share it, or in Redis by
-redis-py (`SyncRedisStore`).  Processes beside each other (gunicorn's workers) each count for themselves unless they share
-a Redis.
+It decides as asgi.py does, but over a synchronous store: a MemoryStore that the threads share, or a `SyncRedisStore`.
+Several processes (gunicorn's workers) count separately unless they share a Redis.
 
-Source: PEP 3333.  Text in the environment is latin-1 in disguise; the path is decoded as UTF-8 here.
+Source: PEP 3333.  WSGI gives bytes as Latin-1 text, so the path is decoded again as UTF-8 here.
 """
 
 from __future__ import annotations
@@ -16,6 +15,7 @@ from collections.abc import Callable, Iterable, Sequence
 from http import HTTPStatus
 from typing import Any
 
+from .callers import Request
 from .circuit_breaker import CircuitBreaker
 from .clock import steady_ms
 from .decision import CostTooHigh
@@ -25,7 +25,7 @@ from .limiter import Store, check_functions
 from .memory_store import MemoryStore
 from .problem import Denial, answer, denial, never
 from .reload import RulesFile, Source, rules_of
-from .rules import Request, RuleSet
+from .rules import RuleSet
 from .who import UNIX_SOCKET
 
 Environ = dict[str, Any]
@@ -33,19 +33,19 @@ StartResponse = Callable[..., Any]
 App = Callable[[Environ, StartResponse], Iterable[bytes]]
 
 ENVIRON_KEY = "mini.ratelimit"
-"""The Verdict stands in the environment under this name."""
+"""The key of the Verdict in the environment."""
 
 
 class RateLimitMiddleware:
     """A WSGI application around another.
 
-    rules    a path, a RulesFile, or a RuleSet; what comes from a file is followed when it changes
-    store    where states are; None: a MemoryStore of its own.  Any other (SyncRedisStore) is guarded here unless it is
-             a SyncGuardedStore already
-    user     who has signed in, read from the environment; a number is as good as a text
-    cost     what a request costs, read from the environment, times the rules' own cost; 0 passes uncounted
-    denied   a WSGI application that answers instead of ours; the fields of the limits are added to its answer
-    sleep    how a queue's turn is waited for: seconds to nothing
+    rules    a path, a RulesFile, or a RuleSet; a file is read again when it changes
+    store    keeps the state; None creates a MemoryStore.  Any other store (SyncRedisStore) is wrapped in a
+             SyncGuardedStore, unless it is one
+    user     returns the signed-in user from the environment, as text or number
+    cost     returns the request's cost from the environment, which multiplies the rules' own cost; 0 passes uncounted
+    denied   a WSGI application that answers denied requests; the fields of the limits are added to its answer
+    sleep    the function that a queued request waits with; it takes seconds
     """
 
     def __init__(
@@ -60,7 +60,7 @@ class RateLimitMiddleware:
         now_ms: Callable[[], int] = steady_ms,
         sleep: Callable[[float], object] = time.sleep,
     ) -> None:
-        """Raises RulesError, OSError, TypeError."""
+        """Load the rules.  Raises RulesError, OSError, TypeError."""
         check_functions(app=app, user=user, cost=cost, denied=denied, now_ms=now_ms, sleep=sleep)
         self.app, self._denied = app, denied
         store = MemoryStore() if store is None else store
@@ -95,7 +95,7 @@ class RateLimitMiddleware:
 
 
 def with_fields(start_response: StartResponse, fields: Sequence[Field]) -> StartResponse:
-    """A `start_response` that adds `fields` to the head."""
+    """Return a `start_response` that adds `fields` to the head."""
     ours = [*map(_as_text, fields)]
 
     def start_with_fields(status: str, headers: list[tuple[str, str]], *rest: Any) -> Any:
@@ -106,7 +106,7 @@ def with_fields(start_response: StartResponse, fields: Sequence[Field]) -> Start
 
 
 def deny(response: Denial, request: Request, start_response: StartResponse) -> Iterable[bytes]:
-    """Answer in the application's stead."""
+    """Answer with a denial, without calling the application."""
     status, fields, body = response
     start_response(f"{status} {HTTPStatus(status).phrase}", [*map(_as_text, fields)])
     return [] if request.method == "HEAD" else [body]
@@ -117,7 +117,7 @@ def _as_text(field: Field) -> tuple[str, str]:
 
 
 def request_of(rules: RuleSet, environ: Environ, user: str | None = None) -> Request:
-    """What the rules look at."""
+    """Return the Request of a WSGI environment, with only the headers that the rules read."""
     headers = {}
     for name in rules.reads:
         value = environ.get("HTTP_" + name.upper().replace("-", "_"))
@@ -132,5 +132,5 @@ def request_of(rules: RuleSet, environ: Environ, user: str | None = None) -> Req
 
 
 def decoded(text: str) -> str:
-    """A path of the environment as it was meant: UTF-8."""
+    """Decode a path from the environment as UTF-8."""
     return text.encode("latin-1", "replace").decode("utf-8", "replace")

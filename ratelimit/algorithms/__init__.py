@@ -1,6 +1,6 @@
-"""The textbook's limiters, a chapter each; this page says what they have in common.
+"""The textbook's algorithms, one module each, and what they have in common.
 
-    gcra                    one moment a key: when the bucket would be empty again
+    gcra                    one timestamp per key: when the token bucket would be full again
     token_bucket            tokens come in at a steady rate, a hit takes one
     leaking_bucket          hits pour in, leak out at a steady rate, and may not spill; as a meter or as a queue
     fixed_window            a counter that begins again at every full minute
@@ -9,15 +9,14 @@
 
 The first three, given the same R, P and B, admit exactly the same hits: three ways to look at one thing.
 
-An algorithm is a pure function of what it remembers of a key, the time, and what the hit costs.  What it remembers is
-one integer (packed with shifts, a third of the memory of a tuple, and nothing the garbage collector must visit), or an
-array for the log; None is a key it knows nothing of.  A denied hit changes nothing, unless its chapter says so.
+An algorithm is a pure function of a key's state, the time, and the hit's cost.  The state is one integer, packed with
+shifts.  That takes a third of the memory of a tuple, and the garbage collector need not visit it.  Only the log uses an
+array.  The state of an unknown key is None.  A denied hit changes nothing, unless the algorithm's module says so.
 
-**A clock that goes back** by a period or less is held where it was.  Further back, what is remembered lies in a future
-that does not come again, and is forgotten: otherwise a clock set right after a year wrong would lock everybody out for a
-year.
+**A clock that goes back** by a period or less is held where it was.  If it goes back further, the state is forgotten.
+Otherwise, correcting a clock that was a year ahead would lock everybody out for a year.
 
-Beside each chapter in Python (`gcra.py`) stands the same one in Lua (`gcra.lua`), for Redis.
+Each algorithm exists in Python (`gcra.py`) and, for Redis, in Lua (`gcra.lua`).
 """
 
 from collections.abc import Callable
@@ -43,6 +42,6 @@ ALGORITHMS: dict[str, type[Algorithm]] = {
 
 
 def algorithm(limit: Limit) -> Algorithm:
-    """The algorithm that decides for this limit."""
+    """Return the algorithm that decides for `limit`."""
     chapter: Callable[[Limit], Algorithm] = ALGORITHMS[limit.algorithm] if limit.rate else Nothing
     return chapter(limit)

@@ -1,4 +1,4 @@
-"""What the six chapters have in common: the words in which a store speaks to them."""
+"""The interface through which a store uses the six algorithms."""
 
 from abc import ABC, abstractmethod
 from typing import Any
@@ -8,36 +8,35 @@ from ..limit import Limit
 
 
 class Algorithm(ABC):
-    """One limit, for any number of keys; their state is kept by whoever asks."""
+    """One limit, for any number of keys.  The caller keeps their states."""
 
     limit: Limit
     capacity: int
     """The largest cost that can ever pass."""
     horizon_ms: int
-    """No state means anything for longer than this after the hit that made it."""
+    """The longest time from a hit to the expiry of its state."""
     remembered_ms: int = 0
-    """For so long a state is kept after nothing is spent any more: see `limit.REMEMBERED_MS`."""
+    """How long a state is kept after all that it spent is restored: see `limit.REMEMBERED_MS`."""
     keeps_denied: bool = False
-    """Whether a denied hit, which consumes nothing, may still change the state: an empty bucket begins to fill then, and
-    a clock that was set back is followed."""
+    """Whether a denied hit may change the state: to let an empty bucket begin to fill, or to follow a clock set back."""
 
     @abstractmethod
     def take(self, state: Any, now_ms: int, cost: int = 1) -> tuple[Any, Decision]:
-        """What to remember now, and the answer.  Raises CostTooHigh."""
+        """Decide a hit, and return the new state and the decision.  Raises CostTooHigh."""
 
     @abstractmethod
     def expires_ms(self, state: Any) -> int:
-        """The moment from which on the state says no more than None does."""
+        """Return the moment from which `state` means the same as None."""
 
     @abstractmethod
     def give_back(self, state: Any, cost: int) -> Any:
-        """What to remember when a hit of `cost` has not counted after all: it failed, or cost less than was thought.
+        """Return the state with a hit of `cost` undone, because its work failed or cost less than expected.
 
         A hit whose window is over is given back to the window that is open now.
         """
 
     def peek(self, state: Any, now_ms: int, cost: int = 1) -> Decision:
-        """Whether `take` would admit it, and how things stand while nothing has been taken."""
+        """Return the decision of `take`, but with `remaining` and `reset_ms` as they are before the hit."""
         reset_ms = 0 if state is None else max(0, self.expires_ms(state) - self.remembered_ms - now_ms)
         decision = self.take(state, now_ms, cost)[1]
         if not decision.allowed:

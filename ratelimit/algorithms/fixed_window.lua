@@ -1,4 +1,4 @@
--- The fixed window: a counter, and when its window began.  The chapter is fixed_window.py.
+-- The fixed window: a counter, and when its window began.  See fixed_window.py.
 --
 --   stored    "began_ms:count"
 --   options   u: unaligned, the first hit opens the window

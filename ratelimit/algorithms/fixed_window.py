@@ -1,9 +1,9 @@
 """The fixed window: count the hits of this minute, begin again at the next.
 
-The cheapest to understand, and its flaw is in every book: a caller who spends R at the end of one window and R at the
+This is the simplest algorithm, with a well-known flaw: a caller who spends R at the end of one window and R at the
 beginning of the next has sent 2·R within moments (`mini ratelimit plot` shows it).
 
-Windows begin at multiples of P since 1970, the same for everybody: all who were denied come back at once, on the minute.
+Windows begin at multiples of P since 1970, the same for everybody: all denied callers come back at once, on the minute.
 With `aligned=False` a key's first hit opens its window, which spreads them.
 """
 
@@ -15,7 +15,7 @@ make = tuple.__new__
 
 
 class FixedWindow(Algorithm):
-    """State: where the window began (ms) shifted above the count, which is at most R."""
+    """The state has the window's start (ms) in its high bits, and the count (at most R) in its low bits."""
 
     def __init__(self, limit: Limit) -> None:
         self.limit = limit

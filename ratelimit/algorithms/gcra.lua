@@ -1,10 +1,10 @@
--- GCRA: one moment a key, TAT.  The chapter is gcra.py; this is its arithmetic where numbers are doubles.
+-- GCRA: one timestamp per key, TAT.  This is the arithmetic of gcra.py for numbers that are doubles.
 --
 --   stored    "tat_ms:remainder", TAT in whole milliseconds and what is left of it in units of 1/R ms
 --   spent     TAT - now in units of 1/R ms, between 0 and B*P
 --   options   e: start empty
 --
--- now * R would pass 2^53, so TAT is only ever held against now: `ahead` is capped before it is multiplied.
+-- now * R would exceed 2^53, so only TAT - now is used: `ahead` is capped before it is multiplied.
 
 algorithms.gcra = function(key, now, cost, rate, per, capacity, options)
   local full = capacity * per
@@ -16,7 +16,7 @@ algorithms.gcra = function(key, now, cost, rate, per, capacity, options)
     local tat, rest = match(state, '^(%d+):(%d+)$')
     expired = tat + min(rest, 1)
     local ahead, beyond = tat - now, tat - now - per
-    if beyond <= horizon and (beyond < 0 or beyond * rate + rest <= full) then  -- else from a future that does not come
+    if beyond <= horizon and (beyond < 0 or beyond * rate + rest <= full) then  -- else the clock went far back
       spent = ahead > horizon and full + 1 or max(max(ahead, -1) * rate + rest, 0)
       pulled_back = spent > full
       spent = min(spent, full)

@@ -1,21 +1,21 @@
 """GCRA, the generic cell rate algorithm: a whole bucket in one moment of time.
 
-Do not count tokens; remember when the bucket would be full again, if nobody came any more.  That moment is the
+GCRA counts no tokens.  It remembers when the bucket would be full again if no more hits came.  That moment is the
 *theoretical arrival time* (TAT): a caller who keeps exactly to the rate arrives just then.  Each hit moves it on by
-T = P/R.  Whoever comes so early that TAT would lie more than B·T ahead is denied.
+T = P/R.  A hit is denied if it would move TAT more than B·T ahead of now.
 
         now          TAT                    now + B·T
     ─────┼────────────┼──────────────────────┼─────────▶ time
          │◀─ spent ──▶│◀───── remaining ────▶│
 
-From ATM networks (ITU-T I.371, where it polices cells); redis-cell and Stripe's limiters made it known on the web.
-With the same R, P, B it admits the very hits a token bucket does, and needs one number instead of two.
+It comes from ATM networks (ITU-T I.371, where it polices cells); redis-cell and Stripe made it known on the web.
+With the same R, P and B it admits the same hits as a token bucket, and needs one number instead of two.
 
-TAT is held in units of 1/R ms, in which T is exactly P: no fraction, no drift.  On float seconds the last hit of an
-instant burst is lost to rounding.
+TAT is kept in units of 1/R ms.  In these units T is exactly P, so there are no fractions and no drift.  With seconds as
+floats, rounding can deny the last hit of a burst.
 
-A clock that goes back: only TAT is known, not the moment of the last hit.  So TAT is pulled back to now + B·T, where a
-bucket is spent and no worse; beyond a period more, it is forgotten.
+If the clock goes back, it cannot be held at the last hit, because only TAT is known.  So TAT is pulled back to now +
+B·T, which is an empty bucket.  If TAT is more than a period beyond that, the state is forgotten.
 """
 
 from ..decision import CostTooHigh, Decision

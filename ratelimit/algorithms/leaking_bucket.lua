@@ -1,7 +1,7 @@
--- The leaking bucket: a hit pours in P, R leak out a millisecond.  The chapter is leaking_bucket.py.
+-- The leaking bucket: a hit pours in P, R leak out a millisecond.  See leaking_bucket.py.
 --
 --   stored    "last_ms:level", level in units of 1/P of a hit, at most B*P
---   options   e: start empty of room, that is with a full bucket; q: a queue, whose admitted hits wait
+--   options   e: start with no room left; q: a queue, whose admitted hits wait
 
 algorithms.leaking_bucket = function(key, now, cost, rate, per, capacity, options)
   local full, brimful = capacity * per, find(options, 'e')

@@ -1,9 +1,9 @@
 """The leaking bucket: hits pour in, R per P leak out, and what would spill over is denied.
 
-Two readings share the name, and the textbook means the second:
+Two algorithms share the name, and the textbook means the second:
 
 - a **meter** (Turner 1986): the level only says whether a hit may pass, and it passes at once.  It is the token bucket
-  seen from below, level = B − tokens, and admits the same hits.
+  turned upside down, level = B − tokens, and admits the same hits.
 - a **queue** with a constant outflow: an admitted hit waits until what came before it has leaked out, and so leaves
   T after its predecessor.  nginx's `limit_req` is this (its `burst` counts what waits beside the one in service, so
   B = burst + 1, and `nodelay` turns it into the meter).  The same hits are admitted; `Decision.delay_ms` says how long
@@ -20,7 +20,7 @@ make = tuple.__new__
 
 
 class LeakingBucket(Algorithm):
-    """State: `last` (ms) shifted above the level, which is at most B·P."""
+    """The state has the time of the last hit (ms) in its high bits, and the level (at most B·P) in its low bits."""
 
     keeps_denied = True
 
@@ -44,6 +44,7 @@ class LeakingBucket(Algorithm):
             level = self._at_first
             state = now_ms << self._bits | level if level else None
         else:
+            # Leak for the time since the last hit.  A clock that went back is held, or the state is forgotten.
             level = state & self._mask
             elapsed = now_ms - (state >> self._bits)
             if elapsed > 0:
@@ -56,6 +57,7 @@ class LeakingBucket(Algorithm):
                     state = now_ms << self._bits | level if level else None
                 else:
                     now_ms -= elapsed
+        # Pour the hit in if it fits.  `-(-a // b)` divides and rounds up.
         after = level + cost * per
         if after <= full:
             delay = -(-level // rate) if self._queue else 0

@@ -1,6 +1,6 @@
 """A rate of 0: nothing passes, whatever the algorithm.
 
-Written by operators to close a route for a while.  No cost is too high here, since no smaller one would pass either, and
+Operators use it to close a route for a while.  No cost is too high here, since no smaller one would pass either, and
 `retry_after_ms` is the period: somebody may have opened the route by then.
 """
 

@@ -1,4 +1,4 @@
--- The sliding window counter: two fixed windows, the older one fading away.  The chapter is sliding_window_counter.py.
+-- The sliding window counter: two fixed windows, the older one fading away.  See sliding_window_counter.py.
 --
 --   stored    "began_ms:previous:current"
 --   options   u: unaligned, the first hit opens the window; f: the fraction of a hit is rounded down

@@ -1,7 +1,8 @@
 """The sliding window counter: two fixed windows, the older one fading away.
 
-What of the last P lies in the window before is estimated: had its hits come evenly, prev·(1 − f) of them, f being the
-part of this window that is over.  Two numbers a key instead of R moments, and the burst at the edge is gone in practice.
+A part of the last P lies in the previous window.  The hits in that part are estimated as prev·(1 − f), as if they had
+come evenly; f is the fraction of the current window that is over.  This needs two numbers per key instead of R
+timestamps, and in practice it removes the burst at the edge.
 It is an estimate: a burst at the end of one window followed by a trickle may admit up to 2·R − 1 in some P (Cloudflare
 reports 0.003 % of requests decided wrong on its traffic).
 
@@ -19,7 +20,7 @@ make = tuple.__new__
 
 
 class SlidingWindowCounter(Algorithm):
-    """State: where the window began (ms), the count of the one before, the count: shifted above each other."""
+    """The state holds, from high bits to low: the window's start (ms), the previous count, and the current count."""
 
     def __init__(self, limit: Limit) -> None:
         self.limit = limit
@@ -35,6 +36,7 @@ class SlidingWindowCounter(Algorithm):
         capacity, per, bits = self.capacity, self._per, self._bits
         if not 0 < cost <= capacity:
             raise CostTooHigh(cost, capacity)
+        # Find the current window and both counts.  A clock that went back a little is held at the window's start.
         elapsed = 2 * per if state is None else now_ms - (state >> 2 * bits)
         if -per <= elapsed < 2 * per:
             assert state is not None
@@ -59,7 +61,7 @@ class SlidingWindowCounter(Algorithm):
         )
 
     def _wait(self, current: int, previous: int, elapsed: int, cost: int) -> int:
-        """Milliseconds until the fading leaves room for `cost`: in this window, or in the next, where current fades."""
+        """Return the ms until `cost` fits: in this window as `previous` fades, or in the next one as `current` fades."""
         free = self.capacity - cost - current
         if free >= 0:
             return self._per - elapsed - (free * self._per + self._spare) // previous

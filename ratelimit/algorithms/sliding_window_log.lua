@@ -1,12 +1,12 @@
--- The sliding window log: the moments of all hits of the last P.  The chapter is sliding_window_log.py.
+-- The sliding window log: the moments of all hits of the last P.  See sliding_window_log.py.
 --
 --   stored    a list of moments in ms, oldest first; Redis packs it at 9 bytes a moment
 --   options   d: denied hits are logged too
 --
--- Nothing is read but the ends: the newest, the oldest few, and the one whose going lets the next hit in.
+-- Only a few entries are read: the newest, the oldest few, and the one that must expire before the next hit passes.
 
--- How many at the list's head are at or before `cutoff`.  They are looked for from the head in doubling steps, since
--- few are old as a rule, and what is near the head is found quickly.
+-- Return how many entries are at or before `cutoff`.  The search starts at the head and doubles its steps, since
+-- usually few entries are old, and Redis finds those near the head quickly.
 local function count_old(key, length, cutoff)
   local known, step = 0, 1
   while known < length do
@@ -21,7 +21,7 @@ local function count_old(key, length, cutoff)
   return known
 end
 
--- The moment at `place` of the log, as it will be when those that this hit adds stand behind it.
+-- Return the moment at `place` of the log, as if this hit's entries were already appended.
 local function moment_at(key, length, place, now)
   return place < length and tonumber(call('LINDEX', key, place)) or now
 end

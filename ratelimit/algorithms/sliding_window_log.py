@@ -1,14 +1,14 @@
 """The sliding window log: remember the moment of every hit, admit while fewer than R lie in the last P.
 
-The only one that keeps its promise exactly: never more than R in any window of P, wherever it begins.  The price is R
-moments a key, 8 bytes each.
+Only this algorithm is exact: it never admits more than R in any window of P, wherever that begins.  The price is R
+timestamps per key, 8 bytes each.
 
-Two readings of the textbook's picture.  Here a denied hit is not logged, so that the promise is R per P and a caller who
-waits gets through.  With `log_denied=True` it is, and who keeps hammering stays out until they pause for a while;
-only the last R are kept then, since no older one can matter.
+The textbook's picture can be read in two ways.  By default a denied hit is not logged, so the promise is R per P, and a
+caller who waits gets through.  With `log_denied=True` it is logged, and a caller who keeps trying is locked out until
+it pauses.  Only the last R entries are kept then, since no older one can matter.
 
-An entry exactly P old is out.  A hit of cost c is c entries.  Old entries are cut off when they make up half of the
-array: each is moved at most once on average, instead of R of them with every hit.
+An entry that is exactly P old no longer counts.  A hit of cost c is c entries.  Old entries are cut off when they make
+up half of the array.  So each entry is moved at most once on average, instead of R entries with every hit.
 """
 
 from array import array
@@ -37,11 +37,13 @@ class SlidingWindowLog(Algorithm):
         if not 0 < cost <= capacity:
             raise CostTooHigh(cost, capacity)
         log = array("q") if state is None else state
+        # A clock that went back is held at the newest entry, or the log is forgotten.
         if log and now_ms < log[-1]:
             if log[-1] - now_ms > per:
                 del log[:]
             else:
                 now_ms = log[-1]
+        # Entries that have left the window free their places.
         free, since = capacity - len(log), now_ms - per
         if log and log[0] <= since:
             old = bisect_right(log, since)
@@ -53,6 +55,7 @@ class SlidingWindowLog(Algorithm):
             if cost > 1:
                 log.extend([now_ms] * (cost - 1))
             return log, make(Decision, (True, free - cost, 0, per, 0))
+        # The hit is denied.  It can pass once the entry `in_the_way` has left the window.
         if self._log_denied:
             log.extend([now_ms] * cost)
             del log[: max(0, len(log) - capacity)]

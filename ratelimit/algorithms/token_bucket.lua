@@ -1,9 +1,9 @@
--- The token bucket: credit grows by R a millisecond, a hit takes P of it.  The chapter is token_bucket.py.
+-- The token bucket: credit grows by R a millisecond, a hit takes P of it.  See token_bucket.py.
 --
 --   stored    "last_ms:credit", credit in units of 1/P of a token, at most B*P
 --   options   e: start empty
 --
--- elapsed * R would pass 2^53 for a key that slept, so whoever slept longer than the bucket takes to fill has it full.
+-- elapsed * R could exceed 2^53 for an idle key.  So a bucket that had enough time to fill is simply set to full.
 
 algorithms.token_bucket = function(key, now, cost, rate, per, capacity, options)
   local full, empty = capacity * per, find(options, 'e')

@@ -1,11 +1,11 @@
 """The token bucket: R tokens per P pour in, the bucket holds B, a hit takes one or is denied.
 
-The best known of all: bursts up to B pass at once, and over a long time no more than R per P.  In any single window of
-P at most B + R (a full bucket, and what pours in meanwhile).
+This is the best-known algorithm.  Bursts up to B pass at once, and over a long time no more than R per P.  A single
+window of P admits at most B + R: a full bucket, plus the refill.
 
-Nobody pours.  The bucket is filled when it is next looked at, with what has come in since: that is why it costs nothing
-to have a million of them.  Credit is counted in units of 1/P of a token, in which R units come in every millisecond and
-a hit takes P of them; whoever rounds the refill to whole tokens and moves `last` on to now starves a steady caller.
+No timer refills the bucket.  Each hit adds what has come in since the last one, so a million idle buckets cost no time.
+Credit is counted in units of 1/P of a token: R units come in every millisecond, and a hit takes P.  Rounding the refill
+down to whole tokens at each hit would starve a steady caller.
 
 A bucket that starts empty (`start_full=False`) makes a new key wait, so that nobody gains by changing names.  It begins
 to fill when it is first asked for, and is kept for a day after it is full.
@@ -19,7 +19,7 @@ make = tuple.__new__
 
 
 class TokenBucket(Algorithm):
-    """State: `last` (ms) shifted above the credit, which is at most B·P."""
+    """The state has the time of the last hit (ms) in its high bits, and the credit (at most B·P) in its low bits."""
 
     keeps_denied = True
 
@@ -42,6 +42,7 @@ class TokenBucket(Algorithm):
             credit = self._at_first
             state = None if credit else now_ms << self._bits
         else:
+            # Refill for the time since the last hit.  A clock that went back is held, or the state is forgotten.
             credit = state & self._mask
             elapsed = now_ms - (state >> self._bits)
             if elapsed > 0:
@@ -54,6 +55,7 @@ class TokenBucket(Algorithm):
                     state = None if credit else now_ms << self._bits
                 else:
                     now_ms -= elapsed
+        # Take the cost if there is enough credit.  `-(-a // b)` divides and rounds up.
         left = credit - cost * per
         if left >= 0:
             missing = full - left

@@ -1,7 +1,7 @@
 """An answer: what is stored, what is replayed, and what the handler says itself.
 
     stored     [status, [[name, value], ...], body] in msgpack, header lines in order, without those that belong to one
-               connection; [status, nil, nil] where the answer was too long to keep or had no end in sight
+               connection; [status, nil, nil] if the answer was too long to keep or was an event stream
     replayed   the same, with `Idempotent-Replayed: true`
     problems   application/problem+json, one row each below
 
@@ -24,14 +24,14 @@ REPLAYED = (b"idempotent-replayed", b"true")
 
 
 class Answer(NamedTuple):
-    """A response.  `body` is None where it was given but not kept."""
+    """A response.  `body` is None if it was sent but not stored."""
 
     status: int
     headers: Sequence[tuple[bytes, bytes]]
     body: bytes | None
 
     def encode(self) -> bytes:
-        """As it is stored."""
+        """Return the answer as it is stored."""
         if self.body is None:
             return bytes(msgpack.packb([self.status, None, None]))
         headers = [line for line in self.headers if line[0] not in OF_ONE_CONNECTION]
@@ -39,7 +39,7 @@ class Answer(NamedTuple):
 
     @classmethod
     def decode(cls, data: bytes) -> "Answer":
-        """As it was encoded.  Raises ValueError on anything else."""
+        """Return the answer in bytes that came from `encode`.  Raises ValueError for any other bytes."""
         try:
             status, headers, body = msgpack.unpackb(data)
             return cls(status, [(name, value) for name, value in headers or ()], body)
@@ -47,7 +47,7 @@ class Answer(NamedTuple):
             raise ValueError(f"not a stored answer: {error}") from error
 
     def replayed(self, replay_status: int | None) -> "Answer":
-        """For a duplicate.  A success takes `replay_status`: the textbook's 201 the first time and 200 after."""
+        """Return the answer for a duplicate.  A success gets `replay_status`: the textbook has 201 first, then 200."""
         status = self.status if replay_status is None or not 200 <= self.status < 300 else replay_status
         return Answer(status, [*self.headers, REPLAYED], self.body)
 
@@ -73,7 +73,7 @@ IN_PROGRESS = Problem(
 ABANDONED = Problem(
     409,
     "The outcome of this Idempotency-Key is not known",
-    "Whoever executed it has not come back, so it may have been executed or not; find out before using another key.",
+    "Its worker has not come back, so the request may or may not have been executed; find out before using another key.",
 )
 NOT_KEPT = Problem(
     409,
@@ -97,10 +97,10 @@ FAILED = Problem(500, "The application failed", "It was executed and ended with 
 
 
 def problem(kind: Problem, documentation: str = "about:blank", retry_after_s: int = 0, detail: str = "") -> Answer:
-    """`kind` as an answer.
+    """Return the problem `kind` as an answer.
 
-    documentation   where the operator explains the keys: the problem's type, and a Link
-    retry_after_s   0 leaves Retry-After away: asking again would not help
+    documentation   a URL where the operator explains the keys; it becomes the problem's type and a Link
+    retry_after_s   0 omits Retry-After, for cases in which a retry would not help
     """
     title, detail = kind.title, detail or kind.detail
     if documentation == "about:blank":  # RFC 9457 §4.2.1: then the title is the status's own

@@ -1,4 +1,4 @@
-"""Around an ASGI application: it runs once for each key, and everybody gets its answer.
+"""ASGI middleware that runs an application once for each key, and gives every duplicate the same answer.
 
     app = IdempotencyMiddleware(app, RedisStore(link), who=header("authorization"))
 
@@ -8,9 +8,9 @@
     scope     gets the Execution under SCOPE_KEY, and loses its extensions: a file sent by the server itself, or early
               hints, would bypass the store
 
-A client that hangs up stops nothing: the application is not told, so the deed is done and its answer is there when the
-client asks again.  An application that raises has failed, and the key is free again, if 5xx are released; one that is
-cancelled was stopped half way, and nobody knows.
+If a client hangs up, the application is not told.  It finishes, and its answer is ready when the client retries.  If
+the application raises, that counts as a 500, which releases the key by default.  If it is cancelled, it has stopped
+halfway, and the outcome is unknown.
 
 Source: ASGI specification 3.0, "HTTP connection scope".
 """
@@ -40,12 +40,12 @@ DISCONNECT: Message = {"type": "http.disconnect"}
 
 
 class IdempotencyMiddleware:
-    """See Handler for `who`, Policy for the options."""
+    """An ASGI application that makes another one idempotent.  See Handler for `who`, and Policy for the options."""
 
     def __init__(
         self, app: Application, store: Store, who: Who, policy: Policy | None = None, random: Random | None = None
     ) -> None:
-        """Raises TypeError; while a loop runs, the start of the lifespan fails instead."""
+        """Create the handler.  Raises TypeError; in a running loop, the lifespan's start fails instead."""
         self.app = app
         self._mistake: TypeError | None = None
         try:
@@ -94,7 +94,7 @@ class Answering:
         self._over = asyncio.Event()
 
     async def run(self, app: Application, scope: Scope, body: bytes) -> None:
-        """Call the application, and see to the key however it ends."""
+        """Call the application.  Depending on how it ends, complete, release or abandon the key."""
         execution = self._execution
         try:
             await app({**scope, SCOPE_KEY: execution, "extensions": {}}, once(body, self._until_over), self._take)
@@ -109,7 +109,7 @@ class Answering:
             await self._failed()
 
     async def _failed(self) -> None:
-        """It raised, or left without having answered; after its answer that changes nothing any more."""
+        """Handle an application that raised or returned without an answer.  Do nothing if it has already answered."""
         if self._over.is_set() or self._passing:
             return
         if 500 in self._policy.released:
@@ -122,7 +122,7 @@ class Answering:
         return DISCONNECT
 
     async def _take(self, message: Message) -> None:
-        """What the application sends; after its end, and when another's answer stands in its place, to nobody."""
+        """Handle a message that the application sends.  Drop it if an answer is complete, its own or a successor's."""
         if self._over.is_set():
             return
         if message["type"] == "http.response.start":
@@ -173,7 +173,7 @@ class Gone:
 
 
 def request_of(scope: Scope) -> Request:
-    """The head of a request.  The target is taken as it was sent, since what a server decodes it may decode alike."""
+    """Return the head of a request.  The target stays as it was sent, since different targets may decode alike."""
     path = scope.get("raw_path") or scope["path"].encode()
     query = scope.get("query_string", b"")
     target = path + b"?" + query if query else path
@@ -183,19 +183,19 @@ def request_of(scope: Scope) -> Request:
 
 
 def user_of(scope: Scope) -> str:
-    """What Starlette's authentication has found out: a user's identity, or the name where a user class has none."""
+    """Return the user that Starlette has authenticated: its identity, or else its username, or ""."""
     user = scope.get("user")
     if user is None:
         return ""
     for attribute in ("identity", "username"):
-        with suppress(NotImplementedError):  # as Starlette's own classes say it
+        with suppress(NotImplementedError):  # Starlette's classes raise this for a missing attribute
             if name := getattr(user, attribute, ""):
                 return str(name)
     return ""
 
 
 async def whole_body(receive: Receive, bytes_max: int) -> bytes | Gone | None:
-    """The body; None when it has more than `bytes_max`."""
+    """Read and return the body.  Return None if it exceeds `bytes_max`, or Gone if the client hangs up."""
     pieces, size = [], 0
     while True:
         message = await receive()
@@ -210,7 +210,7 @@ async def whole_body(receive: Receive, bytes_max: int) -> bytes | Gone | None:
 
 
 def once(body: bytes, then: Receive) -> Receive:
-    """A `receive` that gives the body in one piece, and then asks `then`."""
+    """Return a `receive` that gives the body in one piece, and after that calls `then`."""
     given = False
 
     async def receive() -> Message:

@@ -1,8 +1,8 @@
-"""Acts that a store did not take: asked again until it does, by one task that lives while there are any.
+"""Acts that the store did not answer.  One task retries them, and ends when none is left.
 
-An answer that could not be stored would be executed again by the next duplicate; a key that could not be released would
-block it.  The client waits for neither.  The first time is at once: a connection that is merely slow carries the release
-of a key right behind the begin that had no reply.
+If an answer is not stored, the next duplicate is executed again.  If a key is not released, the next duplicate is
+blocked.  The client does not wait for these retries.  The first one starts at once, so that on a slow connection a
+release directly follows the `begin` that timed out.
 """
 
 import asyncio
@@ -18,7 +18,7 @@ Act = Callable[[], Awaitable[object]]
 
 
 class Backlog:
-    """First in, first out.  Beyond ACTS_MAX, and past its own time, an act is given up: then its lease runs out."""
+    """A queue of acts.  An act is given up after its deadline, or if ACTS_MAX are waiting.  Its lease then runs out."""
 
     def __init__(self) -> None:
         self._acts: deque[tuple[Act, float]] = deque()
@@ -28,7 +28,7 @@ class Backlog:
         return len(self._acts)
 
     def add(self, act: Act, until: float) -> None:
-        """Do `act` when the store answers again, before `until` of the loop's time.  It raises StoreUnavailable."""
+        """Retry `act` while it raises StoreUnavailable, until the loop's time reaches `until`."""
         if len(self._acts) < ACTS_MAX:
             self._acts.append((act, until))
         if self._task is None or self._task.done() or not self._task.get_loop().is_running():

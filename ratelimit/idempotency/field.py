@@ -3,14 +3,14 @@
     Idempotency-Key: "8e03978e-40d5-43e8-bc93-6894a57f9324"        a Structured Field String, as the draft has it
     Idempotency-Key: 8e03978e-40d5-43e8-bc93-6894a57f9324          as Stripe's and many other clients send it
 
-Both name the same key.  A key is only unique to whoever chose it, so its name is made of both: two users with one key
-neither see nor block each other.  The name is a digest, as credentials have no business in a store's key space.
+Both name the same key.  A key is unique only for its user, so the name is built from user and key.  Two users with one
+key neither see nor block each other.  The name is a digest, because credentials must not appear in a store's keys.
 
-The *fingerprint* is a digest of the request: the same key with another one is a client's mistake.  The boundary between the
-parts of an upload does not count, as clients draw a new one for each try.  Who knows more of the bodies (that spaces mean
-nothing, that a field holds the time) hands in a function: `Policy.fingerprint`.
+The *fingerprint* is a digest of the request.  The same key with another fingerprint is a client's mistake.  The
+boundary of a multipart upload does not count, as clients choose a new one for each try.  An application can ignore
+more, such as spaces or a timestamp, with `Policy.fingerprint`.
 
-Where this differs from the draft: parameters of the item are read over, since none is defined.
+Unlike the draft's parser, this one skips the item's parameters, since none is defined.
 
 Source: draft-ietf-httpapi-idempotency-key-header-07 §2.1, §5; RFC 9651 §3.3.3 (String), §4.2.5 (parsing it).
 """
@@ -33,9 +33,9 @@ BOUNDARY = re.compile(rb';\s*boundary\s*=\s*(?:"([^"]+)"|([^\s;"]+))', re.IGNORE
 class Request(NamedTuple):
     """What an idempotency handler has to know of a request.
 
-    target   path and query as they stood in the request line
+    target   path and query as they were in the request line
     headers  names in lower case
-    user     as whoever authenticated the request named them; "" when nobody did
+    user     the authenticated user, or ""
     root     the prefix below which the application is served, or ""
     """
 
@@ -48,7 +48,7 @@ class Request(NamedTuple):
 
 
 Who = Callable[[Request], bytes]
-"""Whose key it is: anything that tells users apart, and is the same when one of them tries again."""
+"""Returns the owner of a request's key: any bytes that differ between users and stay the same in a retry."""
 
 
 class KeyMissing(Exception):
@@ -56,11 +56,11 @@ class KeyMissing(Exception):
 
 
 class KeyMalformed(Exception):
-    """There is one, but it cannot be read; the text says why."""
+    """The Idempotency-Key cannot be read.  The text says why."""
 
 
 def key_of(headers: Iterable[tuple[bytes, bytes]]) -> bytes:
-    """The key of a request.  Raises KeyMissing and KeyMalformed."""
+    """Return the key of a request.  Raises KeyMissing and KeyMalformed."""
     lines = [value for name, value in headers if name == FIELD]
     if not lines:
         raise KeyMissing
@@ -76,21 +76,21 @@ def key_of(headers: Iterable[tuple[bytes, bytes]]) -> bytes:
     if not key:
         raise KeyMalformed("the key is empty")
     if len(key) > KEY_BYTES_MAX:
-        raise KeyMalformed(f"the key has {len(key)} bytes, of at most {KEY_BYTES_MAX}")
+        raise KeyMalformed(f"the key has {len(key)} bytes, but the maximum is {KEY_BYTES_MAX}")
     return key
 
 
 def name_of(who: bytes, key: bytes) -> str:
-    """Under which name the store knows `key` of `who`: 64 hexadecimal digits."""
-    return sha256(b"%d:%b%b" % (len(who), who, key)).hexdigest()  # the length, or "ab" + "c" would be "a" + "bc"
+    """Return the name under which the store knows `key` of `who`: 64 hexadecimal digits."""
+    return sha256(b"%d:%b%b" % (len(who), who, key)).hexdigest()  # the length keeps "ab" + "c" apart from "a" + "bc"
 
 
 Content = Callable[[Request], bytes]
-"""What of a request's body must be the same when it is sent again."""
+"""Returns the part of a request's body that must be the same in a retry."""
 
 
 def content_of(request: Request) -> bytes:
-    """The body; of a multipart one without its boundary.  Source: RFC 2046 §5.1.1."""
+    """Return the body, without the boundary if it is multipart.  Source: RFC 2046 §5.1.1."""
     kind = next((value for name, value in request.headers if name == b"content-type"), b"")
     if kind[:10].lower() != b"multipart/" or (boundary := BOUNDARY.search(kind)) is None:
         return request.body
@@ -100,20 +100,20 @@ def content_of(request: Request) -> bytes:
 
 
 def fingerprint_of(request: Request, content: Content = content_of) -> bytes:
-    """16 bytes that tell requests apart."""
+    """Return a 16-byte digest of the request's method, target and content."""
     digest = sha256(b"%b %d:%b" % (request.method.encode(), len(request.target), request.target))
     digest.update(content(request))
     return digest.digest()[:16]
 
 
 def header(name: str) -> Who:
-    """Whoever sent this value in the header `name`; all that sent none are one."""
+    """Identify users by the header `name`.  All requests without it count as one user."""
     wanted = name.lower().encode()
     return lambda request: b"\n".join(value for field, value in request.headers if field == wanted)
 
 
 def cookie(name: str) -> Who:
-    """Whoever sent this value in the cookie `name`; all that sent none are one."""
+    """Identify users by the cookie `name`.  All requests without it count as one user."""
     wanted = name.encode()
 
     def who(request: Request) -> bytes:
@@ -125,10 +125,10 @@ def cookie(name: str) -> Who:
 
 
 def user(request: Request) -> bytes:
-    """The user whom an outer layer has authenticated."""
+    """Return the user whom an outer layer has authenticated."""
     return request.user.encode()
 
 
 def anyone(_: Request) -> bytes:
-    """All are one: right where only one client calls, or where keys are secret and answers are not."""
+    """Treat all requests as one user's.  That is right with only one client, or if keys are secret and answers are not."""
     return b""

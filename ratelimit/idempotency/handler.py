@@ -1,19 +1,19 @@
-"""The idempotency handler without a protocol around it: a request in; execute, answer or pass by, out.
+"""The idempotency handler, without a protocol around it.  It decides to execute a request, answer it, or pass it on.
 
     handler.begin(request) ──┬─ None         not guarded: pass it on
-                             ├─ Answer       say this, and do not execute
+                             ├─ Answer       send this, and do not execute
                              └─ Execution    execute, then one of:
                                    .complete(answer) ─▶ what to tell the client, now that it is stored
                                    .fail()           ─▶ the next one may execute
 
-The answer is stored *before* the client sees its first byte: what one client has been told, all its duplicates will be
-told.  While the application runs the lease is renewed by a timer, which costs a short request nothing.  A store that
-fails just when the answer is to be kept is asked again later (backlog.py), under a lease that is still renewed.
+The answer is stored *before* the client sees its first byte, so all duplicates get the answer that the first client
+got.  While the application runs, a timer renews the lease; a short request ends before it fires.  If the store fails
+when the answer is to be stored, backlog.py retries later, and the lease is still renewed.
 
-A lease is measured by the holder's own clock too, from before it was asked for, so a worker that was paused or cut off
-knows that it may have been succeeded without asking anybody: `Execution.lost`.  The application should look before a
-deed that cannot be undone, best by `await execution.still_holds()`; and hand `execution.fence` to a database that
-remembers the highest it has seen.
+The holder also measures its lease on its own clock, from just before it asked for it.  So a worker that was paused or
+cut off knows by itself that another may have taken over: `Execution.lost`.  Before a step that cannot be undone, the
+application should check this, best with `await execution.still_holds()`.  It should also pass `execution.fence` to a
+database that remembers the highest fence it has seen.
 
 Next: asgi.py puts this around an application.
 """
@@ -41,20 +41,20 @@ RENEWALS_PER_LEASE = 3
 
 
 class Handler:
-    """One for an application.
+    """The idempotency handler of one application.
 
-    who      whose key it is.  There is no default, since either guess does harm: too wide, and users read each other's
-             answers; too narrow, and a retry counts as another's
-    random   makes the holders' names; forked workers must not share its state, which SystemRandom has none of
-    counts   what was decided, by name
+    who      returns the owner of a key.  There is no default, since a wrong guess does harm.  If it is too wide, users
+             read each other's answers.  If it is too narrow, a retry counts as another user's request
+    random   generates the holders' names; forked workers must not share its state, and SystemRandom has none
+    counts   how often each outcome occurred
     """
 
     def __init__(self, store: Store, who: Who, policy: Policy | None = None, random: Random | None = None) -> None:
-        """Raises TypeError for a store without `begin`, and for a `who` that is no function."""
+        """Check the arguments.  Raises TypeError for a store without `begin`, or a `who` that is not a function."""
         if not callable(getattr(store, "begin", None)):
             raise TypeError(f"store {store!r}: expected a MemoryStore or RedisStore of ratelimit.idempotency")
         if not callable(who):
-            raise TypeError(f"who {who!r}: expected a function of the request, as header('authorization') makes one")
+            raise TypeError(f"who {who!r}: expected a function of the request, such as header('authorization')")
         self.store, self.who, self.policy = store, who, policy or Policy()
         meanwhile = "requests run unprotected" if self.policy.fail_open else "requests with a key are answered 503"
         self.outage = Outage(logger, meanwhile, lambda: int(asyncio.get_running_loop().time() * 1000))
@@ -63,11 +63,11 @@ class Handler:
         self._random = random or SystemRandom()
 
     def guards(self, method: str) -> bool:
-        """Whether requests of this method are looked at at all: if not, `begin` need not be asked."""
+        """Return whether requests of this method are guarded.  If not, there is no need to call `begin`."""
         return method in self.policy.methods
 
     def key(self, request: Request) -> bytes | Answer | None:
-        """The key; None for a request that passes by without one; or what is wrong with it.  Needs no body yet."""
+        """Return the request's key, an error answer, or None if it may pass without a key.  The body is not needed."""
         try:
             return field.key_of(request.headers)
         except KeyMissing:
@@ -78,12 +78,12 @@ class Handler:
             return self.problem(answers.MALFORMED, detail=answers.MALFORMED.detail.format(why=error))
 
     def too_large(self) -> Answer:
-        """For a request that has a key and more than `request_bytes`."""
+        """Return the answer to a request that has a key and more than `request_bytes`."""
         size = self.policy.request_bytes
         return self.problem(answers.TOO_LARGE, detail=answers.TOO_LARGE.detail.format(size=size))
 
     async def begin(self, request: Request) -> "Execution | Answer | None":
-        """What to do with a request."""
+        """Return an Execution if the request is to run, an Answer to send instead, or None if it is not guarded."""
         if not self.guards(request.method):
             return None
         key = self.key(request)
@@ -94,7 +94,7 @@ class Handler:
         return await self.acquire(request, key)
 
     async def acquire(self, request: Request, key: bytes) -> "Execution | Answer | None":
-        """The second half of `begin`, for one who looked at the key before reading the body."""
+        """Try to acquire `key`.  This is the second half of `begin`, for a caller that read the key before the body."""
         claim = Claim(
             holder=b"%016x" % self._random.getrandbits(64),
             fingerprint=field.fingerprint_of(request, self.policy.fingerprint),
@@ -109,7 +109,7 @@ class Handler:
             if self.policy.fail_open:
                 self.counts["unguarded"] += 1
                 return None
-            execution.release_later()  # it may have been granted all the same
+            execution.release_later()  # the store may have granted the claim without our knowing
             return self.problem(answers.UNAVAILABLE, retry_after_s=1)
         except asyncio.CancelledError:
             execution.release_later()
@@ -126,7 +126,7 @@ class Handler:
         return execution
 
     def duplicate(self, outcome: Outcome) -> Answer:
-        """What one is told who does not hold the key."""
+        """Return the answer for a request that does not hold its key."""
         if outcome.verdict == Verdict.CONSUMED:
             return self.replay(outcome.answer)
         if outcome.verdict == Verdict.MISMATCH:
@@ -137,7 +137,7 @@ class Handler:
         return self.problem(answers.IN_PROGRESS, retry_after_s=-(-wait_ms // 1000))
 
     def replay(self, stored: bytes) -> Answer:
-        """What was answered to the first, or why that cannot be said."""
+        """Return the stored answer, or a problem that says why it cannot be repeated."""
         try:
             answer = Answer.decode(stored)
         except ValueError:
@@ -156,8 +156,8 @@ class Execution:
     """A key that is held.  The application finds it in the scope, under asgi.SCOPE_KEY.
 
     key      as the client sent it
-    fence    larger than that of everybody who held the key before
-    attempt  1, or more: then a predecessor failed, or died and may have got half way
+    fence    larger than the fence of every earlier holder of the key
+    attempt  starts at 1; if it is higher, a predecessor failed, or died and may have done part of the work
     """
 
     def __init__(self, handler: Handler, name: str, key: bytes, claim: Claim) -> None:
@@ -174,11 +174,11 @@ class Execution:
 
     @property
     def lost(self) -> bool:
-        """Whether somebody else may be executing: the lease has run out, or was taken over.  Asks nobody."""
+        """Whether another worker may be executing, because the lease ran out or was taken over.  The store is not asked."""
         return self._succeeded or self._loop.time() >= self._asked + self._lease_s
 
     async def still_holds(self) -> bool:
-        """Renew, and say whether that was granted; False as well when the store does not answer."""
+        """Renew the lease, and return whether that was granted.  Return False if the store does not answer."""
         asked = self._loop.time()
         try:
             outcome = await self._handler.store.renew(self.name, self._claim)
@@ -186,15 +186,15 @@ class Execution:
             return False
         if outcome.verdict == Verdict.KEPT:
             self._asked = asked
-            return not self.lost  # a reply may be read long after it came: the process stood still
+            return not self.lost  # if the process was paused, the reply may be old by now
         self._succeeded = True
         return False
 
     async def complete(self, answer: Answer) -> Answer:
-        """Store the answer, and return what the client is to be told: it, or what became of the key meanwhile.
+        """Store `answer` and return what to send: `answer`, or a duplicate's answer if another worker has taken over.
 
-        An answer that is of `policy.release` is not stored but releases the key.  When the store does not answer, the
-        client is told what was done all the same, since it would only try again.
+        An answer whose status is in `policy.release` is not stored, but releases the key.  If the store does not
+        respond, `answer` is still returned, since an error would only make the client retry.
         """
         if answer.status in self._handler.policy.released:
             await self.fail()
@@ -218,7 +218,7 @@ class Execution:
         return outcome
 
     async def fail(self) -> None:
-        """Executed in vain: whoever asks next executes."""
+        """Release the key after a failed execution, so that the next request with it is executed."""
         self._stop_renewing()
         try:
             await self._release()
@@ -226,20 +226,20 @@ class Execution:
             self.release_later()
 
     def release_later(self) -> None:
-        """Let go as soon as the store listens."""
+        """Release the key as soon as the store answers again."""
         self._handler.backlog.add(self._release, self._owed_until)
 
     async def _release(self) -> Outcome:
         return await self._handler.store.release(self.name, self._claim)
 
     def abandon(self) -> None:
-        """Stopped half way: nobody knows how far it got, so the lease runs out, as when the process dies."""
+        """Give up an execution that stopped halfway.  Its outcome is unknown, so the lease runs out, as after a crash."""
         self._stop_renewing()
 
     # Renewal
 
     def acquired(self, outcome: Outcome) -> None:
-        """The store has granted the claim."""
+        """Note that the store has granted the claim, and start renewing the lease."""
         self.fence, self.attempt = outcome.fence, outcome.attempt
         self._claim = self._claim._replace(fence=outcome.fence, attempt=outcome.attempt)
         self._renew_later()

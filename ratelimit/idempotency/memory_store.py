@@ -1,8 +1,8 @@
 """Records in this process: for one process, and for tests.
 
-A record lives `ttl_ms` from its last change, so those that were changed first expire first, and one ordered dict knows
-them all by age.  Memory is bounded by `keys` and `bytes`: beyond, the oldest answers go before their time (a duplicate
-that comes later executes again), but never a key that somebody holds; when there are only such keys, begin fails.
+A record lives `ttl_ms` from its last change, so ordered dicts keep the records in the order of their expiry.  `keys`
+and `bytes` bound the memory.  Beyond them the oldest answers are dropped early, and a later duplicate is executed
+again.  A key whose lease still runs is never evicted.  If the store is full of such keys, `begin` fails.
 """
 
 from collections import OrderedDict
@@ -14,7 +14,7 @@ from .store import StoreUnavailable
 
 
 class MemoryStore:
-    """A Store for one event loop.  `now_ms` is the wall clock's: fences follow it."""
+    """A Store for one event loop.  `now_ms` must be a wall clock, because fences are derived from it."""
 
     def __init__(
         self,
@@ -32,7 +32,7 @@ class MemoryStore:
         return len(self._held) + len(self._settled)
 
     async def begin(self, name: str, claim: Claim, takeover: bool) -> Outcome:
-        """record.begin.  Raises StoreUnavailable when all keys that fit are held."""
+        """Apply `record.begin`.  Raises StoreUnavailable if the store is full of held keys."""
         now_ms = self.now_ms()
         record = self._load(name, now_ms)
         if record is None:
@@ -40,25 +40,25 @@ class MemoryStore:
         return self._save(name, record, *states.begin(record, claim, takeover, now_ms), now_ms)
 
     async def renew(self, name: str, claim: Claim) -> Outcome:
-        """record.renew."""
+        """Apply `record.renew`."""
         now_ms = self.now_ms()
         record = self._load(name, now_ms)
         return self._save(name, record, *states.renew(record, claim, now_ms), now_ms)
 
     async def complete(self, name: str, claim: Claim, answer: bytes) -> Outcome:
-        """record.complete."""
+        """Apply `record.complete`."""
         now_ms = self.now_ms()
         record = self._load(name, now_ms)
         return self._save(name, record, *states.complete(record, claim, answer, now_ms), now_ms)
 
     async def release(self, name: str, claim: Claim) -> Outcome:
-        """record.release."""
+        """Apply `record.release`."""
         now_ms = self.now_ms()
         record = self._load(name, now_ms)
         return self._save(name, record, *states.release(record, claim), now_ms)
 
     async def forget(self, name: str) -> bool:
-        """Drop a key, whatever its state: an operator who knows the outcome says so."""
+        """Drop a key in any state, and return whether it existed.  This is for an operator who knows the outcome."""
         known = self._load(name, self.now_ms()) is not None
         self._drop(name)
         return known

@@ -1,4 +1,4 @@
-"""The options of an idempotency handler, each with what turning it costs."""
+"""The options of an idempotency handler, and their trade-offs."""
 
 import re
 from dataclasses import dataclass, field
@@ -9,29 +9,29 @@ STATUSES = re.compile(r"[1-5](?:\d\d|xx)")
 
 
 class PolicyError(ValueError):
-    """Options that contradict themselves; the text says which."""
+    """An option is invalid.  The text says which."""
 
 
 @dataclass(frozen=True, slots=True)
 class Policy:
     """What is guarded, for how long, and what happens when things go wrong.
 
-    methods           the others pass by: GET, PUT and DELETE are idempotent by themselves
+    methods           the guarded methods; GET, PUT and DELETE are idempotent by themselves
     required          paths below which a key must be sent, "/" for everywhere; elsewhere a request without one passes
-    lease_ms          how long a dead worker blocks its key.  Short, and a pause of the process (or of the network)
-                      makes a successor begin while it still runs; renewed every third of it
-    hold_ms           renewed for no longer than this: a worker that hangs is given up after `hold_ms + lease_ms`.  0:
-                      never renewed, so `lease_ms` must be longer than anything the application does
-    takeover          whether another may begin when a lease has run out.  True: executed at least once, and twice when
-                      the holder was alive after all, or died after its deed; the application can tell by the fence.
-                      False: executed at most once; the duplicates learn that nobody knows the outcome
+    lease_ms          how long a dead worker blocks its key; the lease is renewed every third of this.  If it is short,
+                      a pause of the process or the network lets a successor begin while the worker still runs
+    hold_ms           how long the lease is renewed, so a worker that hangs is given up after `hold_ms + lease_ms`.  With 0
+                      it is never renewed, and `lease_ms` must be longer than anything the application does
+    takeover          whether another worker may begin when a lease has run out.  True: executed at least once, and twice
+                      if the holder was still alive or died after its work; the fence lets the application notice.
+                      False: executed at most once; the duplicates learn that the outcome is unknown
     release           statuses that are not stored, so that trying again executes again
-    replay_status     what a replayed success is answered with; None: as the first time
+    replay_status     the status of a replayed success; None keeps the original one
     answer_bytes      a longer answer is passed on but not kept: its duplicates learn only that it was executed
     request_bytes     a longer request with a key is refused, since it is held in memory for its fingerprint
-    poll_ms           how soon, at most, a duplicate of a running request is told to ask again
+    poll_ms           the longest Retry-After for a duplicate of a running request
     fail_open         when the store does not answer: False refuses with 503, True executes without any protection
-    fingerprint       what of a body must be the same when its key comes again, as a function of the request
+    fingerprint       returns the part of a request's body that must be the same in a retry
     documentation     a URL for the type of the problems and their Link
     """
 
@@ -52,32 +52,32 @@ class Policy:
 
     def __post_init__(self) -> None:
         if self.lease_ms < 3 or self.hold_ms < 0 or self.poll_ms < 1:
-            raise PolicyError("lease_ms wants 3 or more, poll_ms 1 or more, hold_ms 0 or more")
+            raise PolicyError("lease_ms must be 3 or more, poll_ms 1 or more, hold_ms 0 or more")
         if self.answer_bytes < 0 or self.request_bytes < 0:
-            raise PolicyError("answer_bytes and request_bytes count bytes")
+            raise PolicyError("answer_bytes and request_bytes must be 0 or more")
         if self.replay_status is not None and not 200 <= self.replay_status < 300:
-            raise PolicyError(f"replay_status {self.replay_status} is no success, but only successes take it")
+            raise PolicyError(f"replay_status {self.replay_status} must be 2xx, since it applies to successes")
         for name in ("methods", "required"):
-            if isinstance(one := getattr(self, name), str):  # whose letters would count each by itself
+            if isinstance(one := getattr(self, name), str):  # a bare string would be iterated letter by letter
                 object.__setattr__(self, name, (one,))
         if wrong := [path for path in self.required if path and not path.startswith("/")]:
             raise PolicyError(f"required {wrong[0]!r}: a path begins with a slash")
         object.__setattr__(self, "methods", frozenset(method.upper() for method in self.methods))
         if not callable(self.fingerprint):
-            raise PolicyError(f"fingerprint {self.fingerprint!r} is no function of a request")
+            raise PolicyError(f"fingerprint {self.fingerprint!r} is not a function of a request")
         object.__setattr__(self, "released", frozenset(statuses(self.release)))
 
     def requires(self, path: str) -> bool:
-        """Whether a request for `path` must bring a key."""
+        """Return whether a request for `path` must bring a key."""
         return any(path == prefix.rstrip("/") or path.startswith(prefix.rstrip("/") + "/") for prefix in self.required)
 
 
 def statuses(text: str) -> list[int]:
-    """`408 5xx` as numbers.  Raises PolicyError."""
+    """Return the statuses that a text like `408 5xx` lists.  Raises PolicyError."""
     numbers: list[int] = []
     for word in text.split():
         if not STATUSES.fullmatch(word):
-            raise PolicyError(f"{word!r} is no status: want 408, or 5xx for all of them")
+            raise PolicyError(f"{word!r} is not a status: write one like 408, or a class like 5xx")
         first = int(word.replace("xx", "00"))
         numbers += range(first, first + 100) if word.endswith("xx") else [first]
     return numbers

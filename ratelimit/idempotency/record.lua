@@ -20,7 +20,7 @@ if not now_ms then
   now_ms = time[1] * 1000 + math.floor(time[2] / 1000)
 end
 
-local function text(number)  -- 17 digits would otherwise become 1.7e+12
+local function text(number)  -- all digits, never an exponent as in 1.7e+12
   return string.format('%.0f', number)
 end
 
@@ -54,7 +54,7 @@ function acts.begin()
   end
   if state == ACQUIRED then
     local longest, until_ms = now_ms + stored[6], tonumber(stored[7])
-    if until_ms > longest then  -- the clock went back: no lease is longer than itself
+    if until_ms > longest then  -- the clock went back: cap the lease at its length
       until_ms = longest
       keep('until_ms', text(until_ms))
     end
@@ -85,7 +85,7 @@ function acts.complete()
   if stored[5] ~= fingerprint then
     return {MISMATCH, 0, 0, 0, ''}
   end
-  if state == CONSUMED and stored[2] == holder then  -- said twice, as the reply to the first was lost
+  if state == CONSUMED and stored[2] == holder then  -- a repeated call, since the reply to the first was lost
     return {KEPT, 0, 0, 0, ''}
   end
   if state == CONSUMED then

@@ -11,18 +11,17 @@ A *lease* bounds how long a dead worker blocks its key.  It cannot tell a dead w
 begin while its predecessor still runs.  Three things are done about that, and the third is left to the application:
 
     the lease is renewed      while the worker lives and reaches the store, nobody else begins
-    the holder is checked     a worker that has been succeeded can no longer store its answer: `complete` tells it what
+    the holder is checked     a worker that has a successor can no longer store its answer: `complete` tells it what
                               became of the key instead
     the fence is handed on    a number that only grows from holder to holder; a database that remembers the highest it
                               has seen can refuse the writes of a predecessor.  It is one more than the last, and at
                               least the store's clock, so that it grows even across a store that lost its memory.
 
-Or nobody succeeds: with `takeover` off a lease that ran out is an outcome that nobody knows, and is answered as such
-until the holder comes back after all, or the record expires.  Executes at most once, where the other executes at least
-once.
+With `takeover` off there is no successor.  When a lease has run out, duplicates are told that the outcome is unknown,
+until the holder comes back or the record expires.  A request is then executed at most once instead of at least once.
 
 Source: draft-ietf-httpapi-idempotency-key-header-07 §2; Gray and Cheriton 1989, "Leases"; fencing as in Chubby (Burrows
-2006, §2.4, "sequencers").  Next: record.lua is this chapter inside Redis, memory_store.py keeps records in a process.
+2006, §2.4, "sequencers").  Next: record.lua does the same inside Redis, memory_store.py keeps records in a process.
 """
 
 from enum import IntEnum
@@ -30,11 +29,11 @@ from typing import NamedTuple
 
 
 class State(IntEnum):
-    """Where a key stands.  The numbers are those in Redis."""
+    """The state of a key.  Redis stores these numbers."""
 
     ACQUIRED = 1  # somebody executes, or died doing so
     CONSUMED = 2  # executed, and here is the answer
-    RELEASED = 3  # executed in vain: may be tried again; stays for its fence
+    RELEASED = 3  # the execution failed and may be retried; the record stays for its fence
 
 
 class Verdict(IntEnum):
@@ -60,10 +59,10 @@ class Outcome(NamedTuple):
 
 
 class Record(NamedTuple):
-    """All that is stored of a key.  Beside its answer it takes some 560 bytes in a process, 800 in Redis."""
+    """All that is stored for a key.  docs/benchmarks/ratelimit.md gives its size."""
 
     state: State
-    holder: bytes  # who acquired it last
+    holder: bytes  # the worker that acquired it last
     fence: int
     attempt: int
     fingerprint: bytes  # of the request: method, target, body
@@ -97,7 +96,7 @@ def begin(record: Record | None, claim: Claim, takeover: bool, now_ms: int) -> t
     if record.state == State.CONSUMED:
         return record, Outcome(Verdict.CONSUMED, answer=record.answer)
     if record.state == State.ACQUIRED:
-        if record.until_ms > now_ms + record.lease_ms:  # the clock went back: no lease is longer than itself
+        if record.until_ms > now_ms + record.lease_ms:  # the clock went back: cap the lease at its length
             record = record._replace(until_ms=now_ms + record.lease_ms)
         if record.until_ms > now_ms:
             return record, Outcome(Verdict.IN_PROGRESS, wait_ms=record.until_ms - now_ms)
@@ -114,7 +113,7 @@ def _acquired(claim: Claim, last_fence: int, last_attempt: int, now_ms: int) -> 
 
 
 def renew(record: Record | None, claim: Claim, now_ms: int) -> tuple[Record | None, Outcome]:
-    """Begin the lease anew.  Also one that has run out, when nobody has succeeded meanwhile."""
+    """Restart the lease.  This also works after it has run out, if no other worker has taken over."""
     if not _holds(record, claim):
         return record, LOST
     assert record is not None
@@ -137,7 +136,7 @@ def complete(record: Record | None, claim: Claim, answer: bytes, now_ms: int) ->
     if record.fingerprint != claim.fingerprint:
         return record, MISMATCH
     if record.state == State.CONSUMED:
-        own = record.holder == claim.holder  # said twice, as the reply to the first was lost
+        own = record.holder == claim.holder  # a repeated call, since the reply to the first was lost
         return record, KEPT if own else Outcome(Verdict.CONSUMED, answer=record.answer)
     if record.state == State.ACQUIRED:
         return record, Outcome(Verdict.IN_PROGRESS, wait_ms=max(0, record.until_ms - now_ms))
@@ -145,7 +144,7 @@ def complete(record: Record | None, claim: Claim, answer: bytes, now_ms: int) ->
 
 
 def release(record: Record | None, claim: Claim) -> tuple[Record | None, Outcome]:
-    """Let go without an answer; whoever comes next executes.  The fence stays."""
+    """Release the key without an answer, so that the next request is executed.  The fence stays."""
     if not _holds(record, claim):
         return record, LOST
     assert record is not None

@@ -1,12 +1,12 @@
-"""Records in Redis or miniredis, where all nodes see them: record.lua, once for each act, atomic.
+"""Records in Redis or miniredis, where all nodes see them.  Each act is one atomic call of record.lua.
 
 The script goes out by its digest; a server that does not know it (restarted, failed over, flushed) says NOSCRIPT and is
 sent the text, once.  Every record has a TTL.  Leases run by the server's clock, the only one that all workers share; a
 test may hand in another.
 
-What Redis must be told: `appendfsync always`, or a crash forgets who executes and what was answered, and
-`maxmemory-policy noeviction` (or `volatile-ttl`, which takes those that are nearest to their end).  Replication is
-asynchronous: a failover within milliseconds of an acquisition may hand the key out twice, and the fence shows it.
+Redis needs `appendfsync always`, or a crash loses holders and answers.  It also needs `maxmemory-policy noeviction`, or
+`volatile-ttl`, which evicts the records that expire soonest.  Replication is asynchronous, so a failover within
+milliseconds of an acquisition may hand the key out twice.  The fence reveals that.
 """
 
 from collections.abc import Awaitable, Callable
@@ -24,13 +24,13 @@ DIGEST = sha1(SCRIPT, usedforsecurity=False).hexdigest().encode()
 
 
 class Link(Protocol):
-    """A connection to Redis, as redis_link.RedisLink is: a call that has no reply in time raises, as an error reply does."""
+    """A connection to Redis, such as a RedisLink.  A call raises if it times out or gets an error reply."""
 
     def call(self, *words: bytes) -> Awaitable[object]: ...
 
 
 class RedisStore:
-    """A Store on `link`.  A RedisLink is followed through a Redis Cluster.
+    """A Store on `link`.  With a RedisLink, it follows the MOVED redirections of a Redis Cluster.
 
     ttl_ms   how long a record outlives its last change; at least as long as a client may try again
     now_ms   None: the server's clock
@@ -43,7 +43,7 @@ class RedisStore:
         prefix: str = "idempotency:",
         now_ms: Callable[[], int] | None = None,
     ) -> None:
-        """Raises TypeError for what cannot be called as a Link."""
+        """Check the link.  Raises TypeError if it has no `call` method."""
         if not callable(getattr(link, "call", None)):
             raise TypeError(f"an idempotency RedisStore asks through a RedisLink, not {link!r}")
         self._link, self._prefix, self._now_ms = link, prefix, now_ms
@@ -51,7 +51,7 @@ class RedisStore:
         self._ttl_ms = b"%d" % ttl_ms
 
     async def begin(self, name: str, claim: Claim, takeover: bool) -> Outcome:
-        """record.begin, by record.lua as the others."""
+        """Apply `record.begin` inside Redis."""
         return await self._act(b"begin", name, claim, b"1" if takeover else b"0")
 
     async def renew(self, name: str, claim: Claim) -> Outcome:
@@ -64,7 +64,7 @@ class RedisStore:
         return await self._act(b"release", name, claim)
 
     async def forget(self, name: str) -> bool:
-        """Drop a key, whatever its state: an operator who knows the outcome says so."""
+        """Drop a key in any state, and return whether it existed.  This is for an operator who knows the outcome."""
         key = self._prefix.encode() + name.encode()
         return await self._call(key, b"DEL", key) == 1
 
@@ -82,7 +82,7 @@ class RedisStore:
         return Outcome(Verdict(verdict), fence, attempt, wait_ms, answer)
 
     async def _call(self, key: bytes, *words: bytes) -> object:
-        """Raises StoreUnavailable, with the server's own words where it has answered."""
+        """Send a command to the node that holds `key`.  Raises StoreUnavailable, with the server's error text if any."""
         link = self._link if self._nodes is None else self._nodes.link_of(key.decode())
         for _ in range(REDIRECTIONS_MOST):
             try:
@@ -93,4 +93,4 @@ class RedisStore:
                         self._nodes.forget(link)
                     raise StoreUnavailable(str(error) or type(error).__name__) from error
                 link = self._nodes.redirected(str(error))
-        raise StoreUnavailable("sent from node to node")
+        raise StoreUnavailable("too many redirections")

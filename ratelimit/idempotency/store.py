@@ -10,7 +10,7 @@ class StoreUnavailable(Exception):
 
 
 class Store(Protocol):
-    """Keeps each record for a time after its last change.  Every act raises StoreUnavailable."""
+    """Keeps each record for a time after its last change.  Every act may raise StoreUnavailable."""
 
     async def begin(self, name: str, claim: Claim, takeover: bool) -> Outcome: ...
     async def renew(self, name: str, claim: Claim) -> Outcome: ...

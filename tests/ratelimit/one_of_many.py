@@ -16,7 +16,7 @@ from ratelimit.redis_store import RedisStore
 RATE = 100
 WINDOWS = ("fixed_window", "sliding_window_counter")
 LIMITS = {name: Limit(RATE, DAY_MS, algorithm=name, aligned=name not in WINDOWS) for name in ALGORITHMS}
-"""Nothing comes back within the test: a token takes 14 minutes, and windows open with the first hit."""
+"""Nothing is refilled during the test: a token takes 14 minutes, and windows open with the first hit."""
 AT_ONCE = 10
 
 

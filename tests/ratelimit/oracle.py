@@ -1,4 +1,4 @@
-"""The same algorithms a second time, slow and obvious: fractions, lists, and the sentences of the textbook.
+"""The algorithms written a second time, slow and obvious: fractions, lists, and the sentences of the textbook.
 
 They share no line with the package.  Time never goes back here; the boundary cases have tests of their own.
 """
@@ -12,7 +12,7 @@ from ratelimit import Limit
 
 
 def first_moment(passes: Callable[[int], bool], latest: int) -> int:
-    """The shortest wait in ms after which `passes`: found by halving, since once it does it goes on to."""
+    """Return the shortest wait in ms for which `passes` is true.  Bisection works, since it then stays true."""
     return bisect_left(range(latest), True, key=passes)
 
 

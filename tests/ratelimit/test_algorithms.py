@@ -17,7 +17,7 @@ def every(*, rate: int = 3, per_ms: int = 1000) -> list[Limit]:
 
 
 def drive(limit, trace):
-    """The decisions over a trace of (now_ms, cost), as tuples."""
+    """Return the decisions for a trace of (now_ms, cost), as tuples."""
     decides, state, answers = algorithm(limit), None, []
     for now, cost in trace:
         state, decision = decides.take(state, now, cost)
@@ -101,7 +101,7 @@ def test_three_views_of_one_bucket_admit_the_same_hits():
 
 @pytest.mark.parametrize("name", ["gcra", "token_bucket", "leaking_bucket"])
 def test_a_steady_caller_at_exactly_the_rate_is_never_denied_however_long(name):
-    """R hits at T apart leave the state as it was, P later: by induction so do a billion."""
+    """R hits that are T apart lead to the same state, P later.  By induction, so do a billion."""
     limit = Limit(3, 1000, 2, algorithm=name)
     decides, state = algorithm(limit), None
     states = []

@@ -92,7 +92,7 @@ async def test_callers_over_a_unix_socket_are_counted_as_one():
 
 @asynccontextmanager
 async def lifespan_of(app):
-    """What a server hears while it starts."""
+    """Return the messages that `app` sends to a starting server."""
     heard, said = asyncio.Queue(), asyncio.Queue()
     running = asyncio.create_task(app({"type": "lifespan", "asgi": {"version": "3.0"}}, heard.get, said.put))
     await heard.put({"type": "lifespan.startup"})
@@ -109,7 +109,7 @@ async def lifespan_of(app):
         ({"rules": "bad.toml"}, "bad.toml, line 3: rules.a.limit: 'lots' is not a limit"),
         ({"rules": "missing.toml"}, "No such file"),
         ({"rules": 7}, "rules are the path of a file, a RulesFile or a RuleSet, not 7"),
-        ({"rules": read_rules(TWO), "user": "ann"}, "user is a function, not 'ann'"),
+        ({"rules": read_rules(TWO), "user": "ann"}, "user must be a function, not 'ann'"),
         ({"rules": read_rules(TWO), "store": {}}, "a store is a MemoryStore"),
     ],
 )
@@ -290,7 +290,7 @@ async def test_a_stream_is_passed_on_piece_by_piece():
 
 
 async def conversation(app, scope, *incoming):
-    """What `app` sends while it receives `incoming`."""
+    """Return what `app` sends while it receives `incoming`."""
     sent, messages = [], iter(incoming)
 
     async def receive():

@@ -1,4 +1,4 @@
-"""The breaker as a table of moments: who may ask when, and what becomes of it."""
+"""The breaker over time: when it allows calls, and how their outcomes change its state."""
 
 import pytest
 

@@ -32,7 +32,7 @@ on_failure = "closed"
 
 @asynccontextmanager
 async def envoys(rules=RULES):
-    """A function that asks the service as Envoy does: descriptors as dicts."""
+    """Yield a function that asks the service as Envoy does, with dicts as descriptors."""
     async with live_service(rules) as live:
         await live.server.start_grpc(0)
         host, port = live.server.addresses()[-1]
@@ -40,7 +40,7 @@ async def envoys(rules=RULES):
         method = UnaryUnaryMethod(channel, METHOD, REQUEST, RESPONSE)
 
         async def ask(*descriptors, hits=0, own=None, back=False):
-            """`own` and `back`: the hits of each descriptor, and whether they are negative."""
+            """Ask the service.  `own` is the hits of each descriptor, and `back` makes them negative."""
             more = {} if own is None else {"hits_addend": {"value": own}, "is_negative_hits": int(back)}
             rows = [
                 {"entries": [{"key": key, "value": value} for key, value in one.items()], **more} for one in descriptors
@@ -109,8 +109,8 @@ async def test_a_descriptor_brings_its_own_hits_looks_and_gives_back():
     one = {"remote_address": "1.1.1.1"}
     async with envoys() as (ask, _):
         answers = [
-            await ask(one, hits=1, own=2),  # both that it has
-            await ask(one, own=0),  # a look: nothing is left
+            await ask(one, hits=1, own=2),  # uses up its limit of two
+            await ask(one, own=0),  # a peek: nothing is left
             await ask(one, own=1, back=True),
             await ask(one, own=0),
             await ask(one),

@@ -1,4 +1,4 @@
-"""The same rules behind every door, over memory or miniredis: the same trace is admitted and denied alike."""
+"""Every front end ("face") decides one trace in the same way, over memory or miniredis."""
 
 import asyncio
 from collections import deque
@@ -66,7 +66,7 @@ START = 1_700_000_000_000
 
 
 def trace(seed, length=250):
-    """Requests as (ms, path, address, API key or "")."""
+    """Generate requests as (ms, path, address, API key or "")."""
     random, now = Random(seed), START
     for _ in range(length):
         now += random.choice((0, 1, 40, 250, 900))
@@ -79,7 +79,7 @@ def trace(seed, length=250):
 
 
 class Turned:
-    """A clock that the trace turns."""
+    """A clock that the trace sets."""
 
     now_ms = START
 
@@ -188,7 +188,7 @@ FIELDS = ("ratelimit", "ratelimit-policy", "retry-after")
 
 
 async def answers(face, store, clock, seed):
-    """Status and fields of each request of the trace."""
+    """Return status and fields for each request of the trace."""
     said = []
     async with AsyncExitStack() as stack, asyncio.timeout(60):
         ask = await face(stack, store, clock)

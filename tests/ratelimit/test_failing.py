@@ -160,7 +160,7 @@ def test_the_log_hears_once_that_the_store_is_away_and_once_that_it_is_back(capl
     for _ in range(50):
         guard.hit([ASK])
     store.down = False
-    guard.hit([ASK])  # one answer is no return yet
+    guard.hit([ASK])  # one answer does not end the outage
     now[0] += 1000
     guard.hit([ASK])
     assert [record.getMessage() for record in caplog.records] == [
@@ -184,7 +184,7 @@ async def test_a_wrong_password_stands_in_the_log_at_the_start(caplog):
 
 
 def test_the_first_hit_has_its_whole_time_though_the_store_is_far_away():
-    """Dialling and greeting take 40 ms here, and the script, which the server does not know yet, 40 more."""
+    """Connecting and greeting take 40 ms here.  The script, which the server does not know yet, takes 40 more."""
 
     async def scenario(world):
         world.start("store", partial(miniredis, appendfsync="everysec"))

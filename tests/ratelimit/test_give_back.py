@@ -1,4 +1,4 @@
-"""Hits that have not counted after all, in memory and in Redis."""
+"""Undoing hits, in memory and in Redis."""
 
 import pytest
 
@@ -19,7 +19,7 @@ def real():
 @pytest.mark.parametrize("name", [name for name in ALGORITHMS if name != "nothing"])
 @pytest.mark.parametrize("cost", [1, 3])
 async def test_what_is_given_back_can_be_spent_again_and_no_more(real, name, cost):
-    """The same in Python, by Lua, and by redis-py."""
+    """The memory store and both Redis stores behave alike."""
     limit = Limit(7, 1000, algorithm=name)
     link = RedisLink(f"redis://127.0.0.1:{real.port}", timeout_ms=10_000)
     sync = SyncRedisStore.from_url(f"redis://127.0.0.1:{real.port}", timeout_ms=10_000, prefix=f"sync{cost}:")

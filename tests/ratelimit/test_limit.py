@@ -1,4 +1,4 @@
-"""How limits are written, and which cannot be."""
+"""How limits are written, and which ones are invalid."""
 
 import pytest
 

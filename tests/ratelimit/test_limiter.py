@@ -8,7 +8,7 @@ from tests.ratelimit.test_memory_store import Time
 
 
 class Sleeper(Time):
-    """A clock that sleeping turns."""
+    """A clock that advances by sleeping."""
 
     def sleep(self, seconds: float) -> None:
         self.ms += round(seconds * 1000)
@@ -110,7 +110,7 @@ async def test_the_same_words_as_coroutines():
 
 
 def test_a_key_is_made_from_those_arguments_that_its_function_names():
-    """As frameworks call a page: by name, with everything that stands in the path."""
+    """Frameworks call an endpoint with all path parameters as keyword arguments."""
     limiter = Limiter("1 per minute")
 
     @limiter.limited(key=lambda request: request)

@@ -18,7 +18,7 @@ RULES = '[server]\nport = 0\n[[rules]]\nname = "a"\nlimit = "2/h"\n'
 
 
 def until(condition):
-    """What `condition` returns, once it is something."""
+    """Wait until `condition` returns a true value, and return that."""
     deadline = time.monotonic() + 20
     while time.monotonic() < deadline:
         if found := condition():
@@ -29,7 +29,7 @@ def until(condition):
 
 @contextmanager
 def started(folder, rules, *arguments):
-    """A running service: its process, its URL, its log."""
+    """Run a service, and yield its process, its URL and its log."""
     (folder / "rules.toml").write_text(rules)
     ready, log = folder / "ready", folder / "log"
     command = [sys.executable, "-m", "cli.main", "ratelimit", "start", str(folder / "rules.toml"), *arguments]
@@ -45,7 +45,7 @@ def started(folder, rules, *arguments):
 
 
 def refused(*arguments):
-    """Exit code and all that was printed, of a start that fails."""
+    """Return the exit code and output of a start that fails."""
     command = [sys.executable, "-m", "cli.main", "ratelimit", "start", *arguments]
     done = subprocess.run(command, capture_output=True, text=True, timeout=30)
     return done.returncode, done.stdout + done.stderr
@@ -66,7 +66,7 @@ def test_it_starts_follows_its_file_hears_sighup_and_stops(tmp_path):
             == "3 per hour"
         )
         (tmp_path / "rules.toml").write_text("[[rules]]\n")
-        trouble = until(lambda: rules_of(url)["trouble"])  # seen by itself
+        trouble = until(lambda: rules_of(url)["trouble"])  # noticed without a signal
         assert trouble.startswith("rules.toml, line 1: rules.1: has no name")
         process.send_signal(signal.SIGTERM)
         assert process.wait(20) == 0

@@ -60,13 +60,13 @@ def test_an_attacker_who_chooses_keys_only_pushes_out_what_is_nearest_to_nothing
         if number % 1000 == 0:
             time.ms += 1
     assert len(table) <= 4096
-    if name in ("gcra", "token_bucket", "leaking_bucket"):  # the windows cannot tell: all end together
+    if name in ("gcra", "token_bucket", "leaking_bucket"):  # with windows, all keys expire together
         assert not any(table.peek(debtor).allowed for debtor in debtors)
 
 
 @pytest.mark.parametrize("name", ["gcra", "token_bucket", "leaking_bucket"])
 def test_a_bucket_that_starts_empty_fills_once_and_is_remembered_for_a_day(name, time):
-    """A caller who is slower than the bucket fills is new only once; and again when the clock was set far back."""
+    """A slow caller starts with an empty bucket only once, unless the clock is set far back."""
     limit = Limit(2, 1000, algorithm=name, start_full=False)
     table = MemoryStore(max_keys=100, now_ms=time).table(limit)
     hits = [table.hit("k").allowed]
@@ -134,7 +134,7 @@ BYTES_A_KEY = {
     "gcra": 210, "fixed_window": 210, "token_bucket": 260, "leaking_bucket": 260, "sliding_window_counter": 260,
     "sliding_window_log": 330,
 }  # fmt: skip
-"""The key's own text, its state, its place in the dict and in the wheel; of the log with one entry."""
+"""Upper bounds for a key's text, its state, and its places in the dict and the wheel.  The log has one entry."""
 
 
 @pytest.mark.parametrize("name", ALGORITHMS)

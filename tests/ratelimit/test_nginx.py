@@ -1,4 +1,4 @@
-"""The README's nginx.conf, in nginx: whom the service denies hears 429 and when to come again."""
+"""The README's nginx.conf in a real nginx: a denied client gets 429 and Retry-After."""
 
 import re
 import shutil

@@ -1,4 +1,4 @@
-"""The wire format against the library of those who define it."""
+"""Our wire format compared with Google's protobuf library."""
 
 import pytest
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
@@ -14,7 +14,7 @@ MESSAGES = {name: getattr(envoy, name) for name in NAMES}
 
 
 def compiled():
-    """The library's own classes, from our tables."""
+    """Build the library's own classes from our tables."""
     file = descriptor_pb2.FileDescriptorProto(name="tables.proto", package="tables", syntax="proto3")
     for name, table in MESSAGES.items():
         message = file.message_type.add(name=name)
@@ -36,7 +36,7 @@ CLASSES = compiled()
 
 
 def values_of(table):
-    """Whatever a message of a table may hold."""
+    """Return a strategy for the values that a message of `table` may hold."""
     kinds = {Integer: st.integers(0, 2**32 - 1), Text: st.text(), Bytes: st.binary()}
 
     def value(kind):
@@ -95,5 +95,5 @@ def test_messages_within_messages_have_an_end():
     data = b""
     for _ in range(20):
         data = b"\x0a" + bytes([len(data)]) + data
-    with pytest.raises(DecodeError, match="without end"):
+    with pytest.raises(DecodeError, match="nested too deeply"):
         table.decode(data)

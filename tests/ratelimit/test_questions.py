@@ -91,7 +91,7 @@ def test_a_shadow_rule_that_is_named_is_a_shadow_still():
         ({"ip": "x" * 99}, f"ip: '{'x' * 40}' is not an address"),
         ({"rule": "per-address", "key": "me"}, "key: 'me' is not an address"),
         ({"rule": "per-address", "key": "ip=" + "x" * 1000}, "key: more than 1000 characters"),
-        ({"user": "\ud800"}, "user: half a surrogate pair is no text"),
+        ({"user": "\ud800"}, "user: half a surrogate pair is not valid text"),
         ({"headers": ["a"]}, "headers: expected an object of texts"),
         ({"headers": {"a": 1}}, "headers.a: expected text"),
         ({"cost": 0}, "cost: expected a whole number from 1 to 1000000"),
@@ -99,7 +99,7 @@ def test_a_shadow_rule_that_is_named_is_a_shadow_still():
         ({"rule": "per-address"}, "key: is missing"),
         ({"key": "x"}, "rule: is missing"),
         ({"rule": "per-adres", "key": "x"}, "there is no rule 'per-adres'; do you mean per-address?"),
-        ({"rule": "pair", "key": "ann"}, "rule 'pair' counts user=...&method=..., and 'ann' does not look so"),
+        ({"rule": "pair", "key": "ann"}, "rule 'pair' counts user=...&method=..., and 'ann' does not have that form"),
     ],
 )
 def test_a_bad_question_is_told_why(question, reason):

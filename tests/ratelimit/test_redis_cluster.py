@@ -22,7 +22,7 @@ DEADLINE_S = 30
 
 @pytest.fixture(scope="module")
 def masters():
-    """Two masters that have met."""
+    """Start two masters that form a cluster."""
     with ExitStack() as stack:
         nodes, buses = [], [free_port(), free_port()]
         for bus in buses:
@@ -93,7 +93,7 @@ def test_redis_py_follows_by_itself_and_a_plain_client_is_told_what_is_missing(m
     assert [decision.allowed for decision in store.hit([Ask(HOUR, "user:7"), Ask(HOUR, "group:1")])] == [True, True]
     store.client.close()
     plain = SyncRedisStore.from_url(url, timeout_ms=10_000)
-    with pytest.raises(StoreUnavailable, match="is a cluster, and wants a"):
+    with pytest.raises(StoreUnavailable, match="is a cluster, and needs a"):
         for caller in CALLERS:
             plain.hit([Ask(TWO, caller)])
     plain.client.close()

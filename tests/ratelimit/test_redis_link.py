@@ -54,7 +54,7 @@ class Scripted(asyncio.Protocol):
 
 
 class Seen:
-    """What a scripted server has seen in all its lives."""
+    """What a scripted server has seen, across its restarts."""
 
     def __init__(self):
         self.chunks, self.connections, self.incremented = [], 0, 0
@@ -82,7 +82,7 @@ def in_world(scenario, *, up=True):
 
 
 async def failure(call):
-    """(seconds it took, the StoreUnavailable)."""
+    """Return how many seconds `call` took to fail, and its StoreUnavailable."""
     loop = asyncio.get_running_loop()
     asked = loop.time()
     with pytest.raises(StoreUnavailable) as caught:
@@ -243,7 +243,7 @@ def test_redialling_waits_longer_each_time_up_to_a_second():
     in_world(scenario, up=False)
 
 
-@pytest.mark.parametrize(("word", "reason"), [("BABBLE", "more replies than questions"), ("NONSENSE", "not a reply")])
+@pytest.mark.parametrize(("word", "reason"), [("BABBLE", "more replies than commands"), ("NONSENSE", "not a reply")])
 def test_a_server_that_talks_nonsense_is_hung_up_on(word, reason):
     async def scenario(world, link, seen):
         await link.connect()

@@ -1,4 +1,4 @@
-"""Eight processes, one Redis: together they admit what one would, to the hit."""
+"""Eight processes, one Redis: together they admit exactly what one would."""
 
 import asyncio
 import json

@@ -156,7 +156,7 @@ async def test_a_batch_is_decided_one_by_one():
 
 
 async def test_a_large_batch_is_decided_in_pieces_and_in_order():
-    """As if each had come alone: random limits over few keys."""
+    """Each hit is decided as if it had come alone.  The limits are random, and the keys are few."""
     dice, memory = Random(6), MemoryStore(now_ms=lambda: 0)
     limits = [random_limit(name, dice) for name in ALGORITHMS for _ in range(2)]
     async with live_store() as store:
@@ -171,7 +171,7 @@ def in_a_script(commandstats):
 
 
 async def test_hits_of_one_turn_share_a_script_and_are_decided_one_by_one():
-    """As if each had come alone, in the order in which they were asked; and an idle caller's is a plain hit."""
+    """Each hit is decided in order, as if it had come alone.  A hit on an idle link is not batched."""
     dice, memory = Random(7), MemoryStore(now_ms=lambda: START_MS)
     limits = [random_limit(name, dice) for name in ALGORITHMS]
     with real_redis() as real, redis.Redis(port=real.port) as other:
@@ -306,7 +306,7 @@ async def test_the_largest_numbers_are_exact(name):
 
 
 async def test_a_user_with_few_rights_is_enough():
-    """The list in redis_store.py."""
+    """Hits and resets need only commands that redis_store.py lists."""
     rights = "+ping +evalsha +eval +del +time +get +set +lindex +llen +rpush +ltrim +pexpire"
     with real_redis() as real:
         real.call(b"ACL", b"SETUSER", b"limiter", b"on", b">secret", b"~ratelimit:*", *rights.encode().split())

@@ -25,7 +25,7 @@ AT_ONCE = 30
 
 @asynccontextmanager
 async def redis_store(server):
-    """A store whose link is patient: whole traces are in flight."""
+    """Yield a store with a long timeout, since whole traces are in flight."""
     if server == "miniredis":
         async with live_server() as live, linked(live.port) as store:
             yield store
@@ -45,14 +45,14 @@ async def linked(port):
 
 
 def wandering_trace(limit, dice):
-    """A random trace on a clock that is now and then set back: a little, about a period, far."""
+    """Generate a random trace whose clock is sometimes set back: a little, about a period, or far."""
     for now, cost in random_trace(limit, dice):
         back = dice.choice((1, limit.per_ms - 1, limit.per_ms, limit.per_ms + 1, 4 * limit.per_ms, DAY_MS))
         yield now - (back if dice.random() < 0.1 else 0), cost
 
 
 def decided_by(limit, trace):
-    """What the algorithm itself says; the list is what every store must answer."""
+    """Return the algorithm's own decisions, which every store must repeat."""
     rule, state, decisions = algorithm(limit), None, []
     for now, cost in trace:
         state, decision = rule.take(state, now, cost)

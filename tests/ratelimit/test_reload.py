@@ -16,7 +16,7 @@ REQUEST = Request("GET", "/", "203.0.113.9")
 
 
 class Disk:
-    """One file that a test rewrites, and a clock it turns."""
+    """One file that a test rewrites, and a clock that it advances."""
 
     def __init__(self, text):
         self.text, self.version, self.now_ms, self.looks = text, 1, 1_700_000_000_000, 0
@@ -175,7 +175,7 @@ def test_a_real_file(tmp_path):
     file = RulesFile(str(path))
     aside = tmp_path / "aside"
     aside.write_text(rule("2/s"))
-    os.utime(aside, ns=(time.time_ns(), path.stat().st_mtime_ns))  # the same time and size: a new file all the same
+    os.utime(aside, ns=(time.time_ns(), path.stat().st_mtime_ns))  # a new file with the same time and size
     aside.rename(path)
     assert file.look()
     assert limits(file.rules) == ["2 per second"]

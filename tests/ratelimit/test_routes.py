@@ -19,7 +19,7 @@ def limit_of(limit, **options):
 
 
 def shop(limit):
-    """Two pages that depend on one limit."""
+    """Build an application with two pages that depend on one limit."""
     app = fastapi.FastAPI()
 
     @app.get("/items/{number}", dependencies=[fastapi.Depends(limit)])

@@ -15,7 +15,7 @@ NOW = 1_700_000_000_000
 
 
 def rules_of(*tables, top=""):
-    """A rule for each text; names are r1, r2 ... where the text has none."""
+    """Build a rule from each text.  Rules without a name are called r1, r2 and so on."""
     named = [text if "name =" in text else f'name = "r{number}"\n{text}' for number, text in enumerate(tables, 1)]
     return read_rules(top + "".join(f"\n[[rules]]\n{text}\n" for text in named))
 

@@ -1,4 +1,4 @@
-"""Rules as TOML: what is read, and what is said of mistakes."""
+"""Rules as TOML: what is read, and how mistakes are reported."""
 
 import pytest
 
@@ -124,7 +124,7 @@ cost = 3
         "rules.toml, line 14: rules.api.shadow: expected true or false, not 'yes'",
         "rules.toml, line 17: rules.api.routes.1.path: a path begins with a slash, 'search' does not",
         "rules.toml, line 21: rules.api.name: the name 'api' is taken; give another one",
-        "rules.toml, line 22: rules.api.limit.2: 10 per second stands here twice",
+        "rules.toml, line 22: rules.api.limit.2: 10 per second is listed twice",
         "rules.toml, line 23: rules.api.cost: 3 can never pass: api.3 admits 2 at most",
         "rules.toml, line 24: ruls: unknown; do you mean rules?",
     ]

@@ -41,7 +41,7 @@ class Live:
         self.server, self.client = server, client
 
     async def call(self, method, path, body=None, **headers):
-        """Status, header fields, and the body as JSON where it is."""
+        """Send a request.  Return status, header fields, and the body, parsed if it is JSON."""
         fields = {name.replace("_", "-"): value for name, value in headers.items()}
         data = json.dumps(body) if isinstance(body, dict | list) else body
         async with self.client.request(method, path, data=data, headers=fields) as answer:
@@ -117,7 +117,7 @@ async def test_a_queue_answers_the_proxy_when_it_is_the_request_s_turn():
 
 
 async def test_a_question_without_an_address_is_not_counted_by_address_and_says_so():
-    """All who do not tell an address are not one caller."""
+    """Questions without an address must not share one limit."""
     async with live_service() as live:
         answers = [await live.check({"path": "/x"}) for _ in range(5)]
     assert [status for status, _, _ in answers] == [200] * 5
@@ -163,7 +163,7 @@ async def test_a_shadow_rule_reports_and_denies_nobody():
     ("method", "path", "body", "status", "detail"),
     [
         ("POST", "/check", b"{", 400, "the body is not JSON: Expecting property name enclosed in double quotes"),
-        ("POST", "/check", b'{"user": "\\ud800"}', 400, "user: half a surrogate pair is no text"),
+        ("POST", "/check", b'{"user": "\\ud800"}', 400, "user: half a surrogate pair is not valid text"),
         ("POST", "/check", {"pth": "/"}, 400, "pth: unknown; do you mean path?"),
         ("POST", "/check", {"ip": "::1", "cost": 3}, 400, "a cost of 3 can never pass: the limit admits 2 at most"),
         ("POST", "/check", {"rule": "per", "key": "x"}, 404, "there is no rule 'per'"),

@@ -19,7 +19,7 @@ OPTIONS = {
 
 
 def random_limit(algorithm: str, dice: Random) -> Limit:
-    """Awkward ratios on purpose: 3 in 1,000 ms and 7 in 13 leave remainders everywhere."""
+    """Return a random limit with an awkward ratio: 3 in 1,000 ms and 7 in 13 leave remainders everywhere."""
     options = {name: dice.choice(OPTIONS[name]) for name in VARIANTS[algorithm]}
     return Limit(
         dice.choice((1, 2, 3, 5, 7, 11, 30)), dice.choice((1, 7, 13, 100, 333, 1000)), algorithm=algorithm, **options
@@ -27,7 +27,7 @@ def random_limit(algorithm: str, dice: Random) -> Limit:
 
 
 def random_trace(limit: Limit, dice: Random, hits: int = 60) -> Iterator[tuple[int, int]]:
-    """(now_ms, cost): bursts at one moment, a pace near the rate, pauses of about a window, and much longer ones."""
+    """Yield (now_ms, cost): bursts, a pace near the rate, pauses of about a window, and much longer pauses."""
     now = START_MS + dice.randrange(10_000)
     pace = limit.per_ms / limit.rate
     for _ in range(hits):

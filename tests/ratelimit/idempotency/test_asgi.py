@@ -135,7 +135,7 @@ async def test_the_application_is_handed_its_fence_and_no_way_around_the_store()
 
 
 def giving(*pieces):
-    """A `receive` of a body in pieces."""
+    """Return a `receive` that gives a body in pieces."""
     messages = [{"type": "http.request", "body": piece, "more_body": True} for piece in pieces]
     messages[-1]["more_body"] = False
 

@@ -1,4 +1,4 @@
-"""What a store did not take is asked again, in order, and not for ever."""
+"""Failed acts are retried in order, but not forever."""
 
 import asyncio
 

@@ -1,4 +1,4 @@
-"""Reading Idempotency-Key, and naming what it stands for."""
+"""Reading Idempotency-Key, and building names and fingerprints."""
 
 import json
 
@@ -112,7 +112,7 @@ def upload(boundary, body, kind="multipart/form-data; boundary="):
 
 
 def test_an_upload_that_is_sent_again_with_a_new_boundary_is_the_same():
-    """Clients draw one for each request."""
+    """Clients choose a new boundary for each request."""
     body = b'--BOUNDARY\r\ncontent-disposition: form-data; name="a"\r\n\r\nx--y\r\n--BOUNDARY--\r\n'
     one, again, quoted = upload(b"d74496d6", body), upload(b"a0b1c2", body), upload(b'"a b"', body)
     assert fingerprint_of(one) == fingerprint_of(again) == fingerprint_of(quoted)

@@ -25,7 +25,7 @@ def a_handler(store=None, random=1, **options):
 
 
 def said(answer):
-    """(status, the first sentence, Retry-After) of a problem."""
+    """Return (status, the first sentence, Retry-After) of a problem."""
     return answer.status, json.loads(answer.body)["detail"].partition(". ")[0], dict(answer.headers).get(b"retry-after")
 
 
@@ -209,10 +209,10 @@ async def test_a_lease_need_not_be_renewed():
 
 @in_virtual_time
 async def test_a_lease_that_ran_out_under_its_worker_executes_twice_and_answers_once():
-    """The weakness of every lease: it cannot tell a slow worker from a dead one.  What is left is told in the open."""
+    """A lease cannot tell a slow worker from a dead one.  This shows which guarantees remain."""
     store = BreakableStore()
     slow = await a_handler(store).begin(order())
-    slow.abandon()  # the process stands still: its timers do not run
+    slow.abandon()  # the process is paused: its timers do not run
     await asyncio.sleep(11)
     assert slow.lost
     successor = await a_handler(store, random=2).begin(order())

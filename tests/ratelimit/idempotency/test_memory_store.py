@@ -10,7 +10,7 @@ CLAIM = Claim(b"holder", b"fingerprint", 1000)
 
 
 class Store(MemoryStore):
-    """With a clock that is turned by hand."""
+    """A MemoryStore whose clock is advanced by hand."""
 
     def __init__(self, **options):
         self.time = 50_000

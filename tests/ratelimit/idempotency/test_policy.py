@@ -1,4 +1,4 @@
-"""The options: which make sense, and what they stand for."""
+"""The options: which values are valid, and what they mean."""
 
 import pytest
 

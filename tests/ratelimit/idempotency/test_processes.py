@@ -18,7 +18,7 @@ WORKERS, DUPLICATES, LEASE_MS, DEADLINE_S = 4, 100, 3000, 120
 
 @asynccontextmanager
 async def shop(redis_port, dies, takeover):
-    """Four workers, as (process, port)."""
+    """Start four workers, and yield them as (process, port)."""
     program = [sys.executable, "-m", "tests.ratelimit.idempotency.worker"]
     arguments = [str(redis_port), dies, takeover, str(LEASE_MS)]
     pipe = asyncio.subprocess.PIPE
@@ -44,7 +44,7 @@ async def ended(process):
 
 
 async def until_answered(ports, number):
-    """A client that asks one worker after the other until it is told something final."""
+    """Ask one worker after the other until the answer is final."""
     async with asyncio.timeout(DEADLINE_S):
         while True:
             number += 1
@@ -59,7 +59,7 @@ async def until_answered(ports, number):
 
 
 async def bought(dies, takeover):
-    """What a hundred clients were told, what was done (attempts), and how the workers ended."""
+    """Return the answers of a hundred clients, the attempts that were executed, and how the workers ended."""
     with mini_redis() as redis:
         async with shop(redis.port, dies, takeover) as workers:
             ports = [port for _, port in workers]
@@ -81,7 +81,7 @@ async def test_a_hundred_duplicates_and_a_killed_worker_execute_once():
 
 @pytest.mark.parametrize(("takeover", "attempts", "status"), [("takeover", [1, 2], 201), ("refuse", [1], 409)])
 async def test_a_worker_that_is_killed_after_its_deed_is_the_case_that_takeover_decides(takeover, attempts, status):
-    """The answer died with it: either somebody executes again, and is told so, or nobody ever knows."""
+    """The answer is lost with the worker.  Either a successor knowingly executes again, or the outcome stays unknown."""
     answers, deeds, exits = await bought("after", takeover)
     assert exits == [-9, 0, 0, 0]
     assert [attempt for _, attempt, _ in deeds] == attempts

@@ -1,4 +1,4 @@
-"""record.lua decides as record.py does, on miniredis and on Redis; and what RedisStore makes of a server's moods."""
+"""record.lua decides as record.py does, on miniredis and on Redis.  RedisStore handles a server's failures."""
 
 import asyncio
 from contextlib import asynccontextmanager
@@ -21,7 +21,7 @@ TRACES, STEPS = 40, 40
 
 @asynccontextmanager
 async def linked(kind="miniredis"):
-    """A link to an empty server."""
+    """Yield a link to an empty server."""
     if kind == "miniredis":
         async with live_server() as live:
             link = RedisLink(f"redis://127.0.0.1:{live.port}", timeout_ms=5000)
@@ -46,7 +46,7 @@ class Model:
 
 
 async def stored(link, name):
-    """The record as it lies in Redis."""
+    """Return the record as it is stored in Redis."""
     flat = await link.call("HGETALL", f"idempotency:{name}")
     fields = dict(zip(flat[::2], flat[1::2], strict=True))
     if not fields:
@@ -64,7 +64,7 @@ async def stored(link, name):
 
 
 def next_claim(random, claims):
-    """Mostly one that has acted before: as it is, or by its holder's name alone, as a begin without a reply has it."""
+    """Return a claim, usually an earlier one.  It may lack its fence, as after a `begin` whose reply was lost."""
     if claims and random.random() < 0.7:
         claim = random.choice(claims)
         return claim if random.random() < 0.8 else claim._replace(fence=0, attempt=0)

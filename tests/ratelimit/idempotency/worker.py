@@ -2,7 +2,7 @@
 
     python -m tests.ratelimit.idempotency.worker REDIS_PORT {before|after} {takeover|refuse} LEASE_MS
 
-Whichever node executes first kills itself, `before` or `after` its deed.
+Whichever node executes first kills itself, `before` or `after` its work.
 """
 
 import asyncio

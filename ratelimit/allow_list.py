@@ -1,0 +1,48 @@
+"""Requests that are exempt from one rule or from all rules: by address, user, API key, or path and method."""
+
+from dataclasses import dataclass, field
+
+from .callers import Request
+from .paths import Where, spellings
+from .who import Network, pack
+
+ADDRESSES_MOST = 8192
+"""For how many addresses the answer is cached.  A full cache is cleared."""
+
+
+@dataclass
+class AllowList:
+    """Requests that are never limited.  A match in any one of the lists is enough."""
+
+    networks: tuple[Network, ...] = ()
+    users: frozenset[str] = frozenset()
+    api_keys: frozenset[str] = frozenset()
+    where: Where | None = None
+    user_header: str = ""
+    api_key_header: str = "x-api-key"
+    _addresses: dict[str, bool] = field(default_factory=dict, repr=False)
+
+    def lets(self, request: Request) -> bool:
+        """Return whether `request` is on the list."""
+        if self.networks:
+            known = self._addresses.get(request.client)
+            if known or (known is None and self._has(request.client)):
+                return True
+        if self.users and (request.user or request.headers.get(self.user_header)) in self.users:
+            return True
+        if self.api_keys and request.headers.get(self.api_key_header) in self.api_keys:
+            return True
+        return self.where is not None and self.where.matches(request.method, *spellings(request.path, request.root))
+
+    def _has(self, address: str) -> bool:
+        if len(self._addresses) >= ADDRESSES_MOST:
+            self._addresses.clear()
+        packed = pack(address)
+        answer = self._addresses[address] = packed is not None and any(packed in one for one in self.networks)
+        return answer
+
+    @property
+    def reads(self) -> frozenset[str]:
+        """Headers that must be in `Request.headers`."""
+        names = {self.user_header if self.users else "", self.api_key_header if self.api_keys else ""}
+        return frozenset(names - {""})
