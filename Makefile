@@ -72,11 +72,11 @@ tests/java/amqp-client/jars: tests/java/amqp-client/pom.xml
 	mvn -q -B -f $< dependency:copy-dependencies -DoutputDirectory=$(abspath $@)
 	@touch $@
 
-check: setup    ## lint, format, types, and the arrows between packages
+check: setup    ## lint, format, types, the arrows between packages, prose and links
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy
-	$(BIN)/pytest -q tests/test_layers.py
+	$(BIN)/pytest -q tests/test_layers.py tests/test_prose.py tests/test_readmes.py -k 'not shown'
 
 format: setup   ## let ruff lay the code out
 	$(BIN)/ruff check --fix .
@@ -101,6 +101,7 @@ simulate: setup  ## SEEDS=1000 seeds of crashes and power failures under virtual
 	$(BIN)/mini simulate redis --seeds $(SEEDS) --resume .redis.seeds
 	$(BIN)/mini simulate raft --seeds $(SEEDS) --resume .raft.seeds
 	$(BIN)/mini simulate kafka --seeds $(SEEDS) --resume .kafka.seeds
+	$(BIN)/mini simulate kafka --transactions --seeds $(SEEDS) --resume .transactions.seeds
 	$(BIN)/mini simulate rabbit --seeds $(SEEDS) --resume .rabbit.seeds
 	$(BIN)/mini simulate kv --seeds $(SEEDS) --resume .kv.seeds
 	$(BIN)/mini simulate lb --seeds $(SEEDS) --resume .lb.seeds

@@ -7,7 +7,7 @@ import click
 from cli.kafka_client import bootstrap_option, setting, with_cluster
 from cli.words import Group
 from minikafka.client import admin
-from minikafka.client.cluster import Address, Cluster, Partition, Topic
+from minikafka.client.cluster import Address, Cluster, PartitionInfo, Topic
 from minikafka.wire.errors import ErrorCode, KafkaError
 from minikafka.wire.types import uuid_text
 
@@ -242,7 +242,9 @@ def headline(topic: Topic, configs: list[admin.Config]) -> str:
     )
 
 
-def line_of(topic: str, partition: Partition, cluster: Cluster, eligible: tuple[list[int], list[int]] | None) -> str:
+def line_of(
+    topic: str, partition: PartitionInfo, cluster: Cluster, eligible: tuple[list[int], list[int]] | None
+) -> str:
     """Return the line of a partition.  `eligible` is None if the brokers do not report eligible leader replicas."""
     elr, last_known_elr = ("N/A", "N/A") if eligible is None else map(numbers, eligible)
     return "\t".join(
@@ -263,7 +265,7 @@ def numbers(brokers: list[int]) -> str:
     return ",".join(map(str, brokers))
 
 
-def matches(wanted: str, partition: Partition, cluster: Cluster, min_insync: int) -> bool:
+def matches(wanted: str, partition: PartitionInfo, cluster: Cluster, min_insync: int) -> bool:
     """Return whether a partition passes the filter `wanted`."""
     least = min(min_insync, len(partition.replicas))
     return {

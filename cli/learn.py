@@ -15,6 +15,7 @@ from pathlib import Path
 
 import click
 
+from cli.words import Group
 from raft.ready import Role
 from testbeds.lessons.raft_stage import WIDTH, Line, Stage
 
@@ -132,7 +133,7 @@ def repair(stage: Stage) -> None:
     stage.logs()
 
 
-@click.group()
+@click.group(cls=Group)
 def learn() -> None:
     """Watch an algorithm at work, step by step."""
 

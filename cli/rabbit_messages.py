@@ -121,10 +121,14 @@ def place_of(url: str) -> str:
 PUBLISH = """
 \b
 Examples:
-  mini rabbit publish --declare --key jobs 'hello'              to the queue `jobs`, which need not exist yet
-  mini rabbit publish --key jobs < picture.png                  the whole input is one message
-  seq 100000 | mini rabbit publish --key numbers --lines        each line is one
-  mini rabbit publish --exchange logs --key app.error --header tries:=3 --property priority=5 'no disk'
+  mini rabbit publish --declare --key jobs 'hello'
+      # to the queue `jobs`, which need not exist yet
+  mini rabbit publish --key jobs < picture.png
+      # the whole input is one message
+  seq 100000 | mini rabbit publish --key numbers --lines
+      # each line is one
+  mini rabbit publish --exchange logs --key app.error --header tries:=3 \\
+      --property priority=5 'no disk'
 """
 
 
@@ -211,9 +215,12 @@ async def declare_if_missing(channel: Channel, queue: str) -> None:
 CONSUME = """
 \b
 Examples:
-  mini rabbit consume jobs                                      prints and acknowledges; Ctrl-C ends
-  mini rabbit consume jobs --count 10 --requeue                 only look: they go back
-  mini rabbit consume --exchange logs --key 'app.#' --json      whatever passes an exchange from now on
+  mini rabbit consume jobs
+      # prints and acknowledges; Ctrl-C ends
+  mini rabbit consume jobs --count 10 --requeue
+      # only look: they go back
+  mini rabbit consume --exchange logs --key 'app.#' --json
+      # whatever passes an exchange from now on
 """
 
 

@@ -18,10 +18,11 @@ from .server import Server
 USAGE = """Usage: mini kv start [kv.toml] [--option value ...]
 
   mini kv start --name n1 --http 8098 --resp 7001 --peer 7101
-  mini kv start --name n2 --http 8099 --resp 7002 --peer 7102 --join 127.0.0.1:7101
+  mini kv start --name n2 --http 8099 --resp 7002 --peer 7102 --join 7101
 
-One node of a key-value store after Amazon's Dynamo.  `mini kv cluster` starts five.
-Every option can also be set in the file (n_val = 3) or in the environment (MINI_KV_N_VAL=3)."""
+One node of a key-value store after Amazon's Dynamo.  `mini kv cluster` starts
+five.  Every option can also be set in the file (n_val = 3) or in the
+environment (MINI_KV_N_VAL=3)."""
 
 
 def build(process: Process) -> Server:

@@ -59,7 +59,7 @@ def confluent() -> Any:
     try:
         import confluent_kafka
     except ImportError:
-        raise PeerMissing("the Python package confluent-kafka is missing; `make setup` installs it") from None
+        raise PeerMissing("the Python package confluent-kafka is missing: pip install confluent-kafka") from None
     return confluent_kafka
 
 

@@ -5,24 +5,20 @@
     drive(port, "--publishers=1", "--consumers=1", "--seconds=3").delivered
 
 The driver is written in C because the load must not be the limit: a Python client needs about ten microseconds for a
-message, as much as a broker does.  The binary is kept in ./build, with the hash of its source in its name.
+message, as much as a broker does.
 """
 
 from __future__ import annotations
 
 import json
-import os
-import shutil
 import socket
 import subprocess
-import tempfile
 from dataclasses import dataclass
-from hashlib import sha256
 from pathlib import Path
 from typing import Any, Self
 
-from lab.child import ROOT, ChildError
-from lab.peers import PeerMissing
+from lab.child import ChildError
+from lab.compiler import compiled
 from scenarios.rabbit_wire import METHODS, NAMES, Octets, frame, method
 
 SOURCE = Path(__file__).parent / "benchmarks" / "rabbit_driver.c"
@@ -45,20 +41,7 @@ class Measured:
 
 def binary() -> Path:
     """Return the path of the compiled driver.  Raises PeerMissing without a compiler, ChildError if compiling fails."""
-    path = ROOT / "build" / f"rabbit_driver-{sha256(SOURCE.read_bytes()).hexdigest()[:16]}"
-    if path.exists():
-        return path
-    compiler = shutil.which("cc") or shutil.which("gcc")
-    if compiler is None:
-        raise PeerMissing("no C compiler was found, and the load is written in C: apt-get install gcc libc6-dev")
-    path.parent.mkdir(exist_ok=True)
-    with tempfile.TemporaryDirectory(dir=path.parent) as folder:
-        made = Path(folder) / "rabbit_driver"
-        ended = subprocess.run([compiler, "-O2", "-Wall", "-o", made, SOURCE], capture_output=True, text=True)
-        if ended.returncode:
-            raise ChildError(f"{SOURCE.name} does not compile:\n{ended.stderr}")
-        os.replace(made, path)
-    return path
+    return compiled(SOURCE)
 
 
 def drive(port: int, *arguments: str, what: str = "flow") -> Measured:

@@ -23,13 +23,14 @@ from .server import Server
 logger = logging.getLogger("lb")
 
 USAGE = """Usage: mini lb start lb.toml [--option value ...]
-       mini lb start --listen 8080 --backend 127.0.0.1:8001 --backend 127.0.0.1:8002
+       mini lb start --listen 8080 --backend 127.0.0.1:8001 [--backend ...]
 
-A load balancer for HTTP, TCP and UDP.  `mini lb example` prints a file to start from, and
-`mini lb settings` lists its keys.  SIGHUP or `mini lb reload` reads the file again.
+A load balancer for HTTP, TCP and UDP.  `mini lb example` prints a file to start
+from, and `mini lb settings` lists its keys.  SIGHUP or `mini lb reload` reads
+the file again.
 
-The options below can also be set in the file's table [server] or in the environment
-(MINI_LB_ADMIN_PORT=9000)."""
+The options below can also be set in the file's table [server] or in the
+environment (MINI_LB_ADMIN_PORT=9000)."""
 
 
 def check(path: Path) -> Configuration:

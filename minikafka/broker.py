@@ -25,8 +25,7 @@ from random import Random
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from minikafka.auto_creation import AutoCreation
-from minikafka.controller.image import NO_LEADER, Delta, MetadataImage, ResourceType, Topic
-from minikafka.controller.image import Partition as Registration
+from minikafka.controller.image import NO_LEADER, Delta, MetadataImage, PartitionRegistration, ResourceType, Topic
 from minikafka.controller_channel import ControllerChannel, ControllerUnavailable
 from minikafka.handlers.producer_ids import ProducerIds
 from minikafka.lifecycle import Lifecycle
@@ -190,7 +189,7 @@ class Broker:
             raise KafkaError(ErrorCode.KAFKA_STORAGE_ERROR)
         raise KafkaError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
 
-    def registration_named(self, topic: str, index: int) -> Registration | None:
+    def registration_named(self, topic: str, index: int) -> PartitionRegistration | None:
         """Return the metadata of any partition of the cluster, or None if it does not exist."""
         topic_id = self.image.topic_ids.get(topic)
         return None if topic_id is None else self.image.partition(topic_id, index)
@@ -283,7 +282,7 @@ class Broker:
         self._moved.set()
 
     def _take_role(
-        self, topic: Topic, index: int, registration: Registration, settings: TopicSettings
+        self, topic: Topic, index: int, registration: PartitionRegistration, settings: TopicSettings
     ) -> Partition | None:
         """Lead, follow or drop one partition.  Return the replica, or None if this broker does not hold it."""
         key = topic.id, index

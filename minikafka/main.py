@@ -33,9 +33,10 @@ if TYPE_CHECKING:
 
 USAGE = """Usage: mini kafka start [server.properties] [--override key=value ...]
 
-A Kafka broker and controller.  Every property of server.properties can be set in a file, in the environment
-(MINI_KAFKA_NODE_ID=2) or here; the last one wins.  By default it is a cluster of one: clients on 127.0.0.1:9092, data
-in ./data/kafka.  `mini kafka cluster` starts three.
+A Kafka broker and controller.  Every property of server.properties can be set
+in a file, in the environment (MINI_KAFKA_NODE_ID=2) or here; the last one wins.
+By default it is a cluster of one: clients on 127.0.0.1:9092, data in
+./data/kafka.  `mini kafka cluster` starts three.
 
 """
 

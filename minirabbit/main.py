@@ -19,14 +19,17 @@ from serving.program import Process, Program
 from serving.program import main as run
 from serving.readers import read_rabbitmq_conf
 
-USAGE = """Usage: mini rabbit start [rabbitmq.conf] [--port 5672] [--management-port 15672] [--dir data/rabbit]
-                         [--node-name rabbit@localhost] [--definitions file.json] [--setting value ...]
+USAGE = """Usage: mini rabbit start [rabbitmq.conf] [--port 5672] [--management-port 15672]
+                         [--dir data/rabbit] [--node-name rabbit@localhost]
+                         [--definitions file.json] [--setting value ...]
 
-A RabbitMQ server on one node.  Every setting of rabbitmq.conf can be given in a file, in the environment
-(MINI_RABBIT_DEFAULT_USER=ann, MINI_RABBIT_LISTENERS_TCP_DEFAULT=5672) or here; the last wins.  By default it serves
-this machine on port 5672, to the user guest with the password guest, and keeps durable queues and their persistent
-messages in ./data/rabbit; --dir "" keeps everything in memory.
-Other users of this machine can see the arguments of a program: write a password into a file.
+A RabbitMQ server on one node.  Every setting of rabbitmq.conf can be given in a
+file, in the environment (MINI_RABBIT_DEFAULT_USER=ann,
+MINI_RABBIT_LISTENERS_TCP_DEFAULT=5672) or here; the last wins.  By default it
+serves this machine on port 5672, to the user guest with the password guest, and
+keeps durable queues and their persistent messages in ./data/rabbit; --dir ""
+keeps everything in memory.  Other users of this machine can see the arguments
+of a program: write a password into a file.
 
 """
 

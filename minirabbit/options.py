@@ -113,10 +113,12 @@ SITES = [
     fixed("management.ssl.verify", Choice, "verify_none", "Whether clients' certificates are checked.",
           choices=("verify_none", "verify_peer")),
     fixed("management.ssl.fail_if_no_peer_cert", Boolean, False, "Whether clients without a certificate are refused."),
-    fixed("management.path_prefix", Text, "", "Prefix of all paths of the site."),
-    fixed("management.http.max_body_size", Integer, 20_000_000, "Maximum request body in bytes.", minimum=0),
-    Family("management.cors.allow_origins.$name", Text, {}, "Other sites whose pages may call the API.", mutable=False),
-    fixed("management.cors.max_age", Integer, 1800, "Seconds for which browsers may cache a CORS answer.", minimum=0),
+    fixed("management.path_prefix", Text, "", "Prefix of all paths of the site.", effect=False),
+    fixed("management.http.max_body_size", Integer, 2**25, "Maximum body in bytes; 16 MiB in base64 fit.", minimum=0),
+    Family("management.cors.allow_origins.$name", Text, {}, "Other sites whose pages may call the API.",
+          effect=False, mutable=False),
+    fixed("management.cors.max_age", Integer, 1800, "Seconds for which browsers may cache a CORS answer.",
+          effect=False, minimum=0),
     fixed("management.csp.policy", Text, "script-src 'self' 'unsafe-eval' 'unsafe-inline'; object-src 'self'",
           "Content-Security-Policy."),
     fixed("management.hsts.policy", Text, "", "Strict-Transport-Security."),
@@ -126,8 +128,9 @@ SITES = [
     fixed("prometheus.tcp.port", Port, PROMETHEUS_PORT,
           "Port of the metrics for Prometheus; 20 above the management port if that one is given.", minimum=0, maximum=65535),
     fixed("prometheus.tcp.ip", Text, "127.0.0.1", "Address of the metrics."),
-    fixed("prometheus.path", Text, "/metrics", "Path of the metrics."),
-    fixed("prometheus.return_per_object_metrics", Boolean, False, "Whether to report each queue and connection."),
+    fixed("prometheus.path", Text, "/metrics", "Path of the metrics.", effect=False),
+    fixed("prometheus.return_per_object_metrics", Boolean, False, "Whether to report each queue and connection.",
+          effect=False),
 ]
 
 LOGGING = [

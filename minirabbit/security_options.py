@@ -55,7 +55,7 @@ def fixed(name: str, kind: Kind | type[Kind], default: object, doc: str, **more:
 
 OPERATOR_POLICIES = "operator policies are not supported: set the limits by a policy in a file of definitions"
 VHOST_LIMITS = (
-    "default limits are not supported: set max-queues and max-connections for each virtual host by `rabbitmqctl`'s API"
+    "default limits are not supported: set max-queues and max-connections as vhost-limits in a file of definitions"
 )
 
 # fmt: off

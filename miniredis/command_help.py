@@ -2,7 +2,7 @@
 
     CLIENT <subcommand> [<arg> [value] [opt] ...]. Subcommands are:
     ID
-        The number of this connection.
+        Return the number of this connection.
     HELP
         Print this help.
 

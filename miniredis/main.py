@@ -9,6 +9,7 @@ from random import Random
 
 from durable.real_disk import RealDisk
 from miniredis import REDIS_VERSION
+from miniredis.file_claims import claim_files
 from miniredis.listening import follow
 from miniredis.machine import (
     Machine,
@@ -31,10 +32,11 @@ logger = logging.getLogger("miniredis")
 
 USAGE = """Usage: mini redis start [redis.conf] [--directive value ...]
 
-A Redis server on one node.  Every directive of redis.conf can be set in a file, in the environment
-(MINI_REDIS_PORT=6380) or here; the last one wins.  Without any, it listens on port 6379 and keeps its data in
-memory, with snapshots at the default save points; --appendonly yes keeps every write.
-Other users of this machine can see the arguments of a program: write a password into a file.
+A Redis server on one node.  Every directive of redis.conf can be set in a file,
+in the environment (MINI_REDIS_PORT=6380) or here; the last one wins.  Without
+any, it listens on port 6379 and keeps its data in memory, with snapshots at the
+default save points; --appendonly yes keeps every write.  Other users of this
+machine can see the arguments of a program: write a password into a file.
 
 """
 
@@ -48,6 +50,8 @@ def build(process: Process) -> Server:
         raise StartError(f"cannot enter the folder {settings.dir!r}: {error.strerror}") from None
     if not settings.unixsocket and not (settings.bind and (settings.port or settings.tls_port)):
         raise StartError("there is no address to listen on: set port and bind, or unixsocket")
+    if taken := claim_files(settings):
+        raise StartError(f"another miniredis writes {taken} in {settings.dir}: give this one its own --dir")
     allow_clients(settings)
     server = Server(
         settings,

@@ -206,7 +206,8 @@ class Driver:
         if not self._asked or self.stopped:
             return
         waiting, self._asked = self._asked, []
-        self._rounds += 1
+        # The first number is random, so that a late answer to a read from before a restart matches no read of this run.
+        self._rounds = (self._rounds or self.node.random.getrandbits(62)) + 1
         context = self._rounds.to_bytes(8, "big")
         self._reads[context] = self._ticks, waiting
         try:

@@ -20,10 +20,12 @@ from .rules_file import RulesError
 if TYPE_CHECKING:
     from .server import Server
 
-USAGE = """Usage: mini ratelimit start rules.toml [--option value ...] [--override key=value ...]
+USAGE = """Usage: mini ratelimit start rules.toml [--option value ...]
+                            [--override key=value ...]
 
-A rate limiter that programs ask over HTTP: POST /check answers 200 or 429.  The file holds the rules, and may hold
-these options in a table [server].  The environment (MINI_RATELIMIT_PORT=8430) overrides the file, and arguments
+A rate limiter that programs ask over HTTP: POST /check answers 200 or 429.  The
+file holds the rules, and may hold these options in a table [server].  The
+environment (MINI_RATELIMIT_PORT=8430) overrides the file, and arguments
 override both.  The rules are read again when the file changes, and on SIGHUP.
 
 """

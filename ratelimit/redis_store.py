@@ -144,12 +144,9 @@ class RedisStore:
             return await self._all(batch, now_ms, "hit")
         flat = [asks[0] for asks in batch]
         pieces = [flat[first : first + EACH_AT_ONCE] for first in range(0, len(flat), EACH_AT_ONCE)]
-        cluster = False
         try:
             decided = await self._all(pieces, now_ms, "each")
-        except SlotsDiffer:
-            if cluster:  # the asks were already split by slot
-                raise
+        except SlotsDiffer:  # this happens once; a piece that had only one slot is then counted twice
             self.cluster = True
             return await self.hit_each(batch, now_ms)
         return [[decision] for piece in decided for decision in piece]

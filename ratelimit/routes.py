@@ -17,6 +17,7 @@ response.  For rules that cover a whole application, see asgi.py.
 FastAPI reads the annotations of `__call__`, so they must be classes here, not strings.
 """
 
+import asyncio
 import functools
 import inspect
 from collections.abc import Awaitable, Callable, Sequence
@@ -130,6 +131,8 @@ class RouteLimit:
         if not strictest.decision.allowed:
             status = 503 if isinstance(strictest.decision, Blind) else 429
             raise TooManyRequests(status, strictest.limit, strictest.decision, fields)
+        if delay_ms := max(decision.delay_ms for decision in decisions):  # a leaking bucket that is used as a queue
+            await asyncio.sleep(delay_ms / 1000)
         return {} if isinstance(strictest.decision, Blind) else fields
 
     def around(self, endpoint: Callable[..., Awaitable[Result] | Result]) -> Callable[..., Awaitable[Result]]:

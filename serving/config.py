@@ -28,7 +28,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from serving.kinds import Kind, Members
 from serving.words import split_words
 
-HELP_WIDTH = 100
+HELP_WIDTH = 80
 
 
 class Given(NamedTuple):
@@ -283,7 +283,15 @@ class Table:
                 notes.append("refused here" if option.lacking else "no effect here")
             notes += ["fixed while running"] * (not option.mutable)
             meaning = wrap(f"{option.doc} ({', '.join(notes)})".strip(), HELP_WIDTH - 6)
-            blocks.append("\n".join([f"  --{option.name} {shown}", *(f"      {line}" for line in meaning)]))
+            head = wrap(
+                f"  --{option.name} {shown}".replace("|", " | "),
+                HELP_WIDTH,
+                subsequent_indent=" " * 10,
+                break_on_hyphens=False,
+            )
+            blocks.append(
+                "\n".join([*(line.replace(" | ", "|") for line in head), *(f"      {line}" for line in meaning)])
+            )
         return "\n".join(blocks)
 
 

@@ -169,13 +169,17 @@ def _toml_text(value: Any) -> str:
     return str(value).lower() if isinstance(value, bool) else str(value)
 
 
+SERVICE_VARIABLE = re.compile(r"^\w*_(SERVICE_HOST=|SERVICE_PORT[_=]|PORT_\d+_(TCP|UDP|SCTP)|PORT=(tcp|udp|sctp)://)")
+"""What Kubernetes sets in every pod for a service called `mini-redis`, such as MINI_REDIS_PORT=tcp://10.0.0.1:6379."""
+
+
 def read_environment(environment: Mapping[str, str], prefix: str, table: Table) -> Iterator[Given]:
     """Yield a setting for each variable that begins with `prefix` ("MINI_REDIS_"), in the order of their names.
 
     Underscores replace dashes and dots.  A variable that names no option is yielded too, and the table reports it.
     """
     for variable in sorted(environment):
-        if variable.startswith(prefix):
+        if variable.startswith(prefix) and not SERVICE_VARIABLE.search(f"{variable}={environment[variable]}"):
             yield Given(table.named_by(variable.removeprefix(prefix)), [environment[variable]], variable)
 
 

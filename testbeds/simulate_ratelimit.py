@@ -186,7 +186,7 @@ def drawn_plan(random: Random, appendfsync: str) -> scenario.Plan:
         )
     )
     plan = scenario.Plan(
-        limits=tuple({drawn_limit(random) for _ in range(random.choice((1, 1, 2, 3)))}),
+        limits=tuple(dict.fromkeys(drawn_limit(random) for _ in range(random.choice((1, 1, 2, 3))))),
         appendfsync=appendfsync,
         on_failure=random.choice(("open", "closed", "closed", "local")),
         timeout_s=random.choice((0.1, 0.3, 1.0)),

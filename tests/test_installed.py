@@ -53,7 +53,7 @@ def environment_with(folder, *packages):
 @pytest.fixture(scope="module")
 def environment(wheel, tmp_path_factory):
     """A new virtual environment with the wheel, PyPI's `ratelimit`, another Redis plugin, and some clients."""
-    others = ("ratelimit==2.2.1", "pytest-redis", "pytest-xdist", "redis", "pika", "confluent-kafka")
+    others = ("ratelimit==2.2.1", "pytest-redis", "pytest-xdist", "redis", "pika", "starlette", "confluent-kafka")
     return environment_with(tmp_path_factory.mktemp("environment"), wheel, *others)
 
 

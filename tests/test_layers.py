@@ -1,6 +1,6 @@
 """The house rules that can be checked: who may import whom, and that server code can be simulated.
 
-    cli → lab, scenarios, simulation, servers        servers → serving, durable        wire → nothing of ours
+    cli → lab, testbeds → scenarios, simulation, servers      servers → serving, durable      wire → nothing of ours
 
 An arrow that points left is how a codec learns of sockets; `open()` in the middle of a server is how a simulation comes
 to touch the real disk.  Both are found here before they cost a day.
@@ -66,13 +66,14 @@ SERVING_SEEN_BY = {
 """Files of a server that may use all of `serving`; the others only its clock and its settings, which are handed down."""
 SERVING_SEEN_IN_LB = {"lb/leg.py", "lb/frontend.py", "lb/admin/site.py"}
 """The balancer's connections, and what they are handed."""
-SERVING_SEEN_IN_KVSTORE = {"kvstore/network/peers.py", "kvstore/api/redis_connection.py"}
+CONNECTIONS = {"miniredis/client.py", "kvstore/network/peers.py", "kvstore/api/redis_connection.py"}
 HANDED_DOWN = {"serving.clock", "serving.config", "serving.background", "serving.encodings", "serving.kinds"}
 
 MEETS_THE_MACHINE = {
     "durable/real_disk.py",  # the Disk of production
     "lb/machine.py",  # the files that lb.toml names, the access log, the real clocks
     "minikafka/compaction/child.py",  # the process that compacts large logs
+    "miniredis/file_claims.py",  # a lock on the data folder
     "miniredis/machine.py",  # INFO about the process, CONFIG REWRITE
     "miniredis/main.py",  # chooses the real clock, dice, disk
     "miniredis/persistence/fork_snapshotter.py",  # fork
@@ -165,7 +166,7 @@ def test_rabbits_codec_knows_nothing_but_the_spec(path):
     ids=name_of,
 )
 def test_the_engine_is_handed_what_it_needs_of_the_machine(path):
-    if path.name in SERVING_SEEN_BY or name_of(path) in SERVING_SEEN_IN_LB | SERVING_SEEN_IN_KVSTORE:
+    if path.name in SERVING_SEEN_BY or name_of(path) in SERVING_SEEN_IN_LB | CONNECTIONS:
         return
     wrong = {module for module, for_types in imports(path) if module.startswith("serving") and not for_types}
     assert wrong <= HANDED_DOWN
@@ -218,7 +219,7 @@ def calls(path: Path) -> Iterator[str]:
     ids=name_of,
 )
 def test_server_code_can_be_simulated(path):
-    """No clock, dice, file or thread but those handed down; `rooms that may` are named above."""
+    """Only the modules in MEETS_THE_MACHINE use a clock, random generator, file or thread that was not handed in."""
     if name_of(path) in MEETS_THE_MACHINE:
         return
     tree = ast.parse(path.read_text())

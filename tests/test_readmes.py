@@ -22,10 +22,14 @@ from pathlib import Path
 
 import pytest
 
+from cli.up import SERVER_NAMES
+from tests.test_layers import PACKAGES
+
 ROOT = Path(__file__).parent.parent
 PAGES = [
     *sorted(path for path in ROOT.glob("*/README.md") if path.parent.name != "data"),
-    *(ROOT / name for name in ("README.md", "CONTRIBUTING.md", "CHANGELOG.md")),
+    *(ROOT / name for name in ("README.md", "CONTRIBUTING.md", "CHANGELOG.md", "GLOSSARY.md")),
+    *sorted(ROOT.glob("docs/**/*.md")),
 ]
 
 FENCE = re.compile(
@@ -93,23 +97,8 @@ def test_every_test_it_names_is_there(page):
 TEST_NAME = re.compile(r"^(?:async )?def (test_\w+)", re.M)
 
 
-@pytest.mark.parametrize(
-    "package",
-    [
-        "durable",
-        "hashring",
-        "kvstore",
-        "lb",
-        "minikafka",
-        "minirabbit",
-        "miniredis",
-        "raft",
-        "ratelimit",
-        "serving",
-        "simulation",
-    ],
-)
-def test_every_chapter_stands_in_the_reading_order(package):
+@pytest.mark.parametrize("package", PACKAGES)
+def test_the_readme_of_a_package_links_each_of_its_files(package):
     folder = ROOT / package
     linked = {link["target"] for link in LINK.finditer(prose(folder / "README.md"))}
     empty = {path for path in folder.rglob("*.py") if path.name == "__init__.py" and path.parent.name != "values"}
@@ -153,7 +142,7 @@ def test_a_program_prints_what_is_shown(code, printed, tmp_path):
 @pytest.fixture
 def stack(tmp_path) -> Iterator[int]:
     """`mini up` in a folder of its own; the port of its Redis."""
-    command = [sys.executable, "-m", "cli.main", "up", *(f"--port={name}=0" for name in ("redis", "kv", "demo", "lb"))]
+    command = [sys.executable, "-m", "cli.main", "up", *(f"--port={name}=0" for name in SERVER_NAMES)]
     up = subprocess.Popen(
         command, cwd=tmp_path, env=environment(), stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
     )

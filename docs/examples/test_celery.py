@@ -10,5 +10,7 @@ def add(left, right):
 
 
 def test_a_task_is_done_by_a_worker(rabbit_url, redis_url):
-    with Celery(broker=rabbit_url, backend=redis_url) as app, start_worker(app, perform_ping_check=False):
+    # An idle worker sleeps until its next heartbeat, and would notice the end of the test only then.
+    app = Celery(broker=rabbit_url, backend=redis_url, broker_heartbeat=0)
+    with app, start_worker(app, perform_ping_check=False):
         assert add.delay(20, 22).get(timeout=30) == 42

@@ -59,7 +59,8 @@ def run(rounds: int) -> Iterator[str]:
     for kind in (Redis, Kafka, Rabbit, KeyValueStore, RateLimiter):
         with kind() as server:
             again = median_ms(partial(time_to_call, server.reset))
-        yield f"{kind.package:30}{median_ms(partial(time_to_enter, kind))}{again}{median_ms(partial(time_in_process, kind()))}"
+        first, embedded = median_ms(partial(time_to_enter, kind)), median_ms(partial(time_in_process, kind()))
+        yield f"{kind.package:30}{first}{again}{embedded}"
     if has_fakeredis := find_spec("fakeredis"):
         from fakeredis import FakeRedis, FakeServer
 

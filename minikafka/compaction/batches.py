@@ -101,7 +101,7 @@ def horizon_of(batch: Batch) -> int | None:
 def rebuilt(batch: Batch, payload: bytes, kept: list[Keyed], horizon_ms: int | None) -> bytearray:
     """Return `batch` with only the records `kept`, and with a delete horizon unless that is None.
 
-    The horizon takes the place of the base timestamp, so the timestamp delta of each record is written anew.
+    The horizon takes the place of the base timestamp, so the timestamp delta of each record is written again.
     """
     base_ms = batch.base_timestamp if horizon_ms is None else horizon_ms
     records, newest_ms, view = bytearray(), -1, memoryview(payload)

@@ -66,7 +66,7 @@ class Cleaner:
         self._damaged: WeakSet[PartitionLog] = WeakSet()
 
     async def run(self) -> None:
-        """Look at every compacted log, pause for log.cleaner.backoff.ms, and so on for ever."""
+        """Look at every compacted log, pause for log.cleaner.backoff.ms, and repeat."""
         broker = self.broker
         while True:
             await asyncio.sleep(max(broker.effective().broker_value("log.cleaner.backoff.ms"), PAUSE_MS_MIN) / 1000)

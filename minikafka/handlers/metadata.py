@@ -13,8 +13,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from minikafka.controller.image import MetadataImage
-from minikafka.controller.image import Partition as Registration
+from minikafka.controller.image import MetadataImage, PartitionRegistration
 from minikafka.controller.image import Topic as TopicImage
 from minikafka.handlers.internal_topics import is_internal
 from minikafka.topic_names import check_name
@@ -143,7 +142,7 @@ def describe(image: MetadataImage, topic: TopicImage, context: RequestContext, o
 
 
 def describe_partition(
-    image: MetadataImage, index: int, registration: Registration, context: RequestContext
+    image: MetadataImage, index: int, registration: PartitionRegistration, context: RequestContext
 ) -> Partition:
     """Return leader and replicas of a partition.  The leader is named only if the client can reach it.
 
@@ -178,7 +177,7 @@ def leader_error(image: MetadataImage, leader: int, context: RequestContext) -> 
     return ErrorCode.NONE
 
 
-def is_offline(image: MetadataImage, registration: Registration, replica: int, listener: str) -> bool:
+def is_offline(image: MetadataImage, registration: PartitionRegistration, replica: int, listener: str) -> bool:
     """Return whether clients of `listener` cannot read from `replica`.
 
     This is so if its broker or its log directory is gone, or if the broker has no such listener.

@@ -15,8 +15,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from minikafka.controller.image import NO_LEADER, MetadataImage
-from minikafka.controller.image import Partition as Registration
+from minikafka.controller.image import NO_LEADER, MetadataImage, PartitionRegistration
 from minikafka.handlers.internal_topics import is_internal
 from minikafka.handlers.metadata import TOPIC_OPERATIONS, is_offline
 from minikafka.topic_names import check_name
@@ -78,7 +77,7 @@ def describe_topic_partitions(
     reply(page)
 
 
-def described(image: MetadataImage, index: int, registration: Registration, listener: str) -> Topic.Partition:
+def described(image: MetadataImage, index: int, registration: PartitionRegistration, listener: str) -> Topic.Partition:
     """Describe one partition for clients of `listener`, with the replicas that may lead although they are not in sync."""
     leader = image.brokers.get(registration.leader)
     error = ErrorCode.NONE

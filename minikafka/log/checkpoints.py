@@ -57,14 +57,14 @@ def offsets_text(offsets: Mapping[tuple[str, int], int]) -> bytes:
 def read_offsets(disk: Disk, path: str) -> Offsets:
     """Return the offsets in a checkpoint, or no offsets if the file is missing.  Raises OSError, BadCheckpoint."""
     try:
-        content = disk.read(path).decode()
+        content = disk.read(path)
     except FileNotFoundError:
         return {}
     if not content:
         return {}  # Kafka leaves the checkpoint of its cleaner empty
     offsets: Offsets = {}
     try:
-        version, count, *lines = content.splitlines()
+        version, count, *lines = content.decode().splitlines()
         for line in lines:
             topic, partition, offset = line.split(" ")
             offsets[topic, int(partition)] = int(offset)

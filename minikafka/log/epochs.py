@@ -15,9 +15,11 @@ That is enough: recovery finds later entries again in the batches, and an entry 
 Source: KIP-101 "Leader Epoch"; KIP-279.  Next: producer_state.py.
 """
 
+import errno
+import os
 from bisect import bisect_right
 
-from durable.disk import Disk
+from durable.disk import Disk, DiskError, File
 from durable.replace_file import replace_file
 
 UNKNOWN = -1
@@ -116,7 +118,7 @@ class LeaderEpochs:
         aside = self.path + ".new"
         file = self._disk.open(aside, "w")
         try:
-            file.append(encode(self.entries))
+            _write_whole(file, self.entries)
         finally:
             file.close()
         self._disk.rename(aside, self.path)
@@ -127,7 +129,7 @@ class LeaderEpochs:
         entries, aside = self.entries, f"{self.path}.{self._flushes}.new"
         file = self._disk.open(aside, "w")
         try:
-            file.append(encode(entries))
+            _write_whole(file, entries)
             await file.fsync()
         finally:
             file.close()
@@ -157,3 +159,10 @@ def decode(content: bytes) -> list[tuple[int, int]]:
         epoch, start = line.split(" ")
         entries.append((int(epoch), int(start)))
     return entries
+
+
+def _write_whole(file: File, entries: list[tuple[int, int]]) -> None:
+    """Write the entries.  Raises OSError if the disk takes only a part, which must not replace the old file."""
+    content = encode(entries)
+    if file.append(content) < len(content):
+        raise DiskError(errno.ENOSPC, os.strerror(errno.ENOSPC), file.path)

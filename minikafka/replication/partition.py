@@ -33,7 +33,7 @@ from minikafka.log.partition_log import Appended, Origin, PartitionLog
 from minikafka.wire.errors import ErrorCode, KafkaError
 
 if TYPE_CHECKING:
-    from minikafka.controller.image import Partition as Registration
+    from minikafka.controller.image import PartitionRegistration
     from minikafka.settings.log_settings import PartitionSettings
 
 NO_LEADER = -1
@@ -174,7 +174,7 @@ class Partition:
 
     # -- roles ----------------------------------------------------------------------------------------------------
 
-    def update(self, registration: Registration, now_ms: int) -> None:
+    def update(self, registration: PartitionRegistration, now_ms: int) -> None:
         """Apply the state that the controller has committed.  Ignore it if it is older than ours."""
         if registration.partition_epoch < self.partition_epoch:
             return

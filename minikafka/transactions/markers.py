@@ -34,7 +34,7 @@ logger = logging.getLogger("minikafka.transactions")
 
 RETRY_MS = 100
 FENCED = (ErrorCode.INVALID_PRODUCER_EPOCH, ErrorCode.TRANSACTION_COORDINATOR_FENCED)
-"""These errors show that a newer coordinator has ended the transaction."""
+"""The errors which show that a newer coordinator has ended the transaction."""
 
 
 class Delivery:

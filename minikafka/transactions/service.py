@@ -25,7 +25,7 @@ from minikafka.wire.errors import ErrorCode, KafkaError
 
 if TYPE_CHECKING:
     from minikafka.broker import Broker
-    from minikafka.controller.image import Partition as Registration
+    from minikafka.controller.image import PartitionRegistration
     from minikafka.replication.partition import Partition
 
 
@@ -64,7 +64,7 @@ class Transactions(CoordinatorLogs[TransactionLog]):
             raise KafkaError(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
         return producer_id
 
-    def registration_of(self, transactional_id: str) -> Registration | None:
+    def registration_of(self, transactional_id: str) -> PartitionRegistration | None:
         """Return the metadata of the partition that keeps an id, or None if __transaction_state does not exist."""
         topic = self.broker.image.topic(TRANSACTIONS)
         return None if topic is None else topic.partitions[partition_for(transactional_id, len(topic.partitions))]

@@ -16,7 +16,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
-from minirabbit.access import check, check_keys
+from minirabbit.access import User, check, check_keys
 from minirabbit.direct_replies import PREFIX, PSEUDO_QUEUE, deliver_reply, with_reply_name
 from minirabbit.errors import AccessRefused, CommandInvalid, NotImplemented_, PreconditionFailed
 from minirabbit.message import Message
@@ -202,13 +202,8 @@ def examine(
     if properties.reply_to == PSEUDO_QUEUE:
         message.header = with_reply_name(channel, message.header)
         properties = properties_of(message.header)
-    if properties.expiration is not None:
-        parse_expiration(properties.expiration)
     user = channel.session.user
-    if properties.user_id is not None and user is not None and properties.user_id != user.name:
-        raise PreconditionFailed(
-            f"user_id property set to '{properties.user_id}' but authenticated user was '{user.name}'"
-        )
+    check_properties(properties, user)
     queues = destination.queues
     if (
         queues is None or b"CC" in message.header
@@ -225,3 +220,13 @@ def examine(
     else:
         check_table(properties.encoded_headers)  # refuse a damaged table before it enters a queue
     return queues, properties
+
+
+def check_properties(properties: Properties, user: User | None) -> None:
+    """Raise PreconditionFailed for an invalid expiration, or for a user-id that is not the publisher's."""
+    if properties.expiration is not None:
+        parse_expiration(properties.expiration)
+    if properties.user_id is not None and user is not None and properties.user_id != user.name:
+        raise PreconditionFailed(
+            f"user_id property set to '{properties.user_id}' but authenticated user was '{user.name}'"
+        )

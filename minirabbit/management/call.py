@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, Any
 from aiohttp import web
 
 from minirabbit.errors import AccessRefused
+from minirabbit.options import OPTIONS
 
 if TYPE_CHECKING:
     from minirabbit.access import User
@@ -30,13 +31,12 @@ if TYPE_CHECKING:
     from minirabbit.management.rates import Rates
     from minirabbit.server import Server
     from minirabbit.virtual_host import VirtualHost
-
-BODY_MAX = 32 * 1024 * 1024
-"""The largest body of a request: a message of 16 MiB in base64, or the definitions of many thousand queues."""
+BODY_MAX = OPTIONS.load().management_http_max_body_size
+"""The largest body of a request, unless the settings say otherwise."""
 
 
 class Needs(IntEnum):
-    """The access level that a route requires.  Each level includes those before it."""
+    """The access level that a route requires.  `has_access` says which tags give it."""
 
     MANAGEMENT = 1
     POLICYMAKER = 2
@@ -65,6 +65,13 @@ def bad_request(reason: object) -> Refused:
 def level_of(user: User) -> int:
     """The highest level that the tags of a user give, or 0: the user may not use this API."""
     return max((int(level) for level in Needs if level.name.lower() in user.tags), default=0)
+
+
+def has_access(user: User, needs: Needs) -> bool:
+    """Return whether the user's tags allow a route.  Neither of monitoring and policymaker includes the other."""
+    if needs is Needs.MANAGEMENT:
+        return level_of(user) > 0
+    return needs.name.lower() in user.tags or "administrator" in user.tags
 
 
 class Call:
@@ -107,8 +114,9 @@ class Call:
             yield from (host for host in self.broker.virtual_hosts.values() if self.may_open(host))
 
     def may_open(self, host: VirtualHost) -> bool:
-        """Whether the user may see what is in a virtual host."""
-        return self.level >= Needs.MONITORING or host.name in self.user.permissions
+        """Return whether this request may use a virtual host.  A monitoring user may only read those of others."""
+        for_every_host = Needs.MONITORING if self.request.method == "GET" else Needs.ADMINISTRATOR
+        return self.level >= for_every_host or host.name in self.user.permissions
 
     def check(self, right: str, host: VirtualHost, name: str) -> None:
         """Raise AccessRefused if the user's permissions do not give this right on a queue or exchange."""

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from minirabbit.access import check_keys
 from minirabbit.errors import AmqpError
+from minirabbit.handlers.publish import check_properties
 from minirabbit.management.call import Call, bad_request
 from minirabbit.management.lists import View
 from minirabbit.management.objects import DEFAULT_EXCHANGE, queue_of
@@ -38,6 +39,7 @@ def publish(call: Call) -> View:
     try:
         exchange = host.exchange(name)
         header = header_of(properties, len(body))
+        check_properties(properties_of(header), call.user)
         check_keys(call.user, "write", host, name, str(key), *extra_keys(properties_of(header).headers))
         message = Message(address_of(name, str(key)), header, body, properties_of(header).persistent)
         queues, _ = host.publish(message, properties_of(header), exchange, str(key))

@@ -28,7 +28,7 @@ from aiohttp import web
 from minirabbit.access import BadUser
 from minirabbit.errors import AccessRefused, AmqpError
 from minirabbit.management import clients, messages, node, objects, people
-from minirabbit.management.call import BODY_MAX, Call, Needs, Refused, body_of, level_of, login_of
+from minirabbit.management.call import Call, Needs, Refused, body_of, has_access, level_of, login_of
 from minirabbit.management.lists import answer_list, as_json
 from minirabbit.management.rates import Counters, Rates
 from minirabbit.management.views import client_counters, queue_counters
@@ -145,12 +145,21 @@ ROUTES: tuple[tuple[str, str, Needs, Answer], ...] = (
 
 CHANGING = {"PUT", "POST", "DELETE"}
 UNKNOWN = {"error": "Object Not Found", "reason": "Not Found"}
+PROTECTIVE_HEADERS = {
+    "Content-Security-Policy": "management_csp_policy",
+    "Strict-Transport-Security": "management_hsts_policy",
+    "X-Content-Type-Options": "management_headers_content_type_options",
+    "X-XSS-Protection": "management_headers_xss_protection",
+    "X-Frame-Options": "management_headers_frame_options",
+}
+"""Header fields of every response, each with the setting that gives its value."""
+
 PAGE_POLICY = "default-src 'self'; img-src 'self' data:; frame-ancestors 'none'"
 
 
 def make_application(server: Server) -> web.Application:
     """The site of a running broker."""
-    application = web.Application(client_max_size=BODY_MAX)
+    application = web.Application(client_max_size=max(server.settings.management_http_max_body_size, 1))
     rates = Rates(lambda: counted(server), lambda: server.broker.now_ms)
     for method, path, needs, answer in ROUTES:
         for ending in ("", "/"):  # RabbitMQ takes a path with a slash after it, too
@@ -168,6 +177,12 @@ def make_application(server: Server) -> web.Application:
         with suppress(asyncio.CancelledError):
             await looking
 
+    async def add_protective_headers(_: web.Request, response: web.StreamResponse) -> None:
+        for name, setting in PROTECTIVE_HEADERS.items():
+            if value := getattr(server.settings, setting):
+                response.headers.add(name, value)  # a browser enforces the page's own policy as well
+
+    application.on_response_prepare.append(add_protective_headers)
     application.cleanup_ctx.append(look_at_rates)
     return application
 
@@ -195,7 +210,7 @@ def handler(
             user = server.broker.users.log_in(*login, from_loopback=local) if login is not None else None
             if user is None:
                 return login_wanted(request)
-            if level_of(user) < needs:
+            if not has_access(user, needs):
                 reason = "Not management user" if not level_of(user) else f"Not {needs.name.lower()} user"
                 return refusal(401, "not_authorised", reason)
             body = await body_of(request) if request.method in CHANGING else {}

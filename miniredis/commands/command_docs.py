@@ -138,7 +138,7 @@ def documented(row: Command) -> dict[str, Any]:
         "summary": summary or f"Commands about {row.name}.",
         "since": row.since if row.handler else min(child.since for child in subcommands(row)),
         "group": group(row),
-        "complexity": complexity or "Depends on subcommand.",
+        "complexity": complexity or ("Depends on the program." if row.runs_program else "Depends on subcommand."),
     }
     if row.name in DEPRECATED:
         since, instead = DEPRECATED[row.name]

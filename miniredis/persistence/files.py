@@ -20,6 +20,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from bisect import insort
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
@@ -230,7 +231,7 @@ class FilePersistence:
         if self.durable_offset >= offset:
             callback()
         else:
-            self._waiting.append((offset, callback))
+            insort(self._waiting, (offset, callback), key=lambda waiting: waiting[0])
 
     def _durable_advanced(self) -> None:
         waiting, durable = self._waiting, self.log.durable_offset

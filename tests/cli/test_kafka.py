@@ -100,8 +100,12 @@ def test_nobody_at_the_address_is_one_clear_line(mini):
 
 def test_lines_become_records_and_records_lines(mini):
     mini("topics create lines --partitions 1")
-    given = "a:one\nb:two\nNIL:NIL\nc:last without an end"
-    assert mini("produce lines --key-separator : --null-marker NIL --header h=1 --codec zstd", given) == (0, "", "")
+    given = "a:one\nb:two\n\nNIL:NIL\nc:last without an end"
+    assert mini("produce lines --key-separator : --null-marker NIL --header h=1 --codec zstd", given) == (
+        0,
+        "",
+        "Produced a total of 4 records\n",
+    )
     shown = "--print-partition --print-offset --print-headers --print-key --key-separator |"
     code, out, error = mini(f"consume lines --from-beginning --max-messages 4 {shown}")
     assert (code, error) == (0, "Processed a total of 4 messages\n")
@@ -121,7 +125,7 @@ def test_what_cannot_be_written_is_counted_and_ends_in_an_error(mini):
     mini("topics create tiny --partitions 1 --config max.message.bytes=200")
     code, _, error = mini("produce tiny --batch-size 1", f"fits\n{'x' * 500}\n")
     assert code == 1
-    assert error.startswith("1 record not written: MESSAGE_TOO_LARGE: ")
+    assert error.startswith("Produced a total of 1 record\n1 record not written: MESSAGE_TOO_LARGE: ")
     assert mini("consume tiny --from-beginning --timeout-ms 300")[1] == "fits\n"
     code, _, error = mini("produce tiny --key-separator :", "no separator\n")
     assert (code, error) == (1, "Error: No key separator found on line number 1: no separator\n")

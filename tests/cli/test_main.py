@@ -93,5 +93,5 @@ def test_a_folder_that_cannot_be_written_is_one_line(tmp_path, words):
 
 @pytest.mark.parametrize(("no_color", "colored"), [("", True), ("1", False)])
 def test_no_color_is_honoured(no_color, colored):
-    result = CliRunner().invoke(main, ["learn", "raft"], color=True, env={"NO_COLOR": no_color})
+    result = CliRunner().invoke(main, ["learn", "raft", "--speed", "0"], color=True, env={"NO_COLOR": no_color})
     assert (result.exit_code, "\x1b[" in result.output) == (0, colored)

@@ -1,6 +1,7 @@
 """Nodes with disks, clocks and connections: how and when proposals and reads are answered."""
 
 import asyncio
+from unittest.mock import patch
 
 import pytest
 
@@ -370,5 +371,23 @@ def test_a_single_node_is_a_cluster_too():
         await cluster.driver(leader).propose(encode_command(session, 1, PUT, "k", 1))
         await cluster.driver(leader).read()
         assert cluster.tables[1, 0].values == {"k": 1}
+
+    run(scenario)
+
+
+def test_a_restarted_node_cannot_mistake_the_answer_to_an_earlier_read_for_its_own():
+    async def scenario(world):
+        cluster, contexts = Cluster(world), []
+        leader, _ = await cluster.opened()
+        follower = leader % 3 + 1
+        for _ in range(2):
+            world.kill(f"n{follower}")
+            cluster.start(follower)
+            await asyncio.sleep(5)
+            node = cluster.driver(follower).node
+            with patch.object(node, "read_index", wraps=node.read_index) as asked:
+                await cluster.driver(follower).read()
+            contexts.append(asked.call_args)
+        assert contexts[0] != contexts[1]
 
     run(scenario)

@@ -1,5 +1,7 @@
 """A limit for one route of FastAPI and of Starlette."""
 
+from unittest.mock import patch
+
 import fastapi
 import pytest
 from starlette.applications import Starlette
@@ -8,7 +10,7 @@ from starlette.responses import PlainTextResponse
 from starlette.routing import Route
 
 import ratelimit
-from ratelimit import LimitError, MemoryStore, RateLimitMiddleware, RouteLimit
+from ratelimit import Limit, LimitError, MemoryStore, RateLimitMiddleware, RouteLimit
 from ratelimit.redis_store import RedisStore
 from ratelimit.routes import TooManyRequests
 from tests.ratelimit.test_asgi import NOW, client_of
@@ -136,3 +138,11 @@ def test_the_package_offers_what_people_look_for():
     assert all(getattr(ratelimit, name) for name in ratelimit.__all__)
     with pytest.raises(AttributeError, match="no attribute 'Limitre'"):
         ratelimit.Limitre  # noqa: B018
+
+
+async def test_a_queue_delays_the_requests_that_it_admits():
+    limit = RouteLimit(Limit.parse("1 per hour burst 2", algorithm="leaking_bucket", queue=True))
+    with patch("asyncio.sleep") as sleep:
+        for _ in range(2):
+            await limit.count(Request({"type": "http"}))
+    assert [round(call.args[0] / 3600) for call in sleep.call_args_list] == [1]

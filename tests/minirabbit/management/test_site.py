@@ -212,3 +212,38 @@ async def test_the_page_loads_nothing_from_elsewhere_and_shows_no_text_as_html()
                 text = await answer.text()
                 assert answer.status == 200 and "default-src 'self'" in answer.headers["Content-Security-Policy"]
                 assert "innerHTML" not in text and "https://" not in text
+
+
+async def test_a_policy_needs_the_tag_and_access_to_its_virtual_host():
+    policy = {"pattern": ".", "definition": {"max-length": 0}}
+    async with site() as (_, ask, _):
+        await ask("PUT", "/vhosts/other", {})
+        for name, tags in (("eye", "monitoring"), ("both", "monitoring,policymaker")):
+            await ask("PUT", f"/users/{name}", {"password": "x", "tags": tags})
+            await ask("PUT", f"/permissions/%2F/{name}", {"configure": "", "write": "", "read": ""})
+        attempts = [("eye", "%2F"), ("both", "other"), ("both", "%2F")]
+        assert [(await ask("PUT", f"/policies/{host}/p", policy, f"{user}:x"))[0] for user, host in attempts] == [
+            401,
+            401,
+            201,
+        ]
+
+
+@pytest.mark.parametrize("properties", [{"expiration": "soon"}, {"user_id": "another"}])
+async def test_a_publish_over_http_is_checked_like_any_other(properties):
+    message = {"routing_key": "q", "properties": properties, "payload": "", "payload_encoding": "string"}
+    async with site() as (_, ask, _):
+        await ask("PUT", "/queues/%2F/q", {})
+        assert (await ask("POST", "/exchanges/%2F/amq.default/publish", message))[0] == 400
+
+
+async def test_the_settings_that_protect_the_site_take_effect():
+    settings = {"management_hsts_policy": "max-age=60", "management_csp_policy": "img-src 'none'"}
+    async with site(management_http_max_body_size=100, **settings) as (_, _, base), ClientSession() as session:
+        async with session.get(base) as page:
+            assert page.headers["Strict-Transport-Security"] == "max-age=60"
+            assert page.headers.getall("Content-Security-Policy")[1:] == ["img-src 'none'"]
+        async with session.put(
+            f"{base}/api/queues/%2F/q".replace("//", "//guest:guest@"), data=b"{}".ljust(200)
+        ) as answer:
+            assert answer.status in (400, 413)
