@@ -239,6 +239,14 @@ class Broker:
                     self._moved.clear()
                     await self._moved.wait()
 
+    def create_topics_soon(self, names: Iterable[str]) -> None:
+        """Start to create topics with the default settings."""
+        self.auto_creation.create_soon(names)
+
+    def offsets_replication_factor(self) -> int:
+        """Return how many replicas __consumer_offsets gets."""
+        return self.auto_creation.offsets_replication_factor()
+
     # -- applying the metadata log -------------------------------------------------------------------------------------
 
     async def metadata_changed(self, image: MetadataImage, delta: Delta) -> None:

@@ -9,7 +9,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from minikafka.coordinator_log import ALL_REPLICAS as ALL_REPLICAS
+from minikafka.coordinator_log import LOAD_BYTES as LOAD_BYTES
 from minikafka.coordinator_log import CoordinatorLog, CoordinatorLogs
+from minikafka.coordinator_log import logger as logger
 from minikafka.groups.coordinator import GroupCoordinator
 from minikafka.groups.settings import GroupSettings
 from minikafka.handlers.internal_topics import GROUP_OFFSETS

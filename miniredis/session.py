@@ -21,6 +21,7 @@ from miniredis.acl.users import User
 from miniredis.blocking import Wait
 from miniredis.command import Command, CommandTable, Flag, find
 from miniredis.errors import RedisError, unknown_command, unknown_subcommand, wrong_arity
+from miniredis.errors import printed as printed
 from miniredis.stats import rough
 from miniredis.wire.replies import (
     BULK_FORMATS,

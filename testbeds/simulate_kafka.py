@@ -23,7 +23,11 @@ from scenarios.kafka_nemesis import FAULTS, FLUSHED_FAULTS, Weather
 from simulation.world import World
 from testbeds import campaign
 from testbeds.campaign import seed_options
+from testbeds.kafka_cluster import CLIENTS as CLIENTS
+from testbeds.kafka_cluster import CONTROLLERS as CONTROLLERS
+from testbeds.kafka_cluster import DATA as DATA
 from testbeds.kafka_cluster import NODES, Shape, SimulatedCluster, name_of, watch
+from testbeds.kafka_cluster import WATCH_S as WATCH_S
 from testbeds.kafka_folders import judge_folders
 from testbeds.kafka_transactions import judge_transactions
 

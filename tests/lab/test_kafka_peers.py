@@ -13,7 +13,7 @@ def fetched() -> bool:
         return False
 
 
-needs_kafka = pytest.mark.skipif(not fetched(), reason="`make real-kafka` fetches it")
+needs_kafka = pytest.mark.skipif(not fetched(), reason="`make real-kafka` installs it")
 
 
 @needs_kafka
