@@ -119,6 +119,6 @@ def read(path: Path) -> list[Scene]:
             step.answer = (step.answer or b"") + _bytes(rest)
         elif mark == "<.":
             step.outcome = rest
-        elif scenes and not scenes[-1].text and line:
+        elif scenes and not scenes[-1].text and not scenes[-1].steps:
             scenes[-1].text = line
     return scenes

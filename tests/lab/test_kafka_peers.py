@@ -50,5 +50,5 @@ def test_a_wrong_setting_is_reported_in_kafkas_own_words():
 
 def test_missing_jars_are_named_with_the_remedy(monkeypatch, tmp_path):
     monkeypatch.setenv("REAL_KAFKA", str(tmp_path))
-    with pytest.raises(PeerMissing, match=r"holds no Apache Kafka; `make real-kafka` fetches it"):
+    with pytest.raises(PeerMissing, match=r"holds no Apache Kafka; `make real-kafka` installs it"):
         jars()

@@ -197,6 +197,7 @@ def names_that_collide(stage: Stage) -> None:
 
 @theme.story
 def nothing_to_create(stage: Stage) -> None:
+    """A request without topics gets an empty answer."""
     a = stage.connect()
     a.ask(create(), 7)
 
