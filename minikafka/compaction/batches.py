@@ -106,7 +106,10 @@ def rebuilt(batch: Batch, payload: bytes, kept: list[Keyed], horizon_ms: int | N
     base_ms = batch.base_timestamp if horizon_ms is None else horizon_ms
     records, newest_ms, view = bytearray(), -1, memoryview(payload)
     for _, _, _, start, body, end in kept:
-        delta_ms, rest = read_varint(payload, body + 1, VARLONG_BYTES)
+        if (first := payload[body + 1]) & 0x81:
+            delta_ms, rest = read_varint(payload, body + 1, VARLONG_BYTES)
+        else:  # the usual delta has one byte
+            delta_ms, rest = first >> 1, body + 2
         timestamp_ms = batch.base_timestamp + delta_ms
         if timestamp_ms > newest_ms:
             newest_ms = timestamp_ms

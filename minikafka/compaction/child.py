@@ -9,17 +9,21 @@ import asyncio
 import os
 import pickle
 import sys
-from contextlib import suppress
+from contextlib import closing, suppress
 
 from durable.real_disk import RealDisk
 from minikafka.compaction.cleaner import clean_in_slices
 from minikafka.compaction.cleaning import Cleaned
 from minikafka.compaction.plan import Job
+from minikafka.log.leftovers import CLEANED
+from minikafka.log.segment import LOG
 from minikafka.records.batch import BadBatch
 from minikafka.records.compression import CompressionError
 
 NICENESS = 10
 """On a core that is always busy, the child still gets a tenth of the time.  With 19, logs could outgrow the cleaner."""
+SLICE_BYTES = 1024 * 1024  # no client waits for this process
+SYNC_EVERY_S = 0.05
 
 
 async def clean_in_child(job: Job, bytes_per_second: float) -> Cleaned:
@@ -49,12 +53,24 @@ async def clean_in_child(job: Job, bytes_per_second: float) -> Cleaned:
     return outcome
 
 
+async def clean_and_sync(job: Job, bytes_per_second: float) -> Cleaned:
+    """Do `job`, and sync the new segments while they grow.  The broker's fsync before the swap then has little to do."""
+    disk = RealDisk()
+    cleaning = asyncio.create_task(clean_in_slices(disk, job, bytes_per_second, SLICE_BYTES))
+    while not cleaning.done():
+        if written := [name for name in disk.listdir(job.folder) if name.endswith(LOG + CLEANED)]:
+            with closing(disk.open(f"{job.folder}/{written[-1]}")) as newest:
+                await newest.fsync()
+        await asyncio.wait([cleaning], timeout=SYNC_EVERY_S)
+    return cleaning.result()
+
+
 async def main() -> None:
     """Be the child: read a job, do it, and write the outcome."""
     job, bytes_per_second = pickle.load(sys.stdin.buffer)
     asyncio.get_running_loop().add_reader(sys.stdin, os._exit, 1)  # nothing but the end of the input can follow
     try:
-        pickle.dump(await clean_in_slices(RealDisk(), job, bytes_per_second), sys.stdout.buffer)
+        pickle.dump(await clean_and_sync(job, bytes_per_second), sys.stdout.buffer)
     except (OSError, BadBatch, CompressionError) as error:
         pickle.dump(error, sys.stdout.buffer)
 
