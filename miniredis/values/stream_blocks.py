@@ -19,6 +19,8 @@ Source: Redis 7.2 `t_stream.c`, streamAppendItem.  Next: streams.py; persistence
 import marshal
 from collections.abc import Sequence
 from functools import lru_cache
+from itertools import accumulate
+from operator import sub
 
 from cramjam import zstd
 
@@ -124,8 +126,10 @@ class Block:
     def pack(self) -> None:
         """Compress the entries, unless they are compressed already or too large."""
         if not isinstance(self._content, bytes) and self.weight <= PACKED_MAX:
+            ids, entries = self._content
+            steps = list(map(sub, ids, [0, *ids]))  # the differences between ids compress far better than the ids
             # The output of version 2 does not depend on reference counts, so a simulation repeats it exactly.
-            self._content = bytes(zstd.compress(marshal.dumps(self._content, 2), level=1))
+            self._content = bytes(zstd.compress(marshal.dumps((steps, entries), 2), level=1))
             self.weight = BLOCK_BYTES + len(self._content)
 
     def _unpack(self) -> Content:
@@ -140,5 +144,5 @@ class Block:
 @lru_cache(maxsize=CACHED_BLOCKS)
 def _unpacked(packed: bytes) -> Content:
     """Return the content of a packed block.  `marshal` only ever reads what `Block.pack` has written in this process."""
-    content: Content = marshal.loads(bytes(zstd.decompress(packed)))
-    return content
+    steps, entries = marshal.loads(bytes(zstd.decompress(packed)))
+    return list(accumulate(steps)), entries
