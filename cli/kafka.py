@@ -4,11 +4,10 @@ The tools follow Kafka's shell scripts: `kafka-topics.sh --create --topic t` is 
 """
 
 import sys
-from importlib import import_module
 
 import click
 
-from cli.words import Word, Words
+from cli.words import Word, Words, import_server
 
 EPILOG = """
 \b
@@ -55,5 +54,5 @@ def start(argv: tuple[str, ...]) -> None:
 
     The arguments follow kafka-server-start, so minikafka reads them itself, including `--help`.
     """
-    node = import_module("minikafka.main")
+    node = import_server("minikafka")
     sys.exit(node.main(list(argv)))

@@ -1,11 +1,10 @@
 """`mini rabbit ...`: start a server, and the tools that ask one."""
 
 import sys
-from importlib import import_module
 
 import click
 
-from cli.words import Word, Words
+from cli.words import Word, Words, import_server
 
 EPILOG = """
 \b
@@ -53,5 +52,5 @@ def start(argv: tuple[str, ...]) -> None:
     The names in rabbitmq.conf have dots and variable parts, so minirabbit reads the arguments itself, including
     `--help`.
     """
-    server = import_module("minirabbit.main")  # only now: `mini --help` need not wait for it
+    server = import_server("minirabbit")  # only now: `mini --help` need not wait for it
     sys.exit(server.main(list(argv)))

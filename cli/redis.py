@@ -5,11 +5,10 @@ itself, including `--help`.
 """
 
 import sys
-from importlib import import_module
 
 import click
 
-from cli.words import Group
+from cli.words import Group, import_server
 
 
 @click.group(cls=Group)
@@ -29,5 +28,5 @@ def redis() -> None:
 @click.argument("argv", nargs=-1, type=click.UNPROCESSED, metavar="")
 def start(argv: tuple[str, ...]) -> None:
     """Start the server in the foreground, with the directives of redis-server."""
-    server = import_module("miniredis.main")  # only now: `mini --help` need not wait for it
+    server = import_server("miniredis")  # only now: `mini --help` need not wait for it
     sys.exit(server.main(list(argv)))

@@ -3,6 +3,7 @@
 So `mini --help` and `mini kafka --help` stay quick however many commands there are.
 """
 
+import gc
 import importlib
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -21,6 +22,16 @@ class Word:
     module: str
     attribute: str
     doc: str
+
+
+def import_server(package: str) -> Any:
+    """Import and return the `main` module of a server.  The garbage collector is off, since it would find little."""
+    gc.disable()
+    try:
+        return importlib.import_module(f"{package}.main")
+    finally:
+        gc.freeze()
+        gc.enable()
 
 
 def suggestion(typed: str, known: Iterable[str]) -> str:

@@ -131,7 +131,7 @@ class Child:
         """Wait until `answers()` is true.  Raises ChildError if the child ends first or the deadline passes."""
         deadline = time.monotonic() + deadline_s
         while not self._ready(answers, deadline):
-            time.sleep(POLL_S)
+            time.sleep(POLL_S / 4)
 
     async def until_ready(self, answers: Callable[[], bool], deadline_s: float = 20.0) -> None:
         """Wait as `wait_ready` does, without blocking the event loop.  `answers` runs on a thread."""

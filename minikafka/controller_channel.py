@@ -121,7 +121,8 @@ class ControllerChannel:
                         return response
                     if self.active == voter:
                         self.active = None
-                    await asyncio.sleep(RETRY_S)
+                    is_only_voter = voter == self.me and len(self.voters) == 1  # its election takes only an fsync
+                    await asyncio.sleep(RETRY_S / 10 if is_only_voter else RETRY_S)
         except TimeoutError:
             raise ControllerUnavailable(f"no controller answered within {timeout_s:g} s") from None
 

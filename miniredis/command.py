@@ -192,7 +192,7 @@ def command(
         if keys is not None:
             row.flags |= Flag.MOVABLEKEYS
         row.handler, row.redact = handler, redact
-        row.takes_session = next(iter(inspect.signature(handler).parameters)) == "session"
+        row.takes_session = _first_parameter(handler) == "session"
         row.docstring = inspect.getdoc(handler) or ""
         return handler
 
@@ -301,3 +301,10 @@ def key_range_of(usage: str) -> tuple[int, int, int]:
         after = len(words) - 1 - words.index("...")
         return first, -1 - after, len(group)
     return first, positions[-1], positions[1] - first if len(positions) > 1 else 1
+
+
+def _first_parameter(handler: Callable[..., Any]) -> str:
+    """Return the name of a handler's first parameter.  `inspect.signature` for every command would slow the start."""
+    if inspect.isfunction(handler) and not hasattr(handler, "__wrapped__"):
+        return handler.__code__.co_varnames[0]
+    return next(iter(inspect.signature(handler).parameters))

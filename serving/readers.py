@@ -16,7 +16,6 @@ RabbitMQ's Cuttlefish grammar `conf_parse.peg`.
 """
 
 import re
-import tomllib
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
@@ -146,6 +145,8 @@ def read_toml(text: str, file: str = "mini.toml") -> Iterator[Given]:
     Nested names are joined with dots, and array entries are numbered: [[upstreams]] host -> upstreams.0.host.
     A list of plain values becomes the words of one option.
     """
+    import tomllib  # late, since most servers read no TOML
+
     try:
         document = tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:
