@@ -144,11 +144,7 @@ class RedisStore:
             return await self._all(batch, now_ms, "hit")
         flat = [asks[0] for asks in batch]
         pieces = [flat[first : first + EACH_AT_ONCE] for first in range(0, len(flat), EACH_AT_ONCE)]
-        try:
-            decided = await self._all(pieces, now_ms, "each")
-        except SlotsDiffer:  # this happens once; a piece that had only one slot is then counted twice
-            self.cluster = True
-            return await self.hit_each(batch, now_ms)
+        decided = await self._all(pieces, now_ms, "each")
         return [[decision] for piece in decided for decision in piece]
 
     async def reset(self, limit: Limit, key: str) -> bool:
@@ -201,14 +197,28 @@ class RedisStore:
         sent = [self._send(command, asks) for command, asks in zip(commands, batch, strict=True)]
         decided: list[list[Decision]] = []
         failure = None
-        for decisions in sent:
+        for asks, decisions in zip(batch, sent, strict=True):
             try:
-                decided.append(await decisions)
+                decided.append(await self._split_if_refused(decisions, asks, now_ms, mode))
             except StoreUnavailable as error:  # await the rest too, or asyncio logs their unretrieved errors
                 failure = error
         if failure is not None:
             raise failure
         return decided
+
+    async def _split_if_refused(
+        self, decisions: Caller, asks: Sequence[Ask], now_ms: int | None, mode: Mode
+    ) -> list[Decision]:
+        """Await one script of a batch.  After CROSSSLOT, repeat only its asks, because the other scripts have counted."""
+        try:
+            return await decisions
+        except SlotsDiffer:
+            if len(by_tag(asks)) == 1:
+                raise
+        self.cluster = True
+        if mode == "each":
+            return [decision for [decision] in await self._all([[ask] for ask in asks], now_ms, "hit")]
+        return await self.hit(asks, now_ms)
 
     def _command(self, asks: Sequence[Ask], now_ms: int | None, mode: Mode) -> Command:
         """Return the script call for `asks`.  Raises CostTooHigh."""

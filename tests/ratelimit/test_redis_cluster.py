@@ -12,7 +12,7 @@ from ratelimit.idempotency import RedisStore as IdempotencyStore
 from ratelimit.idempotency.record import Claim, Verdict
 from ratelimit.redis_cluster import slot_of
 from ratelimit.redis_link import RedisLink, StoreUnavailable
-from ratelimit.redis_store import RedisStore, SyncRedisStore
+from ratelimit.redis_store import EACH_AT_ONCE, RedisStore, SyncRedisStore
 from tests.oracles.real_redis import free_port, real_redis
 
 TWO, HOUR = Limit(2, 3_600_000), Limit(5, 3_600_000)
@@ -97,3 +97,18 @@ def test_redis_py_follows_by_itself_and_a_plain_client_is_told_what_is_missing(m
         for caller in CALLERS:
             plain.hit([Ask(TWO, caller)])
     plain.client.close()
+
+
+async def test_a_batch_that_discovers_the_cluster_counts_each_hit_once(link):
+    store = RedisStore(link, prefix="batch:")
+    batch = [[Ask(HOUR, f"user:{number}")] for number in range(EACH_AT_ONCE + 1)]  # the last script has a single slot
+    assert [decision.remaining for [decision] in await store.hit_each(batch)] == [4] * len(batch)
+    await store.close()
+
+
+@pytest.mark.parametrize("cluster", [False, True])
+async def test_a_hit_in_a_batch_may_span_several_slots(link, cluster):
+    store = RedisStore(link, cluster=cluster, prefix=f"span-{cluster}:")
+    decided = await store.hit_each([[Ask(TWO, "user:7"), Ask(HOUR, "group:1")], [Ask(HOUR, "user:8")]])
+    assert [[decision.remaining for decision in decisions] for decisions in decided] == [[1, 4], [4]]
+    await store.close()
