@@ -107,7 +107,7 @@ def cached_count(data: String) -> int | None:
 
 
 def cache_count(data: bytearray, count: int) -> None:
-    data[8:16] = count.to_bytes(8, "little")
+    data[8:16] = count.to_bytes(8, "little", signed=True)
 
 
 def mark_stale(data: bytearray) -> None:
@@ -122,7 +122,9 @@ def estimate(registers: bytes) -> int:
     for run in range(RUN_MAX - 1, 0, -1):
         z = (z + histogram[run]) * 0.5
     z += total * _sigma(histogram[0] / total)
-    raw = ALPHA_INFINITY * total * total / z
+    raw = ALPHA_INFINITY * total * total / z if z else math.inf
+    if raw >= 2**63:  # only forged registers get here; this is what Redis's `llroundl` gives on x86
+        return -(2**63)
     return math.floor(raw) + (raw % 1 >= 0.5)
 
 

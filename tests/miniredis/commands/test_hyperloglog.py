@@ -99,3 +99,11 @@ def test_damaged_runs_are_refused():
 
 def test_the_self_test_passes():
     assert Redis()("PFSELFTEST") == b"+OK\r\n"
+
+
+@pytest.mark.parametrize(("run", "count"), [(49, 6653256548922161152), (50, -(2**63)), (51, -(2**63)), (63, -(2**63))])
+def test_forged_registers_overflow_the_count_as_in_redis(run, count):
+    """Recorded from redis-server 7.0.15 on x86.  Three bytes hold four registers."""
+    redis = Redis()
+    redis("SET", "h", b"HYLL" + bytes(11) + b"\x80" + (run * 0o01010101).to_bytes(3, "little") * 4096)
+    assert redis("PFCOUNT", "h") == redis("PFCOUNT", "h") == b":%d\r\n" % count
