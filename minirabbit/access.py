@@ -301,3 +301,8 @@ def digest_of(password: str, salt: bytes, hashing: str) -> bytes:
 
 
 NOBODY = User("")
+
+
+def is_loopback(host: str) -> bool:
+    """Return whether a peer's IP address is a loopback address."""
+    return host == "::1" or host.startswith(("127.", "::ffff:127."))

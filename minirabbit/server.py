@@ -25,6 +25,7 @@ from typing import Any
 
 from durable.disk import Disk
 from durable.journal import CorruptJournal
+from minirabbit.access import is_loopback
 from minirabbit.alarms import Alarms
 from minirabbit.broker import Broker
 from minirabbit.definitions_file import BadDefinitions
@@ -83,7 +84,7 @@ class Client(Connection):
         self.session = session = Session(
             server.broker,
             f"{shown(self.there)} -> {shown(self.here)}",
-            is_local=isinstance(here, str) or self.there[0].startswith(("127.", "::1")),
+            is_local=isinstance(here, str) or is_loopback(self.there[0]),
             tls=transport.get_extra_info("ssl_object") is not None,
         )
         server.clients[session] = self

@@ -25,7 +25,7 @@ from urllib.parse import urlsplit
 
 from aiohttp import web
 
-from minirabbit.access import BadUser
+from minirabbit.access import BadUser, is_loopback
 from minirabbit.errors import AccessRefused, AmqpError
 from minirabbit.management import clients, messages, node, objects, people
 from minirabbit.management.call import Call, Needs, Refused, body_of, has_access, level_of, login_of
@@ -268,7 +268,7 @@ def login_wanted(request: web.Request) -> web.Response:
 
 def is_local(request: web.Request) -> bool:
     """Whether the request comes from this machine: some users may log in only from here."""
-    return (request.remote or "").removeprefix("::ffff:").startswith(("127.", "::1"))
+    return is_loopback(request.remote or "")
 
 
 def check_origin(request: web.Request) -> None:

@@ -18,6 +18,7 @@ from minirabbit.access import (
     check,
     check_limits,
     check_patterns,
+    is_loopback,
 )
 from minirabbit.errors import AccessRefused, NotAllowed
 from minirabbit.wire import methods
@@ -295,3 +296,8 @@ def test_limits_that_mean_nothing_are_refused(limits, text):
     with pytest.raises(BadUser) as refused:
         check_limits(limits)
     assert str(refused.value) == text
+
+
+def test_an_address_that_only_begins_like_the_loopback_is_remote():
+    hosts = ["127.0.0.1", "::1", "::ffff:127.0.0.1", "::1:2", "::10.0.0.7", "10.0.0.7", ""]
+    assert list(filter(is_loopback, hosts)) == hosts[:3]
