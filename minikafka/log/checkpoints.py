@@ -26,6 +26,7 @@ from posixpath import join
 
 from durable.disk import Disk
 from durable.replace_file import replace_file
+from minikafka.log.folder_names import DELETED, renamed
 
 RECOVERY_POINT = "recovery-point-offset-checkpoint"
 HIGH_WATERMARK = "replication-offset-checkpoint"
@@ -158,3 +159,8 @@ def made_by_kafka(disk: Disk, path: str) -> bool:
         and PARTITION_METADATA.fullmatch(content := disk.read(path)) is not None
         and content[-1:] != b"\n"
     )
+
+
+def deleted_folder(folder: str, uuid: bytes) -> str:
+    """Return the path that the folder of a deleted partition has until it is removed."""
+    return renamed(folder, uuid, DELETED)
