@@ -1,4 +1,4 @@
-"""What holds for all tests."""
+"""The setup that all tests share."""
 
 import gc
 

@@ -82,7 +82,7 @@ def clean():
 
 
 def run(environment, project, program):
-    """What `program` prints in the project's folder, as its own Python runs it."""
+    """Run `program` with the project's Python in the project's folder, and return what it prints."""
     command = [environment / "bin" / "python", "-c", program]
     return subprocess.run(command, cwd=project, env=clean(), capture_output=True, text=True, check=False)
 

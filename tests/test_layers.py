@@ -2,8 +2,8 @@
 
     cli → lab, testbeds → scenarios, simulation, servers      servers → serving, durable      wire → nothing of ours
 
-An arrow that points left is how a codec learns of sockets; `open()` in the middle of a server is how a simulation comes
-to touch the real disk.  Both are found here before they cost a day.
+An import against the arrows could make a codec depend on sockets.  A call of `open()` in a server would make a
+simulation touch the real disk.  These tests find both mistakes.
 """
 
 import ast
@@ -50,7 +50,7 @@ MAY_IMPORT = {
     "testbeds": set(PACKAGES) - {"cli", "lab", "mini_infra"},
     "cli": set(PACKAGES),
 }
-"""Packages of ours that each may use beside itself."""
+"""For each package, our other packages that it may import."""
 
 SERVING_SEEN_BY = {
     "server.py",
@@ -75,7 +75,7 @@ MEETS_THE_MACHINE = {
     "minikafka/compaction/child.py",  # the process that compacts large logs
     "miniredis/file_claims.py",  # a lock on the data folder
     "miniredis/machine.py",  # INFO about the process, CONFIG REWRITE
-    "miniredis/main.py",  # chooses the real clock, dice, disk
+    "miniredis/main.py",  # chooses the real clock, random generator and disk
     "miniredis/persistence/fork_snapshotter.py",  # fork
     "ratelimit/clock.py",  # the library's clock, where nobody hands one in
     "ratelimit/limiter.py",  # a library's way to wait, when nothing else is handed in
@@ -88,7 +88,7 @@ MEETS_THE_MACHINE = {
     "serving/rescue.py",  # sockets, while the loop stands still
     "serving/admin.py",
 }
-"""The rooms where files, clocks, threads and processes may be touched: simulation leaves them out or replaces them."""
+"""The modules that may use files, clocks, threads and processes.  A simulation omits or replaces them."""
 
 FORBIDDEN_CALLS = {
     "open", "time.time", "time.time_ns", "time.monotonic", "time.monotonic_ns", "time.perf_counter", "time.sleep",
@@ -104,7 +104,7 @@ def sources(*packages: str) -> list[Path]:
 
 
 def imports(path: Path) -> Iterator[tuple[str, bool]]:
-    """(module, only for type checkers) of every import in a file."""
+    """List each import in a file: the module, and whether only type checkers import it."""
     tree = ast.parse(path.read_text())
     for_types = {
         id(inner)

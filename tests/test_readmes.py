@@ -1,4 +1,4 @@
-"""The READMEs cannot rot: links resolve, names are where they are said to be, snippets run and print what they show.
+"""Checks of the READMEs: links resolve, names are in the linked files, and snippets print what they show.
 
 A snippet is run when the line above it is one of these comments, which no reader of the rendered page sees:
 
@@ -8,7 +8,7 @@ A snippet is run when the line above it is one of these comments, which no reade
                          to the next `$ `, is what must be printed.  `redis-cli` is led to that server's port and told
                          to print as on a terminal; `.venv/bin/mini` is this tree's.
 
-Blocks without a mark are for the eye: pictures, sessions of ten minutes, code of an exercise.
+Blocks without a mark are not run.  They hold pictures, long commands and exercises.
 """
 
 import os
@@ -61,7 +61,7 @@ def anchors(path: Path) -> set[str]:
 
 
 def broken(page: Path, text: str, target: str) -> str | None:
-    """Why a link leads nowhere, or None."""
+    """Return why a link is broken, or None."""
     path, _, fragment = target.partition("#")
     file = (page.parent / path).resolve() if path else page
     if not file.exists():
@@ -141,7 +141,7 @@ def test_a_program_prints_what_is_shown(code, printed, tmp_path):
 
 @pytest.fixture
 def stack(tmp_path) -> Iterator[int]:
-    """`mini up` in a folder of its own; the port of its Redis."""
+    """Run `mini up` in a new folder, and yield the port of its Redis."""
     command = [sys.executable, "-m", "cli.main", "up", *(f"--port={name}=0" for name in SERVER_NAMES)]
     up = subprocess.Popen(
         command, cwd=tmp_path, env=environment(), stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True

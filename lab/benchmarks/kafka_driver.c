@@ -1,8 +1,8 @@
-/* kafka_driver: loads a Kafka broker and takes as little as possible of the machine for itself.
+/* kafka_driver: a load generator for Kafka brokers that uses very little CPU.
 
-   A client library makes batches, checksums, queues and callbacks, and on two cores what it takes the broker lacks.
-   Here each request is made once: the batch and its CRC32C are canned, and a request on the wire is three pieces given
-   to one writev, of which only the correlation id is new.
+   A client library builds batches and checksums, and on two cores it takes that time away from the broker.
+   This driver builds the batch and its CRC32C only once.  It sends a request as three pieces
+   in one writev, in which only the correlation id is new.
 
        | length, header, topic, partition, head of the batch | records (shared by all requests) | tags |
 
@@ -19,7 +19,7 @@
        kafka_driver delete  --bootstrap ... --topic t
 
    `crowd` measures one producer with one request in flight beside many connections: half produce now and then, half
-   wait in long polls for what those produce.  What was measured comes out as one line of JSON. */
+   wait in long polls for what those produce.  The result is printed as one line of JSON. */
 
 #define _GNU_SOURCE
 #include <errno.h>
@@ -39,13 +39,13 @@
 
 enum { BROKERS_MAX = 64, FRAMES_A_WRITE = 64, ERRORS_MAX = 200, RECEIVE_SIZE = 1 << 16, FRAME_MAX = 1 << 30 };
 static const int64_t SECOND = 1000000000;
-static const int64_t PATIENCE_S = 30; /* for leaders to be there, for the last answers to come in */
+static const int64_t PATIENCE_S = 30; /* how long to wait for leaders, and for the last answers */
 
 static struct {
     const char *bootstrap, *topic, *configs[16];
     int partitions, replicas, config_count;
     int acks, records, size, version;
-    int connections; /* to each broker; of a crowd, all */
+    int connections; /* per broker; for `crowd`, the total */
     int in_flight;
     int rate; /* a crowd's produces per second */
     int fetch_size, once, idempotent;
@@ -81,19 +81,19 @@ typedef struct {
 typedef struct {
     int fd, watching_writes;
     Role role;
-    Partition **mine; /* those this connection produces to or fetches from, all led by its broker */
+    Partition **mine; /* the partitions that this connection produces to or fetches from, all led by its broker */
     int mine_count, turn;
     int64_t producer_id; /* -1: not idempotent */
-    int32_t *sequences;  /* beside `mine`: of the next record */
+    int32_t *sequences;  /* the next sequence number for each partition in `mine` */
     Flight *flights; /* a ring: `oldest`, then `flying` of them, of which the last `unsent` are not written in full */
     int capacity, oldest, flying, unsent;
-    size_t written; /* of the first unsent */
+    size_t written; /* bytes of the first unsent request */
     Buffer in;
     int32_t next_id, expected_id;
 } Connection;
 
 static Buffer batch;
-static struct { /* of the batch, what comes after its head */
+static struct { /* the part of the batch after its head */
     const uint8_t *data;
     size_t size;
     uint32_t crc;
@@ -117,7 +117,7 @@ static int64_t now_ns(void) {
 }
 
 static void count_error(int code) {
-    if (code) measured.errors[code > 0 && code < ERRORS_MAX ? code : 0]++; /* 0 stands for -1 and the unheard-of */
+    if (code) measured.errors[code > 0 && code < ERRORS_MAX ? code : 0]++; /* slot 0 counts UNKNOWN_SERVER_ERROR and unknown codes */
 }
 
 static void count_latency(int64_t ns) {
@@ -143,7 +143,7 @@ static int dial(const char *host, int port) {
     return fd;
 }
 
-static int dial_bootstrap(void) { /* the first of a list, comma between */
+static int dial_bootstrap(void) { /* only the first address of a list is used */
     char host[256];
     size_t length = strcspn(options.bootstrap, ",");
     if (length >= sizeof host) die("--bootstrap wants host:port");
@@ -159,7 +159,7 @@ static void receive_all(int fd, uint8_t *place, size_t size) {
         if ((got = read(fd, place, size)) <= 0) die("the broker closed the connection");
 }
 
-/* Send the request, read the answer into the same buffer; what follows the correlation id. */
+/* Send the request, and read the answer into the same buffer.  Return a cursor after the correlation id. */
 static Cursor ask(int fd, Buffer *frame) {
     end_request(frame, 0);
     if (write(fd, frame->data, frame->size) != (ssize_t)frame->size) die("the broker closed the connection");
@@ -256,7 +256,7 @@ static int read_metadata(Cursor answer) {
     return led;
 }
 
-/* Whether the leaders know that they lead: Metadata may tell before they have heard.  ListOffsets asks each. */
+/* Return whether all leaders answer ListOffsets.  Metadata may name a leader before that broker knows it. */
 static int leaders_serve(void) {
     Buffer frame = {0};
     int refused = 0;
@@ -289,7 +289,7 @@ static int leaders_serve(void) {
     return !refused;
 }
 
-static void find_leaders(int wanted) { /* wanted: how many partitions there shall be, 0 for however many */
+static void find_leaders(int wanted) { /* wanted: the expected number of partitions, or 0 for any */
     Buffer frame = {0};
     int fd = dial_bootstrap(), led;
     int64_t deadline = now_ns() + PATIENCE_S * SECOND;
@@ -307,7 +307,7 @@ static void find_leaders(int wanted) { /* wanted: how many partitions there shal
     free(frame.data);
 }
 
-/* A new producer id.  Its coordinator may still be looking for itself, which is an error to ask again after. */
+/* Return a new producer id.  Retry after an error, because the coordinator may still be starting. */
 static int64_t new_producer_id(void) {
     Buffer frame = {0};
     int fd = dial_bootstrap(), code;
@@ -473,14 +473,14 @@ static void flush(int events, Connection *connection) {
             if (connection->written < size) break;
             connection->written -= size;
             connection->unsent--;
-            if (options.acks == 0 && flight->partition) { /* nobody will answer: written is done */
+            if (options.acks == 0 && flight->partition) { /* with acks=0, a request is complete once it is sent */
                 measured.requests++, measured.messages += options.records;
                 measured.bytes += (int64_t)options.records * options.size;
                 landed(connection, now_ns());
             }
         }
     }
-    int unanswered = options.acks == 0 && connection->role == STEADY; /* then room to write is all there is to hear of */
+    int unanswered = options.acks == 0 && connection->role == STEADY; /* with acks=0, the only event is a writable socket */
     if (connection->watching_writes != unanswered) watch(events, connection, unanswered);
 }
 
@@ -668,7 +668,7 @@ static void report(void) {
     puts("}}");
 }
 
-/* `options.connections` to each broker, all of one role. */
+/* Measure with `options.connections` connections to each broker, all in the same role. */
 static void measure_alike(Role role) {
     Connection *connections = calloc((size_t)(options.connections * broker_count), sizeof *connections);
     int count = 0;
@@ -680,7 +680,7 @@ static void measure_alike(Role role) {
     run(connections, count, 0);
 }
 
-/* One steady producer beside a crowd of which half produces at `options.rate` together and half waits for records. */
+/* Measure one steady producer.  Half of the other connections produce at `options.rate` in total, and half fetch. */
 static void measure_crowd(void) {
     int readers = options.connections / 2, writers = options.connections - readers;
     Connection *connections = calloc((size_t)options.connections + 1, sizeof *connections);

@@ -1,4 +1,4 @@
-/* The few bytes of Kafka's protocol that a load generator speaks: enough to be a real client, and nothing twice.
+/* The small part of Kafka's protocol that the load generator needs.
 
    Everything is big-endian.  Flexible versions (Produce 9, Fetch 12) write lengths as unsigned varints of length + 1 and
    end every structure in a section of tagged fields.
@@ -201,7 +201,7 @@ enum { BATCH_LENGTH_AT = 8, CRC_AT = 17, CRC_FROM = 21, LAST_DELTA_AT = 23, PROD
 static Buffer build_batch(int count, int size) {
     Buffer batch = {0}, record = {0};
     int64_t now_ms = (int64_t)time(NULL) * 1000;
-    put64(&batch, 0);         /* base offset: the broker's to give */
+    put64(&batch, 0);         /* base offset, which the broker assigns */
     put32(&batch, 0);         /* length */
     put32(&batch, -1);        /* leader epoch */
     put8(&batch, 2);          /* magic */

@@ -24,7 +24,7 @@ import org.apache.kafka.common.protocol.types.TaggedFields;
 import org.apache.kafka.common.protocol.types.Type;
 
 /**
- * What Apache Kafka's jars say of themselves: every field of every message and record by version, every error, every
+ * Prints what Apache Kafka's jars declare: every field of every message and record by version, every error, every
  * setting with its type, default and valid values (not its documentation).  Read by reflection, so it needs no broker.
  *
  *     java -cp '.real-kafka/*' lab/kafka/Describe.java tests/golden/kafka
@@ -72,7 +72,7 @@ public class Describe {
         }
     }
 
-    /** A block per run of versions whose fields, and whose headers, are the same. */
+    /** Print one block for each run of versions that have the same fields and headers. */
     static void blocks(PrintStream out, String name, ApiMessageType type, Schema[] schemas, boolean request) {
         int first = -1;
         String before = null;
@@ -124,7 +124,7 @@ public class Describe {
 
     // ------------------------------------------------------------------------------------------------- records
 
-    /** Every generated class in the jars whose schemas stand in fields SCHEMA_0, SCHEMA_1 ... and that is no message. */
+    /** Print every generated class that has the fields SCHEMA_0, SCHEMA_1 ... and is not a message. */
     static void records(PrintStream out) throws Exception {
         Map<String, String> blocks = new TreeMap<>();
         for (String jar : System.getProperty("java.class.path").split(":")) {
@@ -148,7 +148,7 @@ public class Describe {
         blocks.values().forEach(out::print);
     }
 
-    /** Fields by "v2", or by "v0-3" where they stay the same. */
+    /** Return the fields under a key such as "v2", or "v0-3" if several versions have the same fields. */
     static Map<String, String> runs(Map<Integer, Schema> schemas) {
         Map<String, String> found = new TreeMap<>();
         int first = -1;

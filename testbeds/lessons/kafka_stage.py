@@ -164,8 +164,8 @@ async def killed(stage: Stage) -> int:
     leader = stage.leader()
     assert leader is not None
     stage.tell(
-        "2  The leader is cut off from its followers, takes one more record on its own word (acks=1), and is killed.",
-        "   The controller hears no heartbeat of it, fences it, and lets one of those in sync lead, in a new epoch.",
+        '2  The leader is cut off from the others, accepts "x" with acks=1, and dies.',
+        "   The controller misses its heartbeats, and elects a replica that is in sync.",
     )
     for node in NODES:
         if node != leader:
@@ -181,8 +181,8 @@ async def killed(stage: Stage) -> int:
 
 async def returned(stage: Stage, dead: int) -> None:
     stage.tell(
-        "3  The old leader comes back with a record that nobody else has.  It asks where its last epoch ended, learns that",
-        '   "x" is not part of this history, cuts it off, and copies what it missed.  It was never acknowledged by all.',
+        "3  The old leader returns, and asks where its leader epoch ended.  The record",
+        '   "x" was never committed, so the broker truncates it and fetches "c".',
     )
     stage.cluster.heal()
     stage.event(f"broker {dead} is started again")
@@ -196,7 +196,7 @@ async def returned(stage: Stage, dead: int) -> None:
 
     await stage.until(one)
     await asyncio.sleep(2 * LOOK_S)  # let the watcher see the last change
-    stage.tell("Three equal logs.  What was committed stayed, whoever led.")
+    stage.tell("The three logs are equal, and no committed record was lost.")
 
 
 def perform(seed: int) -> Iterator[str]:

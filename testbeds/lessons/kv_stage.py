@@ -46,7 +46,7 @@ async def quorums(cluster: SimulatedCluster) -> AsyncIterator[str]:
             await asyncio.sleep(0.1)
         yield bar(f"W={w} R={r}   R+W {'>' if r + w > 3 else '≤'} N", stale / TRIALS)
 
-    yield "\nThe network splits into two nodes and three.  One side writes, and the other reads:"
+    yield "\nTwo nodes are cut off from three.  One side writes, and the other reads:"
     network.partition(NODES[:2], NODES[2:])
     await asyncio.sleep(10)
     for name, write, read in (("sloppy, W=2 R=2", "W", "R"), ("strict, PW=2 PR=2", "PW", "PR")):
@@ -99,12 +99,13 @@ async def siblings(cluster: SimulatedCluster) -> AsyncIterator[str]:
     await cluster.call(right[0], "KV.PUT", "cart", "milk tea", context)
     yield await copies()
 
-    yield "The network heals, and the fallbacks hand over their hints.  Neither write has seen the other, so both stay."
+    yield "The network heals, and the fallbacks hand over their hints."
+    yield "Neither write has seen the other, so both stay."
     network.heal()
     yield await copies(after_s=15)
 
     context, carts = await cluster.call(left[0], "KV.GET", "cart")
     merged = b" ".join(sorted({item for cart in carts for item in cart.split()}))
-    yield f"The phone reads {len(carts)} siblings, and writes their union with the context of that read."
+    yield f"The phone reads {len(carts)} siblings, and writes their union with that read's context."
     await cluster.call(left[0], "KV.PUT", "cart", merged, context)
     yield await copies()

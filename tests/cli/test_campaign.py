@@ -1,4 +1,4 @@
-"""A run of many seeds that goes on where it ended."""
+"""An interrupted run of many seeds can be resumed."""
 
 from simulation.runner import SeedResult
 from testbeds.campaign import Campaign

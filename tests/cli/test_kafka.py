@@ -24,7 +24,7 @@ def kafka():
 
 @pytest.fixture
 def mini(kafka):
-    """Types a line; returns exit code, what was printed, what was complained of."""
+    """A function that runs a command line, and returns its exit code, stdout and stderr."""
 
     def typed(line, given=None, bootstrap=kafka.bootstrap):
         words = ["kafka", *line.split(" "), "--bootstrap-server", bootstrap]

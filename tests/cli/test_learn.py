@@ -51,7 +51,7 @@ def test_colors_are_for_the_eye_only():
     assert click.unstyle(play()) == play("--no-color") != play()
 
 
-def test_no_line_is_wider_than_a_wide_terminal():
+def test_no_line_is_wider_than_80_columns():
     assert max(len(click.unstyle(line.text)) for seed in range(1, 31) for line in perform(seed)) <= 80
 
 
@@ -65,6 +65,7 @@ def test_whatever_the_seed_a_failover_ends_with_three_equal_logs_of_what_was_com
     }
     assert last == {"1": "[a][b][c]", "2": "[a][b][c]", "3": "[a][b][c]"}
     assert any(" x" in line for line in lines)
+    assert max(map(len, lines)) <= 80
 
 
 def test_the_tour_shows_the_failover_of_seed_1():

@@ -1,4 +1,4 @@
-"""`mini` and its words."""
+"""`mini` and its commands."""
 
 import subprocess
 import sys
@@ -29,7 +29,7 @@ def test_every_word_has_help_of_its_own(word):
 
 
 def test_help_imports_nothing_that_does_the_work():
-    """So it stays quick however many servers join."""
+    """Late imports keep the help quick, however many servers there are."""
     program = (
         "import sys; from click.testing import CliRunner; from cli.main import main;"
         "CliRunner().invoke(main, ['--help']);"

@@ -1,4 +1,4 @@
-"""`mini ratelimit` and its words."""
+"""`mini ratelimit` and its commands."""
 
 import asyncio
 import contextlib
@@ -29,7 +29,7 @@ def said(*arguments):
 
 @contextlib.contextmanager
 def running_service():
-    """A service in another thread; its URL."""
+    """Run the service in another thread, and yield its URL."""
     ready, urls, loop = threading.Event(), [], asyncio.new_event_loop()
     stop = asyncio.Event()
 
@@ -218,7 +218,7 @@ def test_one_algorithm_on_all_traces_has_a_lane_for_each():
 
 @pytest.mark.parametrize("name", NAMES)
 def test_the_plots_of_the_study_tour_are_what_the_code_draws_now(name, tmp_path):
-    """`make plots` draws them again."""
+    """`make plots` draws the pictures again."""
     assert said("plot", "all", "--algorithms", name, "--svg", str(tmp_path / "now.svg")).exit_code == 0
     assert (PLOTS / f"{name}.svg").read_text() == (tmp_path / "now.svg").read_text()
 

@@ -1,4 +1,4 @@
-"""The words for the lab, without a lab."""
+"""The commands that control servers, while `mini up` is not running."""
 
 import pytest
 from click.testing import CliRunner

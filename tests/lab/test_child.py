@@ -94,7 +94,7 @@ import time; time.sleep(60)
 
 
 def is_gone(pid):
-    """Ended, though perhaps not yet buried by whoever inherited it."""
+    """Return whether the process has ended.  A zombie counts as ended."""
     try:
         with open(f"/proc/{pid}/stat") as stat:
             return stat.read().rpartition(")")[2].split()[0] == "Z"

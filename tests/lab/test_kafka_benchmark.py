@@ -47,7 +47,7 @@ def test_acknowledged_messages_without_an_offset_of_their_own_are_a_fault():
 
 
 def judged(row, figure, **medians):
-    """The line of a row, each server with one figure, an outlier to each side of it."""
+    """Return a row of the table.  Each server gets its figure, one lower outlier and one higher outlier."""
     results = Results(3, 1.0)
     for name, value in medians.items():
         results.figures[row, name] = Figures(**{figure: [value * 9, value, value / 9]})

@@ -15,7 +15,7 @@ ROOT = Path(__file__).parents[2]
 
 
 def test_leaders_and_controllers_killed_and_frozen_lose_nothing():
-    words = "chaos run kafka-kill-leader --seconds 6 --outage 20"  # tests share a machine: how long is not their matter
+    words = "chaos run kafka-kill-leader --seconds 6 --outage 20"  # tests share a machine, so they do not judge times
     command = [sys.executable, "-m", "cli.main", *words.split()]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=120)
     assert done.returncode == 0, done.stdout + done.stderr

@@ -1,4 +1,4 @@
-"""The driver says what happened: against the floor, whose log is then read by others."""
+"""The driver loads the floor, and its report must match what another client reads from the log."""
 
 import pytest
 from confluent_kafka import Consumer, TopicPartition
@@ -81,7 +81,7 @@ def test_acks_0_counts_what_was_sent(bootstrap):
     driver.create(bootstrap, "unheard", 1)
     measured = driver.measure("produce", bootstrap, "unheard", "--acks=0", "--in-flight=8", "--messages=5000")
     assert measured.messages == 5000
-    assert measured.stored == 0  # nobody said so
+    assert measured.stored == 0  # nothing was acknowledged
 
 
 def test_a_crowd_does_not_count_among_the_producers_requests(bootstrap):

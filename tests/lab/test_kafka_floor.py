@@ -1,4 +1,4 @@
-"""The floor answers right, and in each version it lists: judged by the declarations of minikafka and by librdkafka."""
+"""The floor answers correctly in each version that it lists.  minikafka's codecs and librdkafka check this."""
 
 import asyncio
 import struct
@@ -68,7 +68,7 @@ class Wire:
             data = data[count:]
 
     def answers(self, *expected):
-        """The responses that stand in what was sent, as many and of the kinds and versions expected."""
+        """Decode the responses that were sent, which must have the expected kinds and versions."""
         found = []
         for kind, version in expected:
             size = struct.unpack_from(">i", self.sent)[0] + 4
@@ -93,7 +93,7 @@ def produced(answer):
 
 
 def fetched(answer):
-    """(error, high watermark, values) of a fetch of one partition."""
+    """Fetch one partition, and return the error, the high watermark and the values."""
     partition = answer.responses[0].partitions[0]
     values, data, at = [], bytes(partition.records or b""), 0
     while at < len(data):

@@ -1,4 +1,4 @@
-"""Apache Kafka as a child: here only if `make real-kafka` has fetched it."""
+"""Apache Kafka as a child process.  The tests that start it need `make real-kafka`."""
 
 import pytest
 

@@ -60,7 +60,7 @@ def test_a_broker_that_refuses_ends_the_driver_with_its_own_words():
 
 
 def judged(row, figure, **medians):
-    """The line of a row, each broker with one figure, an outlier to each side of it."""
+    """Return a row of the table.  Each broker gets its figure, one lower outlier and one higher outlier."""
     results = Results(TINY)
     for name, value in medians.items():
         results.figures[row, name] = Figures(**{figure: [value * 9, value, value / 9]})

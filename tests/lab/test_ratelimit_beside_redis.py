@@ -11,7 +11,7 @@ RULES = '[server]\nstore_timeout_ms = 3000\n[[rules]]\nname = "a"\nwho = "ip"\nl
 
 
 async def statuses(port, times):
-    """What /auth answers, so many times."""
+    """Ask /auth several times, and return the answers."""
 
     def one():
         try:

@@ -1,4 +1,4 @@
-"""The floor reads RESP exactly, however fast: the split-and-compare way against every cut of the stream."""
+"""The floor's fast RESP reader gives the same requests wherever the stream is cut."""
 
 import pytest
 from hypothesis import given

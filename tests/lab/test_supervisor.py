@@ -1,4 +1,4 @@
-"""`mini up` as the newcomer meets it; the servers of its table are Debian's, so that only the lab is judged."""
+"""The supervisor of `mini up`.  It starts Debian's servers here, so that only the lab is tested."""
 
 import asyncio
 import dataclasses

@@ -2,7 +2,7 @@
 
     python -m tests.released.kafka_rolling_upgrade [COMMIT]
 
-It is no part of `make test`, because it takes the released version out of the repository's history.
+It is not part of `make test`, because it takes the released version out of the repository's history.
 """
 
 import asyncio

@@ -1,7 +1,7 @@
 """A data folder that an earlier version of this broker has written opens whole: every record, every offset, every group.
 
 The folder minikafka_1/ is from version b335aec (18 December 2026): idempotent producers with four codecs, three groups, a
-topic that was deleted, two starts, and stops in good order.
+topic that was deleted, two starts, and clean stops.
 """
 
 from pathlib import Path

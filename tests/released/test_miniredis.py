@@ -2,7 +2,7 @@
 
     miniredis_1/    format 1, the first release: a log with its base, and a snapshot; the process was ended by SIGKILL
 
-The data holds every type, keys that expire in the year 2100, bytes that are no text, a transaction, the effects of a script,
+The data holds every type, keys that expire in the year 2100, bytes that are not text, a transaction, the effects of a script,
 and two databases.  Never change these files; a new format adds a folder of its own.
 """
 
