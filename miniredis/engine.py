@@ -56,6 +56,18 @@ class Timer(Protocol):
 class Engine:
     """Everything a Redis server knows between two requests."""
 
+    # Without slots, CPython reads the attributes of an object more slowly once it has more than 30.
+    __slots__ = (
+        "__dict__", "__weakref__", "acl", "bucket_seed", "call_later", "clock", "commands", "counting_uses",
+        "cron_paused", "databases", "dirty", "eviction", "expired_keys", "expiring_paused", "expiry", "first_stamp",
+        "functions", "guards", "host", "interrupted", "keyspace_hits", "keyspace_misses", "latency", "loading",
+        "monitors", "next_session_id", "notifications", "notifying", "now_ms", "ordinary_us", "packed_threshold",
+        "pause", "peak_memory", "pending", "persistence", "propagate_to", "pubsub", "random", "rates", "ready",
+        "refresh_at_us", "replaced", "replication_id", "replication_offset", "request", "run_id",
+        "script_instructions_max", "secret_random", "serve_while_busy", "session", "sessions", "settings", "slowlog",
+        "started_ms", "stats", "to_flush", "touching", "tracked", "tracking", "waiting", "weighing", "write_error",
+    )  # fmt: skip
+
     def __init__(
         self,
         settings: Any,

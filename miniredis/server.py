@@ -292,7 +292,14 @@ class Server:
             position = self.gate[-1][0]
         gated = persistence.durable_offset < position
         for client in answering:
-            client.session.log_offset = written  # WAITAOF waits for what was written by then
+            session = client.session
+            session.log_offset = written  # WAITAOF waits for what was written by then
+            if len(session.out) == 1 and not gated and not session.closing:  # `_take` and `_write`, without the calls
+                data, counted = session.out.pop(), client.counted
+                counted.output_bytes += len(data)
+                counted.total_writes += 1
+                client.write(data)
+                continue
             data = self._take(client)
             if gated:
                 client.gated += 1

@@ -30,6 +30,7 @@ from miniredis.wire.replies import (
     QUEUED,
     SMALL_INTEGERS,
     STATUS_LINES,
+    Encoded,
     Status,
     encode2,
     encode3,
@@ -62,6 +63,16 @@ UNQUEUED = {"exec", "discard", "multi", "watch", "quit", "reset"}
 
 class Session:
     """The state of one client."""
+
+    # Without slots, CPython reads the attributes of an object more slowly once it has more than 30.
+    __slots__ = (
+        "__dict__", "__weakref__", "account", "authenticated", "blocked", "channels", "closing", "collected",
+        "connection", "created_ms", "database", "encode", "engine", "fast_commands", "fd", "held_pushes", "id",
+        "in_exec", "in_script", "in_transaction", "last_command", "last_used_ms", "library_name", "library_version",
+        "local_address", "log_offset", "measure", "monitoring", "name", "no_evict", "no_touch", "out", "output_limit",
+        "patterns", "paused", "protocol", "queue", "reply_mode", "scheduled", "shard_channels", "shown_to_itself",
+        "tracker", "transaction", "transaction_broken", "transaction_failed", "watched",
+    )  # fmt: skip
 
     def __init__(self, engine: Engine, *, address: str = "", local_address: str = "", internal: bool = False) -> None:
         """Create a session.  An `internal` one runs the commands of scripts or of the log, and is not listed as a client."""
@@ -188,6 +199,8 @@ class Session:
                 out.append(SMALL_INTEGERS[reply] if 0 <= reply < 1024 else b":%d\r\n" % reply)
             elif kind is Status:
                 out.append(STATUS_LINES[reply])
+            elif kind is Encoded and reply:
+                out.append(reply)
             elif kind is Wait:
                 engine.waiting.block(self, command, request, reply)
                 self.queue.extend(remaining)

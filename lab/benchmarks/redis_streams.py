@@ -2,6 +2,7 @@
 
 import subprocess
 from collections.abc import Iterable
+from itertools import islice
 from pathlib import Path
 
 from lab import peers
@@ -10,6 +11,7 @@ from lab.compiler import compiled
 from scenarios.resp import Command, encode
 
 DEADLINE_S = 300
+PIPED_MAX = 20_000  # redis-cli reads replies late, and those that wait would count as memory of the stream
 BATCH = 100  # entries that one request makes pending
 
 
@@ -25,7 +27,8 @@ def fill(port: int, entries: int) -> None:
         (b"sensor", b"%d" % (number * 7919 % 10_000), b"value", b"%.1f" % (number * 613 % 997 / 10))
         for number in range(entries)
     )
-    pipe(port, ((b"XADD", b"events", b"*", *fields) for fields in readings))
+    for _ in range(0, entries, PIPED_MAX):
+        pipe(port, ((b"XADD", b"events", b"*", *fields) for fields in islice(readings, PIPED_MAX)))
 
 
 def make_pending(port: int, entries: int) -> None:

@@ -5,7 +5,7 @@ Source: Redis 7.2 `t_stream.c`, xinfoCommand.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from itertools import islice
 from typing import TYPE_CHECKING, Any
 
@@ -14,7 +14,7 @@ from miniredis.command_help import add_help
 from miniredis.commands.stream_groups import group_of
 from miniredis.errors import NoSuchKey, wrong_subcommand
 from miniredis.numbers import integer
-from miniredis.values.stream_groups import UNKNOWN, Consumer, Delivery, Group
+from miniredis.values.stream_groups import UNKNOWN, Delivery, Group
 from miniredis.values.stream_ids import format_id
 from miniredis.values.streams import ALL, Stream
 from miniredis.wire.replies import Encoded, encoded_array
@@ -78,14 +78,15 @@ def xinfo_groups(db: Database, key: bytes) -> list[Facts]:
 @command("XINFO CONSUMERS key group", READONLY, since="5.0.0")
 def xinfo_consumers(db: Database, key: bytes, name: bytes) -> list[Facts]:
     """Describe the consumers of a group.  O(N) in the consumers."""
+    group = group_of(_stream(db, key), key, name)
     return [
         {
             "name": consumer.name,
-            "pending": len(consumer.pending_ids),
+            "pending": len(group.ids_of(consumer)),
             "idle": max(db.now_ms - consumer.seen_ms, 0),
             "inactive": UNKNOWN if consumer.active_ms == UNKNOWN else db.now_ms - consumer.active_ms,
         }
-        for consumer in group_of(_stream(db, key), key, name).sorted_consumers()
+        for consumer in group.sorted_consumers()
     ]
 
 
@@ -107,21 +108,23 @@ def _progress(stream: Stream, group: Group) -> Facts:
 def _whole_group(stream: Stream, group: Group, count: int) -> Facts:
     """Describe a group and its consumers, with the first `count` pending entries of each."""
 
-    def deliveries(owner: Group | Consumer) -> Iterator[tuple[bytes, Delivery]]:
-        return ((format_id(entry_id), group.pending[entry_id]) for entry_id in islice(owner.pending_ids, count))
+    def deliveries(ids: Iterable[int]) -> Iterator[tuple[bytes, Delivery]]:
+        return ((format_id(entry_id), group.pending[entry_id]) for entry_id in islice(ids, count))
 
     return {
         "name": group.name,
         **_progress(stream, group),
         "pel-count": len(group.pending),  # PEL: pending entries list
-        "pending": [[id_text, one.consumer.name, one.at_ms, one.count] for id_text, one in deliveries(group)],
+        "pending": [
+            [id_text, one.consumer.name, one.at_ms, one.count] for id_text, one in deliveries(group.pending_ids)
+        ],
         "consumers": [
             {
                 "name": consumer.name,
                 "seen-time": consumer.seen_ms,
                 "active-time": consumer.active_ms,
-                "pel-count": len(consumer.pending_ids),
-                "pending": [[id_text, one.at_ms, one.count] for id_text, one in deliveries(consumer)],
+                "pel-count": len(group.ids_of(consumer)),
+                "pending": [[id_text, one.at_ms, one.count] for id_text, one in deliveries(group.ids_of(consumer))],
             }
             for consumer in group.sorted_consumers()
         ],

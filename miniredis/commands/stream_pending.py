@@ -36,10 +36,11 @@ def xack(db: Database, key: bytes, name: bytes, *id_texts: bytes) -> int:
     stream = db.read(key, Stream)
     if stream is None or name not in stream.groups:
         return 0
-    group, acknowledged = stream.groups[name], 0
-    # An invalid id must stop the command before its first change.
-    for entry_id in [*map(parse_id, id_texts)]:
-        acknowledged += group.acknowledge(entry_id)
+    group = stream.groups[name]
+    if len(id_texts) == 1:
+        acknowledged = 1 if group.acknowledge(parse_id(id_texts[0])) else 0
+    else:  # an invalid id must stop the command before its first change
+        acknowledged = sum(map(group.acknowledge, [*map(parse_id, id_texts)]))
     if acknowledged:
         db.metadata_changed(key, None, acknowledged)
     return acknowledged
@@ -59,9 +60,11 @@ def xpending(db: Database, key: bytes, name: bytes, *words: bytes) -> list[Any]:
             raise SyntaxFault
     count, start, end = integer(words[2]), parse_start(words[0]), parse_end(words[1])
     _, group = read_group(db, key, name)
-    owner = group.consumers.get(words[3]) if len(words) > 3 else group
+    if len(words) > 3 and words[3] not in group.consumers:
+        return []
+    ids = group.ids_of(group.consumers[words[3]]) if len(words) > 3 else group.pending_ids
     found: list[Any] = []
-    for entry_id in () if owner is None else owner.pending_ids.irange(start, end):
+    for entry_id in ids.irange(start, end):
         if len(found) >= count:
             break
         delivery = group.pending[entry_id]
@@ -75,7 +78,7 @@ def _summary(group: Group) -> list[Any]:
     ids = group.pending_ids
     if not ids:
         return [0, None, None, NULL_ARRAY]
-    owners = [[one.name, b"%d" % len(one.pending_ids)] for one in group.sorted_consumers() if one.pending_ids]
+    owners = [[one.name, b"%d" % len(group.ids_of(one))] for one in group.sorted_consumers() if group.ids_of(one)]
     return [len(ids), format_id(ids[0]), format_id(ids[-1]), owners]
 
 

@@ -25,7 +25,7 @@ from miniredis.values.stream_blocks import Entry
 from miniredis.values.stream_groups import Consumer, Delivery, Group
 from miniredis.values.stream_ids import ID_MAX, StreamId, format_id, parse_id
 from miniredis.values.streams import ALL, Stream
-from miniredis.wire.replies import NULL_ARRAY, Encoded, NestedMap, encoded_array
+from miniredis.wire.replies import NULL_ARRAY, Encoded, NestedMap, encoded_array, encoded_nested_map
 from miniredis.wire.requests import Request
 
 if TYPE_CHECKING:
@@ -34,6 +34,8 @@ if TYPE_CHECKING:
 
 OPTION_WORDS = {b"COUNT": 2, b"BLOCK": 2, b"GROUP": 3, b"NOACK": 1}
 """The options before STREAMS, and how many words each takes, its name included."""
+
+WITH_GROUP = " in XREADGROUP with GROUP option"  # the end of the NOGROUP error
 
 NEW_ENTRIES = ID_MAX
 """What XREADGROUP makes of the id `>`."""
@@ -129,7 +131,7 @@ def xread(session: Session, *words: bytes) -> Any:
     for key, position in zip(reading.keys, positions, strict=True):
         stream = db.read(key, Stream)
         if stream is not None and position < stream.last_id:
-            _, entries = stream.range(position + 1, ID_MAX, reading.count)
+            _, entries = stream.after(position, reading.count)
             if entries:
                 found.append((key, encoded_array(entries)))
     if found or reading.timeout_ms is None:
@@ -159,15 +161,31 @@ def _position(db: Database, key: bytes, id_text: bytes) -> StreamId:
 )
 def xreadgroup(session: Session, *words: bytes) -> Any:
     """Deliver new entries to a consumer of a group (id `>`), or its pending entries again.  O(N) in the entries returned."""
-    # Check every stream before anything is delivered.
-    db, reading = session.database, _REMEMBERED.get(words)
+    reading = _REMEMBERED.get(words)
     if reading is None or session.in_script:  # a script may not use BLOCK
-        reading = _parse_and_remember(session, words)
+        return _read_groups(session.database, _parse_and_remember(session, words))
+    if reading.id_texts != (b">",) or reading.no_ack or reading.group is None:
+        return _read_groups(session.database, reading)
+
+    # The usual request asks for new entries of one stream.  These are the steps of `_read_groups` for that case.
+    db, key = session.database, reading.keys[0]
+    stream, group = read_group(db, key, reading.group, WITH_GROUP)
+    db.engine.replaced = True  # the log gets the effects and not the request
+    db.engine.keyspace_hits += 1
+    if entries := _deliver_new(db, key, stream, group, seen_consumer(db, key, group, reading.consumer), reading):
+        db.metadata_changed(key)
+        return encoded_nested_map(key, entries, session.protocol)
+    return _nothing_new(reading)
+
+
+def _read_groups(db: Database, reading: Reading) -> Any:
+    """Carry out any form of XREADGROUP, and return its reply or a Wait.  Raises RedisError."""
+    # Check every stream before anything is delivered.
     if reading.group is None:
         raise RedisError("ERR Missing GROUP option for XREADGROUP")
     sources = []
     for index, key in enumerate(reading.keys):
-        stream, group = read_group(db, key, reading.group, " in XREADGROUP with GROUP option")
+        stream, group = read_group(db, key, reading.group, WITH_GROUP)
         sources.append((key, stream, group, _group_position(reading.id_texts[index])))
 
     # Deliver.  The log gets the effects and not the request.
@@ -184,9 +202,12 @@ def xreadgroup(session: Session, *words: bytes) -> Any:
         elif entries := _deliver_new(db, key, stream, group, consumer, reading):
             found.append((key, encoded_array(entries)))
             db.metadata_changed(key)
-    if found or reading.timeout_ms is None:
-        return found or NULL_ARRAY
-    return Wait(reading.keys, reading.timeout_ms, Stream, needs_keys=True)
+    return found or _nothing_new(reading)
+
+
+def _nothing_new(reading: Reading) -> Any:
+    """Return the result of an XREADGROUP that has found no entries: nil, or with BLOCK a Wait."""
+    return NULL_ARRAY if reading.timeout_ms is None else Wait(reading.keys, reading.timeout_ms, Stream, needs_keys=True)
 
 
 def _group_position(id_text: bytes) -> StreamId:
@@ -204,16 +225,22 @@ def _deliver_new(
     """Return the entries after the group's last id, move the group past them, and make them pending unless NOACK is set."""
     if group.last_id >= stream.last_id:
         return []
-    ids, entries = stream.range(group.last_id + 1, ID_MAX, reading.count)
+    ids, entries = stream.after(group.last_id, reading.count)
+    if not ids:
+        return []
+    if reading.no_ack:
+        for entry_id in ids:
+            stream.advance(group, entry_id)
+        log_position(db, key, group)
+        return entries
+    engine = db.engine
+    consumer.active_ms = engine.now_ms
+    delivery = Delivery(consumer, engine.now_ms, 1)
     for entry_id in ids:
         stream.advance(group, entry_id)
-        if not reading.no_ack:
-            consumer.active_ms = db.engine.now_ms
-            delivery = Delivery(consumer, consumer.active_ms, 1)
-            group.deliver(entry_id, delivery)
+        group.deliver(entry_id, delivery)
+        if engine.propagate_to is not None:
             log_delivery(db, key, group, entry_id, delivery)
-    if ids and reading.no_ack:
-        log_position(db, key, group)
     return entries
 
 
@@ -222,12 +249,11 @@ def _deliver_again(
 ) -> list[Any]:
     """Return the pending entries of `consumer` after an id.  An entry that was deleted since has nil for its fields."""
     found: list[Any] = []
-    for entry_id in islice(consumer.pending_ids.irange(after + 1), count):
+    for entry_id in islice(group.ids_of(consumer).irange(after + 1), count):
         entry = stream.get(entry_id)
         if entry is None:
             found.append([format_id(entry_id), NULL_ARRAY])
         else:
             found.append(Encoded(entry))
-            delivery = group.pending[entry_id]
-            delivery.at_ms, delivery.count = db.now_ms, min(delivery.count + 1, INT64_MAX)
+            group.pending[entry_id] = Delivery(consumer, db.now_ms, min(group.pending[entry_id].count + 1, INT64_MAX))
     return found

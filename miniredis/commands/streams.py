@@ -79,9 +79,6 @@ class Trimming:
         return logged
 
 
-NO_OPTIONS = Trimming()
-
-
 def _parse_trimming(words: Sequence[bytes], *, adding: bool) -> Trimming:
     """Read the options at the beginning of `words`.  NOMKSTREAM is one of them if `adding`.  Raises RedisError."""
     options = Trimming()
@@ -125,9 +122,28 @@ def _not_negative(text: bytes, option: str) -> int:
 )
 def xadd(db: Database, key: bytes, *words: bytes) -> bytes | None:
     """Append an entry to a stream and return its id.  O(1), and O(N) in the entries that are trimmed."""
+    if words[0] != b"*" or not len(words) % 2:
+        return _add_with_options(db, key, words)
+    # The usual request has no options, and lets the server choose the id.
+    engine, fields = db.engine, words[1:]
+    size = sum(map(len, fields))
+    if size > LISTPACK_MAX or (stream := db.write(key, Stream)) is None or stream.last_id == ID_MAX:
+        return _add_with_options(db, key, words)
+    lowest = engine.now_ms << SEQUENCE_BITS
+    id_text = stream.append(lowest if lowest > stream.last_id else stream.last_id + 1, fields, size, engine.settings)
+    db.changed(key, "xadd")
+    if engine.propagate_to is not None:
+        engine.propagate_instead(db.index, (b"XADD", key, id_text, *fields))
+    if db.blocked:
+        db.wake(key)
+    return id_text
+
+
+def _add_with_options(db: Database, key: bytes, words: tuple[bytes, ...]) -> bytes | None:
+    """Carry out any form of XADD, and return the new id.  Raises RedisError."""
     # Check all arguments before a stream is created.
     engine = db.engine
-    options = NO_OPTIONS if words[0] == b"*" else _parse_trimming(words, adding=True)
+    options = _parse_trimming(words, adding=True)
     id_at = options.end
     lowest, highest = _allowed_ids(words[id_at] if id_at < len(words) else b"*", engine.now_ms)
     if id_at:

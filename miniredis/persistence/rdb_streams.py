@@ -60,8 +60,8 @@ def write_stream(stream: Stream, kind: int, compress: bool) -> Iterator[bytes]:
             yield string(consumer.name, compress) + _time(consumer.seen_ms)
             if kind == rdb.STREAM_3:
                 yield _time(consumer.active_ms)
-            yield length(len(consumer.pending_ids))
-            yield from (entry_id.to_bytes(ID_BYTES) for entry_id in consumer.pending_ids)
+            yield length(len(group.ids_of(consumer)))
+            yield from (entry_id.to_bytes(ID_BYTES) for entry_id in group.ids_of(consumer))
 
 
 def _listpack_of(block: Block) -> bytes:

@@ -6,7 +6,7 @@ are the same in RESP2 and RESP3.  The answer to XRANGE is then a slice of a list
     *2\r\n  $3\r\n 1-0\r\n  *2\r\n  $4\r\n room\r\n  $7\r\n kitchen\r\n
 
 These bytes repeat much, and each Python object costs 40 bytes more.  So a block that is not expected to change is
-*packed*: its two lists are serialized by `marshal` and compressed by Zstandard.  The blocks that were read last stay unpacked
+*packed*: its two lists are serialized by `marshal` and compressed by LZ4.  The blocks that were read last stay unpacked
 in a small cache.
 
 Redis stores a block as a listpack, and begins a new block when the listpack is full.  Clients can see where the blocks
@@ -22,11 +22,11 @@ from functools import lru_cache
 from itertools import accumulate
 from operator import sub
 
-from cramjam import zstd
+from cramjam import lz4
 
 from miniredis.persistence.listpack import EMPTY_SIZE, entry_size, integer_size
 from miniredis.values.stream_ids import PART_MAX, SEQUENCE_BITS, StreamId
-from miniredis.wire.replies import BULK_FORMATS, decode_nested, encode_bulk
+from miniredis.wire.replies import ARRAY_HEADERS, BULK_HEADERS, decode_nested, encode2
 
 Entry = bytes
 """An id with its fields and values, encoded as a reply."""
@@ -42,10 +42,15 @@ CACHED_BLOCKS = 64
 
 def encode_entry(id_text: bytes, fields: Sequence[bytes]) -> Entry:
     """Return the entry with this id.  `fields` holds names and values in turn."""
-    parts = [b"*2\r\n$%d\r\n%b\r\n*%d\r\n" % (len(id_text), id_text, len(fields))]
-    for word in fields:
-        parts.append(BULK_FORMATS[size] % word if (size := len(word)) < 1024 else encode_bulk(word))
-    return b"".join(parts)
+    try:
+        lines = [b"*2", BULK_HEADERS[len(id_text)], id_text, ARRAY_HEADERS[len(fields)]]
+        for word in fields:
+            lines.append(BULK_HEADERS[len(word)])
+            lines.append(word)
+    except IndexError:  # the tables have no header for so long a value, or for so many fields
+        return encode2([id_text, list(fields)])
+    lines.append(b"")
+    return b"\r\n".join(lines)
 
 
 def fields_of(entry: Entry) -> list[bytes]:
@@ -90,24 +95,30 @@ class Block:
 
     def append(self, entry_id: StreamId, entry: Entry, fields: tuple[bytes, ...]) -> None:
         """Add an entry at the end.  `fields` are the names and values from which `entry` was made."""
-        ids, entries = self._unpack()
+        content = self._content
+        ids, entries = content if type(content) is tuple else self._unpack()
         ids.append(entry_id)
         entries.append(entry)
         self.last_id = entry_id
         self.weight += ENTRY_BYTES + len(entry)
-        self._count(self.length + 1, self.added + 1)
+        if self.added < 127:
+            self.length += 1
+            self.added += 1
+        else:
+            self._count(self.length + 1, self.added + 1)
 
         # The listpack would hold: flags, the id, the fields, and the number of these elements.
         ms, sequence = distance(entry_id, self.first_id)
+        size = 2 + (2 if 0 <= ms < 128 else integer_size(ms)) + integer_size(sequence)
         if fields[::2] == self.names:
             stored = fields[1::2]
-            size = integer_size(len(stored) + 3)
+            size += integer_size(len(stored) + 3)
         else:
             stored = fields
-            size = integer_size(len(fields) // 2) + integer_size(len(fields) + 4)
+            size += integer_size(len(fields) // 2) + integer_size(len(fields) + 4)
         for word in stored:
             size += entry_size(word)
-        self.listpack_bytes += 2 + integer_size(ms) + integer_size(sequence) + size
+        self.listpack_bytes += size
 
     def remove(self, start: int, stop: int) -> None:
         """Remove the entries at the positions from `start` up to, and without, `stop`.  The block is left unpacked."""
@@ -129,7 +140,7 @@ class Block:
             ids, entries = self._content
             steps = list(map(sub, ids, [0, *ids]))  # the differences between ids compress far better than the ids
             # The output of version 2 does not depend on reference counts, so a simulation repeats it exactly.
-            self._content = bytes(zstd.compress(marshal.dumps((steps, entries), 2), level=1))
+            self._content = bytes(lz4.compress_block(marshal.dumps((steps, entries), 2)))
             self.weight = BLOCK_BYTES + len(self._content)
 
     def _unpack(self) -> Content:
@@ -144,5 +155,5 @@ class Block:
 @lru_cache(maxsize=CACHED_BLOCKS)
 def _unpacked(packed: bytes) -> Content:
     """Return the content of a packed block.  `marshal` only ever reads what `Block.pack` has written in this process."""
-    steps, entries = marshal.loads(bytes(zstd.decompress(packed)))
+    steps, entries = marshal.loads(bytes(lz4.decompress_block(packed)))
     return list(accumulate(steps)), entries

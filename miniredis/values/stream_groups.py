@@ -23,56 +23,30 @@ from miniredis.values.stream_ids import StreamId
 UNKNOWN = -1
 """The value of `Group.entries_read` if it cannot be computed, and of `Consumer.active_ms` before the first delivery."""
 
-GROUP_BYTES, CONSUMER_BYTES, PENDING_BYTES = 800, 600, 180  # of memory
+GROUP_BYTES, CONSUMER_BYTES, PENDING_BYTES = (
+    800,
+    600,
+    150,
+)  # of memory; a pending entry takes less if it shares its Delivery
 UNSORTED_MAX = 512
 
 
-@dataclass(slots=True, eq=False, kw_only=True)
-class PendingIds:
-    """The ids that are pending for a group or for a consumer.
-
-    Most entries are acknowledged soon after their delivery.  So new ids wait in a set, and are sorted only when a command
-    needs their order or when there are many.
-    """
-
-    _unsorted: set[StreamId] = field(default_factory=set)
-    _sorted: SortedList = field(default_factory=SortedList)
-
-    @property
-    def pending_ids(self) -> SortedList:
-        """The ids in ascending order.  The caller must not change this list."""
-        self._sort()
-        return self._sorted
-
-    def add_id(self, entry_id: StreamId) -> None:
-        self._unsorted.add(entry_id)
-        if len(self._unsorted) > UNSORTED_MAX:
-            self._sort()
-
-    def remove_id(self, entry_id: StreamId) -> None:
-        if entry_id in self._unsorted:
-            self._unsorted.remove(entry_id)
-        else:
-            self._sorted.remove(entry_id)
-
-    def _sort(self) -> None:
-        if self._unsorted:
-            self._sorted.update(self._unsorted)
-            self._unsorted.clear()
-
-
 @dataclass(slots=True, eq=False)
-class Consumer(PendingIds):
+class Consumer:
     """One member of a group.  It is a name and not a connection, so it outlives its client."""
 
     name: bytes
     seen_ms: int  # when it last asked for entries
     active_ms: int = UNKNOWN  # when it last got one
+    sorted_ids: SortedList = field(default_factory=SortedList)  # may lag behind; read it through `Group.ids_of`
 
 
 @dataclass(slots=True)
 class Delivery:
-    """What is known about a pending entry: who has it, since when, and how often it was delivered."""
+    """What is known about a pending entry: who has it, since when, and how often it was delivered.
+
+    Entries that were delivered together share one object, so it must be replaced and never changed.
+    """
 
     consumer: Consumer
     at_ms: int
@@ -80,36 +54,62 @@ class Delivery:
 
 
 @dataclass(slots=True, eq=False)
-class Group(PendingIds):
-    """One consumer group of one stream."""
+class Group:
+    """One consumer group of one stream.
+
+    Most entries are acknowledged soon after their delivery.  So new pending ids wait in a set, and are sorted only when a
+    command needs their order or when there are many.
+    """
 
     name: bytes
     last_id: StreamId
     entries_read: int = UNKNOWN  # how many entries the stream has ever had up to `last_id`
     consumers: dict[bytes, Consumer] = field(default_factory=dict)
     pending: dict[StreamId, Delivery] = field(default_factory=dict)
+    _unsorted: set[StreamId] = field(default_factory=set)
+    _sorted: SortedList = field(default_factory=SortedList)
+
+    @property
+    def pending_ids(self) -> SortedList:
+        """All pending ids in ascending order.  The caller must not change this list."""
+        self._sort()
+        return self._sorted
+
+    def ids_of(self, consumer: Consumer) -> SortedList:
+        """Return the pending ids of one consumer in ascending order.  The caller must not change this list."""
+        self._sort()
+        return consumer.sorted_ids
+
+    def _sort(self) -> None:
+        for entry_id in sorted(self._unsorted):
+            self._sorted.add(entry_id)
+            self.pending[entry_id].consumer.sorted_ids.add(entry_id)
+        self._unsorted.clear()
 
     def deliver(self, entry_id: StreamId, delivery: Delivery) -> None:
         """Make an entry pending.  If it is pending already, its former consumer loses it."""
-        if (former := self.pending.get(entry_id)) is None:
-            self.add_id(entry_id)
-        else:
-            former.consumer.remove_id(entry_id)
-        delivery.consumer.add_id(entry_id)
+        if entry_id in self.pending:
+            self.acknowledge(entry_id)
         self.pending[entry_id] = delivery
+        self._unsorted.add(entry_id)
+        if len(self._unsorted) > UNSORTED_MAX:
+            self._sort()
 
     def acknowledge(self, entry_id: StreamId) -> bool:
         """Forget the delivery of an entry.  Returns whether the entry was pending."""
         delivery = self.pending.pop(entry_id, None)
         if delivery is None:
             return False
-        self.remove_id(entry_id)
-        delivery.consumer.remove_id(entry_id)
+        try:
+            self._unsorted.remove(entry_id)
+        except KeyError:
+            self._sorted.remove(entry_id)
+            delivery.consumer.sorted_ids.remove(entry_id)
         return True
 
     def remove_consumer(self, name: bytes) -> int:
         """Remove a consumer that exists, and forget its pending entries.  Returns how many it had."""
-        return sum(map(self.acknowledge, list(self.consumers.pop(name).pending_ids)))
+        return sum(map(self.acknowledge, list(self.ids_of(self.consumers.pop(name)))))
 
     def sorted_consumers(self) -> list[Consumer]:
         """Return the consumers in the order of their names, as replies and snapshots list them."""

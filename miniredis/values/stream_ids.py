@@ -40,6 +40,9 @@ def format_id(entry_id: StreamId) -> bytes:
 
 def parse_id(text: bytes, default_sequence: int = 0) -> StreamId:
     """Return the id that `text` spells as `ms-sequence` or as `ms` alone.  Raises InvalidId."""
+    before, _, after = text.partition(b"-")
+    if len(text) <= 21 and before.isdigit() and after.isdigit():  # the usual form; 19 digits always fit into 64 bits
+        return int(before) << SEQUENCE_BITS | int(after)
     match = _LENIENT.fullmatch(text)
     if match is None or len(text) > TEXT_MAX:
         raise InvalidId

@@ -43,6 +43,7 @@ class Stream:
     """The value of a key of the type `stream`."""
 
     __slots__ = (
+        "_read_last",
         "blocks",
         "blocks_weight",
         "entries_added",
@@ -64,6 +65,7 @@ class Stream:
         self.max_deleted_id: StreamId = 0  # the greatest id that XDEL has removed
         self.entries_added = 0  # in the whole life of the stream
         self.groups: dict[bytes, Group] = {}
+        self._read_last = 0  # the index of the block where `after` has last read; it is only a hint
 
     @property
     def weight(self) -> int:
@@ -155,6 +157,18 @@ class Stream:
             count -= high - low
             index += 1
         return found_ids, found
+
+    def after(self, entry_id: StreamId, count: int) -> Content:
+        """Return up to `count` ids and entries after `entry_id`.  A reader that stays in one block saves a search."""
+        if self._read_last < len(self.blocks):
+            block = self.blocks[self._read_last]
+            if block.first_id <= entry_id < block.last_id:
+                ids, entries = block.read()
+                low = bisect_right(ids, entry_id)
+                if (high := low + count) <= block.length:
+                    return ids[low:high], entries[low:high]
+        self._read_last = bisect_right(self.blocks, entry_id, key=_LAST_ID)
+        return self.range(entry_id + 1, ID_MAX, count)
 
     def reverse_range(self, start: StreamId = 0, end: StreamId = ID_MAX, count: int = ALL) -> Content:
         """Return the ids and the entries from `end` back to `start`, both included; the first `count` of them at most."""

@@ -108,6 +108,9 @@ NO_REPLY = Encoded(b"")
 SMALL_INTEGERS = [b":%d\r\n" % number for number in range(1024)]
 BULK_FORMATS = [b"$%d\r\n%%b\r\n" % size for size in range(1024)]
 """`BULK_FORMATS[len(data)] % data` is a bulk string.  Printing the length each time would take longer than all the rest."""
+BULK_HEADERS = [b"$%d" % size for size in range(1024)]
+ARRAY_HEADERS = [b"*%d" % count for count in range(1024)]
+"""Headers without their line ends.  To join lines is faster than to format them."""
 
 
 def encode_integer(number: int) -> bytes:
@@ -145,6 +148,16 @@ def encode_error(error: RedisError) -> bytes:
 def encoded_array(elements: list[bytes]) -> Encoded:
     """Return an array of elements that are RESP already."""
     return Encoded(b"*%d\r\n%b" % (len(elements), b"".join(elements)))
+
+
+def encoded_nested_map(key: bytes, elements: list[bytes], protocol: int) -> Encoded:
+    """Return the encoding of `NestedMap([(key, encoded_array(elements))])`, without building those values."""
+    start = b"*1\r\n*2" if protocol == 2 else b"%1"
+    try:
+        lines = start, BULK_HEADERS[len(key)], key, ARRAY_HEADERS[len(elements)], b"".join(elements)
+    except IndexError:
+        lines = start, b"$%d" % len(key), key, b"*%d" % len(elements), b"".join(elements)
+    return Encoded(b"\r\n".join(lines))
 
 
 def decode_nested(data: bytes) -> Any:

@@ -5,6 +5,7 @@ import tracemalloc
 import pytest
 
 from tests.miniredis.engine_fixtures import NOTHING, Redis
+from tests.oracles.real_redis import real_redis
 
 NO_GROUP = "NOGROUP No such key 's' or consumer group 'g' in XREADGROUP with GROUP option"
 WRONG_TYPE = "WRONGTYPE Operation against a key holding the wrong kind of value"
@@ -141,3 +142,28 @@ def test_entries_and_deliveries_take_little_memory_and_maxmemory_counts_it(redis
     redis.ask("XTRIM s MAXLEN 0")
     redis.ask("XGROUP DESTROY s g")
     assert redis.engine.eviction.used() < 1000
+
+
+def test_a_second_delivery_counts_only_for_the_entries_that_it_returns(redis):
+    for number in (1, 2):
+        redis.ask(f"XADD s {number} a b")
+    redis.ask("XREADGROUP GROUP g c STREAMS s >")
+    redis.ask("XREADGROUP GROUP g c COUNT 1 STREAMS s 0")
+    assert [row[3] for row in redis.ask("XPENDING s g - + 9")] == [2, 1]
+
+
+@pytest.mark.parametrize("protocol", [b"2", b"3"])
+@pytest.mark.parametrize(("key", "count"), [(b"s", b"1"), (b"s", b"7"), (b"s", b"1024"), (b"s" * 400, b"100")])
+def test_a_consumer_that_repeats_its_request_gets_what_redis_gives(protocol, key, count):
+    """A repeated request takes the fast path of XREADGROUP.  Deletions and trims move the blocks under it."""
+    requests = [(b"XGROUP", b"CREATE", key, b"g", b"0", b"MKSTREAM")]
+    requests += [(b"XADD", key, b"%d" % number, b"a", b"x" * (number % 1100)) for number in range(1, 2200)]
+    for number in range(1, 250):
+        requests.append((b"XREADGROUP", b"GROUP", b"g", b"c", b"COUNT", count, b"STREAMS", key, b">"))
+        requests += [(b"XDEL", key, b"%d" % (number * 9)), (b"XTRIM", key, b"MINID", b"%d" % number)]
+        requests.append((b"XACK", key, b"g", b"%d-0" % (number * 3 // 2)))
+    ours = Redis()
+    with real_redis() as real:
+        ours(b"HELLO", protocol), real.call(b"HELLO", protocol)
+        for request in [*requests, (b"XPENDING", key, b"g")]:
+            assert ours(*request) == real.call(*request)
