@@ -62,6 +62,8 @@ BEFORE_THE_FORM = {
     ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
 }
 """Errors that Kafka answers before it looks at the records."""
+SENT_AGAIN = (ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.NOT_ENOUGH_REPLICAS)
+"""Errors whose cause may be gone when the next batch arrives.  The producer repeats the refused batch."""
 
 
 def produce(
@@ -175,6 +177,8 @@ def append_all(
                 any_failed = True
                 if error.code is ErrorCode.KAFKA_STORAGE_ERROR and partition is not None:
                     broker.log_failed(partition, error)
+                elif error.code in SENT_AGAIN and partition is not None:
+                    expect_again(partition, records, wall_ms)
                 log_start_offset = partition.log.log_start_offset if partition and tells_log_start(error) else -1
                 answers.append(failed(asked.index, error, log_start_offset))
                 continue
@@ -208,6 +212,14 @@ def append_all(
         waiting.begin(now_ms, request.timeout_ms)
     else:
         reply(response)
+
+
+def expect_again(partition: Partition, records: Buffer, wall_ms: int) -> None:
+    """Note a refused batch.  If it is the first of its producer, a later batch that is in flight must not overtake it."""
+    with suppress(BadBatch):
+        if (batch := read_header(records)).producer_id >= 0 and batch.base_sequence >= 0:
+            first = FirstBatch(batch.producer_epoch, batch.base_sequence, wall_ms)
+            partition.log.producers.expect(batch.producer_id, first)
 
 
 def named_once(topics: list[Asked]) -> Iterable[tuple[Asked, Iterable[Asked.Partition]]]:

@@ -110,7 +110,7 @@ class ProducerState:
     def expect(self, producer_id: int, first: FirstBatch) -> None:
         """Let an unknown producer begin with no later batch than `first`.
 
-        If the verification of its first batch fails and that of the second succeeds, the second must not be appended.
+        If its first batch is refused and the second were appended, the retry of the first would be out of order forever.
         """
         known = self._first_batches.get(producer_id, first)
         if producer_id not in self.producers:

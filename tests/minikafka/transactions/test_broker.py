@@ -2,9 +2,14 @@
 
 import asyncio
 from dataclasses import replace
+from unittest.mock import patch
+
+import pytest
 
 from minikafka.controller.features import TRANSACTION_VERSION
 from minikafka.handlers.internal_topics import TRANSACTIONS
+from minikafka.records.batch import build_batch
+from minikafka.records.record import Record
 from minikafka.wire.errors import ErrorCode
 from minikafka.wire.messages.cluster import UpdateFeaturesRequest
 from minikafka.wire.messages.groups import FindCoordinatorRequest
@@ -89,3 +94,26 @@ def test_a_pattern_that_could_stop_the_broker_is_refused():
         return {(await client.ask(request, 2)).error_code for request in requests}
 
     assert in_world(story) == {ErrorCode.INVALID_REGULAR_EXPRESSION}
+
+
+@pytest.mark.parametrize("transactional", [True, False])
+def test_a_second_batch_does_not_overtake_one_that_came_just_before_the_broker_led(transactional):
+    async def story(nodes):
+        client, producer = await begun(nodes)
+        await client.create("new")
+        await client.ask(producer.add("new", 0), 3)
+
+        async def send(sequence):
+            request = producer.produce("new", sequence)
+            if not transactional:
+                request.transactional_id = None
+                request.topic_data[0].partition_data[0].records = build_batch(
+                    [Record(None, b"v")], producer_id=7, producer_epoch=0, base_sequence=sequence, timestamp_ms=1
+                )
+            return (await client.ask(request, 9)).responses[0].partition_responses[0].error_code
+
+        with patch.object(nodes.node[1].broker.partition_named("new", 0), "leading", False):
+            assert await send(0) == ErrorCode.NOT_LEADER_OR_FOLLOWER
+        return [await send(sequence) for sequence in (1, 0, 1)]
+
+    assert in_world(story, **SMALL) == [ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, ErrorCode.NONE, ErrorCode.NONE]
