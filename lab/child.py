@@ -18,6 +18,7 @@ import socket
 import subprocess
 import sys
 import time
+from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -178,16 +179,24 @@ def python_path() -> str:
     return os.pathsep.join(filter(None, [str(ROOT), os.environ.get("PYTHONPATH")]))
 
 
+_recent_ports: deque[int] = deque(maxlen=256)
+"""The kernel may choose a port again before the child that got it has started."""
+
+
 def free_port(preferred: int = 0, host: str = "127.0.0.1") -> int:
-    """Return `preferred` or the next free port after it.  For 0, the kernel chooses.
+    """Return `preferred` or the next free port after it.  For 0, the kernel chooses one that was not returned lately.
 
     The port is not reserved, so another program can still take it.  A child then exits with PORT_TAKEN.
     """
-    for port in (*range(preferred, min(preferred + 100, 65536)), 0) if preferred else (0,):
+    wanted = range(preferred, min(preferred + 100, 65536)) if preferred else ()
+    for port in (*wanted, *[0] * 100):
         with socket.socket() as probe, suppress(OSError):
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             probe.bind((host, port))
-            return int(probe.getsockname()[1])
+            bound: int = probe.getsockname()[1]
+            if port or bound not in _recent_ports:
+                _recent_ports.append(bound)
+                return bound
     raise ChildError(f"{host} has no free port")
 
 

@@ -23,6 +23,7 @@ import tempfile
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 
 from lab.child import PORT_TAKEN, ROOT, Child, ChildError, free_port, our_program
@@ -255,8 +256,22 @@ def _start(kafka: Kafka) -> None:
     """Start the nodes, and wait until they know each other."""
     for node in kafka.nodes:
         node.child.start()
+    wait_formed(kafka)
+
+
+def wait_formed(kafka: Kafka, deadline_s: float = 60.0) -> None:
+    """Wait until each node's Metadata lists every node.  Raises ChildError, at once if any node has ended."""
+
+    def lists_all(port: int) -> bool:
+        for node in kafka.nodes:
+            if not node.child.running:
+                raise ChildError(
+                    f"{node.child.name} has ended with exit code {node.child.exit_code}\n{node.child.last_lines()}"
+                )
+        return brokers_alive(port) == len(kafka.nodes)
+
     for node in kafka.nodes:
-        node.child.wait_ready(lambda port=node.port: brokers_alive(port) == len(kafka.nodes), 60.0)  # type: ignore[misc]
+        node.child.wait_ready(partial(lists_all, node.port), deadline_s)
 
 
 def _stop(kafka: Kafka) -> None:

@@ -22,6 +22,7 @@ from lab.kafka_peers import (
     kafka_answers,
     kafka_cluster,
     server_properties,
+    wait_formed,
 )
 from lab.peers import ATTEMPTS
 
@@ -110,7 +111,8 @@ def started(plan: Callable[[Path], Kafka]) -> Iterator[Kafka]:
 
 
 def wait_alive(kafka: Kafka) -> None:
-    """Wait until each node's Metadata lists every node."""
+    """Wait until each node's Metadata lists every node, and each answers clients."""
+    wait_formed(kafka, START_DEADLINE_S)
     for node in kafka.nodes:
         node.child.wait_ready(alive(node, len(kafka.nodes)), START_DEADLINE_S)
 

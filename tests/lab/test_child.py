@@ -108,3 +108,7 @@ def test_a_taken_port_is_passed_over():
         taken.listen()
         port = taken.getsockname()[1]
         assert free_port(port) != port
+
+
+def test_the_ports_of_a_cluster_differ_although_none_is_bound_yet():
+    assert len({free_port() for _ in range(250)}) == 250

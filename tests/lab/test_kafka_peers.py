@@ -1,9 +1,21 @@
 """Apache Kafka as a child process.  The tests that start it need `make real-kafka`."""
 
+import socket
+
 import pytest
 
 from lab import kafka_peers
-from lab.kafka_peers import PeerMissing, brokers_alive, jars, kafka_answers, kafka_broker, kafka_cluster, tool
+from lab.child import free_port
+from lab.kafka_peers import (
+    PeerMissing,
+    brokers_alive,
+    jars,
+    kafka_answers,
+    kafka_broker,
+    kafka_cluster,
+    mini_kafka_cluster,
+    tool,
+)
 
 
 def fetched() -> bool:
@@ -52,3 +64,12 @@ def test_missing_jars_are_named_with_the_remedy(monkeypatch, tmp_path):
     monkeypatch.setenv("REAL_KAFKA", str(tmp_path))
     with pytest.raises(PeerMissing, match=r"holds no Apache Kafka; `make real-kafka` installs it"):
         jars()
+
+
+def test_a_cluster_starts_again_if_its_last_node_has_lost_a_port(monkeypatch):
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        ports = [free_port() for _ in range(12)]
+        ports[4] = taken.getsockname()[1]
+        monkeypatch.setattr("lab.kafka_peers.free_port", lambda: ports.pop(0) if ports else free_port())
+        with mini_kafka_cluster(3) as kafka:
+            assert brokers_alive(kafka.port) == 3 and not ports

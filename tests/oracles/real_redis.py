@@ -16,6 +16,8 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import BinaryIO
 
+from lab.child import free_port
+
 
 class NoRealRedis(RuntimeError):
     """Neither redis-server nor redis-tools is installed; `make peers` installs the latter."""
@@ -31,12 +33,6 @@ def binary(folder: Path) -> Path:
             link.symlink_to(found)
         return link
     raise NoRealRedis(NoRealRedis.__doc__)
-
-
-def free_port() -> int:
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return int(probe.getsockname()[1])
 
 
 @contextmanager
