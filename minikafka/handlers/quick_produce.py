@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING
 from minikafka.handlers.internal_topics import INTERNAL
 from minikafka.records.batch import is_transactional
 from minikafka.wire.errors import KafkaError
+from minikafka.wire.types import WireError
 from minikafka.wire.varint import read_unsigned_varint
 
 if TYPE_CHECKING:
@@ -54,7 +55,7 @@ def quick_produce(
         end_of_topic = start + (TOPIC_ID_BYTES if by_id else name_length)
         partitions, index = PART.unpack_from(frame, end_of_topic)
         size, begin = read_unsigned_varint(frame, end_of_topic + PART.size)
-    except (StructError, IndexError):
+    except (StructError, IndexError, WireError):  # a valid request of another shape has other fields at these places
         return None
     end = begin + size - 1
     # The usual shape has no transactional id, one topic, one partition, a one-byte name length, and no tags.

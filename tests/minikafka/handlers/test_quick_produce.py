@@ -1,5 +1,6 @@
 """The fast path and the general path answer with the same bytes, and unusual requests take the general path."""
 
+from random import Random
 from types import SimpleNamespace
 
 import pytest
@@ -98,3 +99,15 @@ def test_a_request_that_is_cut_anywhere_is_left_alone():
     position = request_header(frame).position
     assert {quick_produce(broker, frame[:cut], position, 7) for cut in range(position, len(frame))} == {None}
     assert broker.partitions[TOPIC_ID, 0].log.log_end_offset == 0
+
+
+@pytest.mark.parametrize("version", VERSIONS)
+def test_a_request_of_another_shape_is_left_alone_whatever_its_bytes_are(version):
+    """With a transactional id, all later fields move.  Read at their usual places, they may be no valid varint."""
+    broker, random = lone_broker(), Random(version)
+    for _ in range(2000):
+        request = asked(topic="t" * random.randint(1, 249), records=random.randbytes(300))
+        request.topic_data[0].topic_id = random.randbytes(16)
+        request.topic_data *= random.randint(1, 2)
+        request.transactional_id = random.choice((None, random.choice("aü") * random.randint(1, 40)))
+        assert quick(broker, request, version) is None
