@@ -72,6 +72,7 @@ class Transactor(Client):
         self.session = Session(name, 2)
         self.sequences: Counter[Place] = Counter()
         self._nodes: dict[Target, int] = {}
+        self._leader_epochs: Counter[Target] = Counter()
 
     async def locate(self, target: Target) -> int:
         """Return the broker for `target`, asking until there is one."""
@@ -81,7 +82,10 @@ class Transactor(Client):
                 if answer := await self.ask_anyone(wire.FIND_COORDINATOR, wire.string(name) + which):
                     self._nodes[target] = wire.find_coordinator(answer)[1]
             elif answer := await self.ask_anyone(wire.METADATA, wire.metadata_request(name)):
-                self._nodes[target] = wire.metadata(answer)[1].get(which, wire.Led(-1, -1)).leader
+                led = wire.metadata(answer)[1].get(which, wire.Led(-1, -1))
+                # A broker that is cut off still names the old leader, in an older epoch (KIP-320).
+                if led.epoch >= self._leader_epochs[target]:
+                    self._nodes[target], self._leader_epochs[target] = led.leader, led.epoch
             if self._nodes.get(target, -1) < 0:
                 await self.pause()
         return self._nodes[target]
