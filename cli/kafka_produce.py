@@ -13,6 +13,7 @@ import time
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import suppress
+from functools import partial
 
 import click
 
@@ -197,14 +198,17 @@ def parted(line: bytes, separator: bytes | None, number: int) -> tuple[bytes | N
 async def pieces() -> AsyncIterator[list[bytes]]:
     """Yield lists of input lines as they arrive, without their line ends."""
     loop, news = asyncio.get_running_loop(), asyncio.Event()
-    read_ahead: queue.Queue[list[bytes] | None] = queue.Queue(PIECES_AHEAD)
+    read_ahead: queue.Queue[list[bytes] | Exception | None] = queue.Queue(PIECES_AHEAD)
 
     def read() -> None:
         with suppress(RuntimeError):  # the loop has ended, and with it the program
-            for lines in lines_of_input():
-                read_ahead.put(lines)
-                loop.call_soon_threadsafe(news.set)
-            read_ahead.put(None)
+            try:
+                for lines in lines_of_input():
+                    read_ahead.put(lines)
+                    loop.call_soon_threadsafe(news.set)
+                read_ahead.put(None)
+            except (OSError, ValueError) as error:  # ValueError means that the input is closed
+                read_ahead.put(error)
             loop.call_soon_threadsafe(news.set)
 
     threading.Thread(target=read, daemon=True, name="input").start()
@@ -215,6 +219,8 @@ async def pieces() -> AsyncIterator[list[bytes]]:
             lines = read_ahead.get_nowait()
             if lines is None:
                 return
+            if isinstance(lines, Exception):
+                raise click.ClickException(f"the input cannot be read: {lines}")
             yield lines
 
 
@@ -245,5 +251,5 @@ def reader() -> Callable[[], bytes]:
     try:
         descriptor = sys.stdin.fileno()
     except OSError:
-        return lambda: sys.stdin.buffer.read(READ_BYTES)
+        return partial(sys.stdin.buffer.read, READ_BYTES)
     return lambda: os.read(descriptor, READ_BYTES)

@@ -223,6 +223,16 @@ def test_the_generated_code_is_shown():
     assert (result.exit_code, result.stderr.startswith("Error: no API is called 'Hearbeat'")) == (1, True)
 
 
+def test_an_input_that_cannot_be_read_ends_the_producer(mini, monkeypatch):
+    def read():
+        raise OSError("the terminal is gone")
+
+    monkeypatch.setattr("cli.kafka_produce.reader", lambda: read)
+    mini("topics create unread")
+    code, _, complaint = mini("produce unread")
+    assert code == 1 and "the input cannot be read: the terminal is gone" in complaint
+
+
 # -- real processes ---------------------------------------------------------------------------------------------------
 
 
