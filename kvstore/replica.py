@@ -11,6 +11,7 @@ Next: requests/write.py sends a new version to the other owners.
 import logging
 from collections import defaultdict
 from collections.abc import Callable, Iterator
+from functools import partial
 from itertools import count
 from typing import NamedTuple
 
@@ -19,7 +20,7 @@ from .errors import Conflict, TooLarge, Unavailable
 from .keys import PARTITION_SHIFT, position_of
 from .repair.merkle import Range, Tree
 from .storage.bitcask import Bitcask, Damaged
-from .storage.record import DROPPED, ENTRY, TOMBSTONE, VALUE
+from .storage.record import DROPPED, TOMBSTONE, VALUE, unpack_entry
 from .versions import Headers, Vector
 
 logger = logging.getLogger("kvstore")
@@ -39,6 +40,10 @@ class Change(NamedTuple):
     context: Vector
     overwrite: bool = False
     headers: Headers = ()
+
+
+as_change = partial(tuple.__new__, Change)
+"""Returns the Change with the four given fields.  It is `Change._make` without a call in Python."""
 
 
 def digest_in(entry: bytes | None) -> int:
@@ -89,7 +94,7 @@ class Replica:
     def digest(self, key: bytes) -> int:
         """Return the digest of the copy of `key`, or 0 if there is none.  No file is read."""
         entry = self.store.directory[position_of(key) >> PARTITION_SHIFT].get(key)
-        return ENTRY.unpack(entry)[-1] if entry else 0
+        return unpack_entry(entry)[4] if entry else 0
 
     def digests_in(self, partition: int, n: int) -> Iterator[tuple[bytes, int]]:
         """Yield every key of a range with its digest."""
@@ -102,14 +107,14 @@ class Replica:
         Raises Conflict, TooLarge or Unavailable, and then nothing was written.
         """
         value, context, overwrites, headers = change
-        held, actor = versions.decode(self.read(key)), self._actors.get(key) or next(self._new_actors)
-        if overwrites or (not context and not held.exists):  # a key that is created again replaces its tombstones
-            new = versions.overwrite(held, context, actor, stamp_us, headers, value)
+        held, actor = self.read(key), self._actors.get(key) or next(self._new_actors)
+        if overwrites or (not context and held[:1] != versions.LIVE):  # a key created again replaces its tombstones
+            copy = versions.overwrite(held, context, actor, stamp_us, headers, value)
         else:
-            new = versions.write(held, context, actor, stamp_us, headers, value)
-        if len(new.siblings) > self._siblings_max:
-            raise Conflict(f"too many siblings ({len(new.siblings)}): read the key, and write with its context")
-        copy = versions.encode(new)
+            new = versions.write(versions.decode(held), context, actor, stamp_us, headers, value)
+            if len(new.siblings) > self._siblings_max:
+                raise Conflict(f"too many siblings ({len(new.siblings)}): read the key, and write with its context")
+            copy = versions.encode(new)
         if len(copy) > COPY_BYTES_MAX:
             raise TooLarge(f"the siblings would pass {COPY_BYTES_MAX} bytes: read the key, and write with its context")
         before = self._put(key, copy)
@@ -148,7 +153,7 @@ class Replica:
         """Store `copy` in place of what is held, or drop the key if `copy` is empty.  Return the old digest."""
         position = position_of(key)
         partition = position >> PARTITION_SHIFT
-        kind = VALUE if copy.startswith(versions.LIVE) else TOMBSTONE if copy else DROPPED
+        kind = VALUE if copy[:1] == versions.LIVE else TOMBSTONE if copy else DROPPED
         try:
             old, new = self.store.put(partition, key, kind, copy)
         except OSError as error:
@@ -161,7 +166,7 @@ class Replica:
         self.trees[position >> PARTITION_SHIFT, self._n_of(key)].replace(position, old, new)
         if kind == TOMBSTONE:
             self.tombstones[key] = new
-        else:
-            self.tombstones.pop(key, None)
+        elif key in self.tombstones:
+            del self.tombstones[key]
         if kind == DROPPED:
             self._actors.pop(key, None)

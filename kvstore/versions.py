@@ -53,14 +53,9 @@ class Versions(NamedTuple):
         return False
 
     def context(self) -> Vector:
-        """Return the context of a write that replaces all these siblings.
-
-        The siblings' entries are marked as just used.  Otherwise the write that replaces an old sibling could prune the
-        entry that says so.
-        """
-        context, latest = self.vector.copy(), _latest(self.vector)
-        for sibling in self.siblings:
-            context[sibling.actor] = (context[sibling.actor][0], latest)
+        """Return the context of a write that replaces all these siblings."""
+        context = self.vector.copy()
+        _mark_as_used(context, self.siblings)
         return context
 
     def last_write(self) -> "Versions":
@@ -102,16 +97,6 @@ def write(
     return _normalised(vector, [*concurrent, Sibling(actor, counter, stamp_us, headers, value)])
 
 
-def overwrite(
-    held: Versions, context: Vector, actor: int, stamp_us: int, headers: Headers, value: bytes | None
-) -> Versions:
-    """Return a copy whose only sibling is new.  It replaces all siblings of `held`, and those that `context` covers."""
-    vector = join(held.context(), context) if context else held.context()
-    counter = _latest(vector) + 1
-    vector[actor] = (counter, counter)
-    return _normalised(vector, [_as_sibling((actor, counter, stamp_us, headers, value))])
-
-
 def merge(one: Versions, other: Versions) -> Versions:
     """Return what two copies know together.  A sibling stays unless the other copy has seen it and replaced it."""
     dots_of_other = {sibling[:2] for sibling in other.siblings}
@@ -126,6 +111,17 @@ def _latest(vector: Vector) -> int:
     for _, used in vector.values():
         if used > latest:
             latest = used
+    return latest
+
+
+def _mark_as_used(vector: Vector, siblings: tuple[Sibling, ...]) -> int:
+    """Mark the entries of the siblings' actors as just used, and return the highest counter of `vector`.
+
+    Without the mark, the write that replaces an old sibling could prune the entry that says so.
+    """
+    latest = _latest(vector)
+    for actor, _, _, _, _ in siblings:
+        vector[actor] = (vector[actor][0], latest)
     return latest
 
 
@@ -163,3 +159,19 @@ def merge_encoded(one: bytes, other: bytes) -> bytes:
     if one == other or not one or not other:
         return one or other
     return encode(merge(decode(one), decode(other)))
+
+
+def overwrite(copy: bytes, context: Vector, actor: int, stamp_us: int, headers: Headers, value: bytes | None) -> bytes:
+    """Return an encoded copy whose only sibling is new.  It replaces all of `copy`, and all that `context` covers.
+
+    The result is that of `write` with the copy's own context added.  Every SET comes here, so no Versions are built.
+    """
+    vector: Vector
+    vector, siblings = msgpack.unpackb(copy[1:], use_list=False, strict_map_key=False) if copy else ({}, ())
+    latest = _mark_as_used(vector, siblings)
+    if context:
+        vector, latest = join(vector, context), max(latest, _latest(context))
+    stays_normalised = not context and actor in vector and len(vector) <= ACTORS_MAX
+    vector[actor], sibling = (latest + 1, latest + 1), (actor, latest + 1, stamp_us, headers, value)
+    packed: bytes = _pack((vector, (sibling,)) if stays_normalised else _normalised(vector, [_as_sibling(sibling)]))
+    return (DELETED if value is None else LIVE) + packed

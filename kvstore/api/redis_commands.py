@@ -6,8 +6,9 @@ keep concurrent writes as siblings.  What needs an atomic step (SET NX, INCR, MU
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass
 from functools import partial
-from typing import Any, NamedTuple
+from typing import Any
 
 from ..cluster.buckets import Quorum, quorum_of
 from ..errors import BadRequest, KvError, TooLarge
@@ -15,11 +16,11 @@ from ..keys import DEFAULT_TYPE, key_of, prefix_of
 from ..network.peers import Reply, result_of
 from ..node import Node
 from ..repair.transfer import batches
-from ..replica import VALUE_BYTES_MAX, Change
+from ..replica import VALUE_BYTES_MAX, Change, as_change
 from ..stats import figures_of
 from ..versions import Versions, decode
 from ..wire.context import decode_context, encode_context
-from ..wire.resp import ARGUMENTS_MAX, Value
+from ..wire.resp import ARGUMENTS_MAX, OK, Value
 
 REDIS_VERSION = "7.2.0"
 KEYS_AT_ONCE = 16
@@ -59,7 +60,7 @@ class Session:
 
     def __init__(self, keyspace: Keyspace, reply: Reply) -> None:
         self.node, self.prefix, self.quorum, self.reply = keyspace.node, keyspace.prefix, keyspace.quorum, reply
-        self.reply_ok, self.reply_newest = self.then(lambda _: "OK"), self.then(_newest)
+        self.reply_ok, self.reply_newest = self.then(lambda _: OK), self.then(_newest)
         self.protocol = 2
         self.client_name: bytes | None = None
         self.is_ending = self.in_multi = False
@@ -110,7 +111,8 @@ class Session:
 Handler = Callable[..., None]
 
 
-class Command(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class Command:
     """One command.  `least` and `most` count its name too."""
 
     function: Handler
@@ -156,7 +158,7 @@ def set_(session: Session, name: bytes, value: bytes, *options: bytes) -> None:
     """Replace all that the writing owner holds of the key."""
     if options:
         raise BadRequest("SET takes no options here: this store has no expiry and no atomic conditions")
-    key, change = key_of(session.prefix, name), Change(_checked(value), {}, True)
+    key, change = key_of(session.prefix, name), as_change((_checked(value), {}, True, ()))
     session.node.coordinator.put(key, change, session.quorum(), False, session.reply_ok)
 
 
@@ -259,10 +261,10 @@ def hello(session: Session, version: bytes = b"", *options: bytes) -> None:
 def client(session: Session, subcommand: bytes, *arguments: bytes) -> None:
     match subcommand.upper(), len(arguments):
         case b"SETINFO", 2:
-            session.reply("OK")
+            session.reply(OK)
         case b"SETNAME", 1:
             session.client_name = arguments[0]
-            session.reply("OK")
+            session.reply(OK)
         case b"GETNAME", 0:
             session.reply(session.client_name)
         case _:
@@ -273,7 +275,7 @@ def client(session: Session, subcommand: bytes, *arguments: bytes) -> None:
 def select(session: Session, index: bytes) -> None:
     if index != b"0":
         raise BadRequest("DB index is out of range")
-    session.reply("OK")
+    session.reply(OK)
 
 
 @command("INFO [section ...]")
@@ -291,4 +293,4 @@ def info(session: Session, *sections: bytes) -> None:
 @command("QUIT")
 def quit_(session: Session) -> None:
     session.is_ending = True
-    session.reply("OK")
+    session.reply(OK)

@@ -14,6 +14,7 @@ changes it.  Sources: Dynamo §4.3, §4.8.1 and §6.2.  Next: changes.py decides
 
 from __future__ import annotations
 
+from collections.abc import Container
 from functools import lru_cache
 from itertools import product
 from typing import NamedTuple
@@ -76,7 +77,7 @@ class Ring(NamedTuple):
     def receivers(self) -> Names:
         """The nodes that gain ranges in the current move: the one that joins, or all that stay if one goes."""
         if set(self.before) <= set(self.after):
-            return _without(self.after, self.before)
+            return without(self.after, self.before)
         return self.after
 
     def has_dismissed(self, name: str, since: int) -> bool:
@@ -93,7 +94,7 @@ class Ring(NamedTuple):
 
     def left_by(self, name: str) -> Ring:
         """Return the ring in which ranges begin to move away from a member."""
-        return self._replace(version=self.version + 1, after=_without(self.after, (name,)))
+        return self._replace(version=self.version + 1, after=without(self.after, (name,)))
 
     def moved(self) -> Ring:
         """Return the ring in which the new owners answer alone."""
@@ -101,16 +102,17 @@ class Ring(NamedTuple):
 
     def without(self, names: Names, step: int = 1) -> Ring:
         """Return the ring in which `names` are gone.  If they still own ranges, those begin to move."""
-        version, members = self.version + step, _without(self.members, names)
+        version, members = self.version + step, without(self.members, names)
         gone = tuple((dict(self.gone) | dict.fromkeys(names, version)).items())
-        return self._replace(version=version, members=members, after=_without(self.after, names) or members, gone=gone)
+        return self._replace(version=version, members=members, after=without(self.after, names) or members, gone=gone)
 
 
 NO_RING = Ring(0, b"", 1, 1, (), (), ())
 """The ring of a node that has not found its cluster yet."""
 
 
-def _without(names: Names, others: Names) -> Names:
+def without(names: Names, others: Container[str]) -> Names:
+    """Return the `names` that are not among `others`, in their order."""
     return tuple(name for name in names if name not in others)
 
 
@@ -131,7 +133,7 @@ def _preference(before: Names, after: Names, points: int, partition: int, n: int
 def _preference_by_order(old: Names, order: Names, n: int) -> Preference:
     """Return the preference list for the old owners and the new order of all nodes.  Many partitions share one."""
     new = order[:n]
-    going, coming = _without(old, new), _without(new, old)
+    going, coming = without(old, new), without(new, old)
     # In a ring of fewer than N nodes, one may come while none goes, or the reverse.  It is then paired with all owners.
     successors = tuple(product(going or old, coming or new)) if going or coming else ()
-    return Preference(old, successors, old + coming, _without(order[n:], old))
+    return Preference(old, successors, old + coming, without(order[n:], old))

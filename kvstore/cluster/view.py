@@ -39,6 +39,8 @@ class View:
     since          the version of the ring at which this node's folder began
     leaving        whether an operator has asked this node to leave
     refilling      whether this node has lost data and has not compared its trees with all members since
+    version        the version of the ring
+    is_alone       whether this node is the only member, and so needs no votes
     fingerprint    a hash of ring and catalog
     preference     returns the preference list of a partition and an N under the current ring
     listeners      called after the ring or the catalog has changed
@@ -126,6 +128,7 @@ class View:
 
     def _derive(self) -> None:
         """Compute what follows from the ring and the catalog."""
+        self.version, self.is_alone = self.ring.version, self.ring.members == (self.name,)
         self.preference = cache(self.ring.preference)
         self._rows = self.catalog.rows()
         self.fingerprint = xxh3_64_intdigest(msgpack.packb((self.ring, self._rows)))

@@ -133,11 +133,12 @@ class Answering(Channel):
         elif peers.view.ring.gone and peers.objection_to(self._sender):
             self.abort("a node is no longer a member")
         else:
+            reply = self._reply
             for number, message, version, arguments in content:
                 if self.is_crowded:
-                    self._reply(number, Unavailable(f"{peers.name} is overloaded"))
+                    reply(number, Unavailable(f"{peers.name} is overloaded"))
                 else:
-                    peers.dispatch(message, version, arguments, self._reply, number)
+                    peers.dispatch(message, version, arguments, reply, number)
 
     def _greet(self, number: int, message: str, version: int, arguments: tuple[Any, ...]) -> None:
         """Answer a greeting.  A node that is refused gets the answer too, since the ring in it shows the reason."""

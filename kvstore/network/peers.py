@@ -142,7 +142,7 @@ class Peers:
     ) -> None:
         """Carry out a request from any node.  `callback` gets `label`, and the result or a KvError."""
         try:
-            if 0 < version < self.view.ring.version:
+            if 0 < version < self.view.version:
                 raise StaleRing("the ring has changed")
             if function := self._answered_at_once.get(message):
                 result = function(*arguments)

@@ -41,7 +41,8 @@ class Tree:
         change = old ^ new
         self.leaves[(position >> LEAF_SHIFT) % LEAVES] ^= change
         self.root ^= change
-        self.keys += (not old) - (not new)
+        if not old or not new:
+            self.keys += (not old) - (not new)
 
 
 def partitions_of(depth: int, branches: Iterable[int]) -> set[int]:

@@ -15,12 +15,12 @@ from typing import Any
 from serving.clock import Clock
 
 from ..cluster.buckets import Quorum
-from ..cluster.ring import Names, Preference
+from ..cluster.ring import Names, Preference, without
 from ..errors import KvError, NoAnswer, StaleRing, Unavailable
 from ..keys import PARTITION_SHIFT, position_of
 from ..network.peer_link import Callback
 from ..network.peers import Peers, Reply
-from ..replica import Change, Replica
+from ..replica import Change, Replica, as_change
 from ..versions import decode
 from ..wire.peer import FORWARD, GET, NUDGE, PUT
 from .operation import Operation
@@ -31,6 +31,11 @@ OPERATIONS_MAX = 50_000
 """The most reads and writes that a node coordinates at once.  It is Riak's max_concurrent_requests."""
 PROMPT_S = 0.02
 """An owner that has answered anything within this time is taken to be awake."""
+
+ClientWrite = tuple[bytes, Change, Quorum, bool]
+"""A write that has no version yet: its key, its change, its quorum, and whether the client wants the new copy."""
+
+_as_quorum = partial(tuple.__new__, Quorum)  # `Quorum._make` without a call in Python
 
 
 class Coordinator:
@@ -44,7 +49,6 @@ class Coordinator:
         self.counts = peers.counts
         self.when_written: Callable[[Callable[[], None]], None] = replica.store.when_durable if syncs_always else call
         self.operations: dict[Operation, None] = {}
-        self._only_me = (peers.name,)  # a node that is alone in its ring needs no votes
         peers.serve(GET, self._on_get)
         if syncs_always:
             peers.serve_later(PUT, self._on_durable_put)
@@ -60,14 +64,14 @@ class Coordinator:
         """Read `key`.  `reply` gets its Versions or a KvError, perhaps before this returns."""
 
         def on_read(result: Any) -> None:
-            if not isinstance(result, KvError):
+            if type(result) is bytes:
                 result = decode(result)
                 if len(result.siblings) > 1:
                     self.counts["node_gets_with_siblings"] += 1
             reply(result)
 
         self.counts["node_gets_total"] += 1
-        if self.view.ring.members == self._only_me:
+        if self.view.is_alone:
             on_read(self.replica.read(key))
         elif len(self.operations) >= OPERATIONS_MAX:
             reply(Unavailable(f"{self.peers.name} is overloaded"))
@@ -77,8 +81,8 @@ class Coordinator:
     def put(self, key: bytes, change: Change, quorum: Quorum, wants_copy: bool, reply: Reply) -> None:
         """Write `key`.  `reply` gets a KvError, or bytes, which are the new encoded copy if `wants_copy` is set."""
         self.counts["node_puts_total"] += 1
-        if self.view.ring.members != self._only_me:
-            self._place(key, change, quorum, wants_copy, reply, (), "no owner of the key can be reached")
+        if not self.view.is_alone:
+            self._place((key, change, quorum, wants_copy), reply, (), "no owner of the key can be reached")
             return
         try:
             copy, _ = self.replica.make_version(key, change, self._clock.now_us())
@@ -92,46 +96,47 @@ class Coordinator:
         for operation in list(self.operations):
             operation.tick(now)
 
-    def _place(
-        self, key: bytes, change: Change, quorum: Quorum, wants_copy: bool, reply: Reply, tried: Names, refusal: str
-    ) -> None:
+    def _place(self, write: ClientWrite, reply: Reply, tried: Names, refusal: str) -> None:
         """Find the node that makes the version.  The nodes `tried` have certainly not made one."""
-        me, ring, preference = self.peers.name, self.view.ring, self.preference(key, quorum)
-
-        def on_answer(name: str, result: Any) -> None:
-            if isinstance(result, Unavailable):
-                has_new_ring = isinstance(result, StaleRing) and self.view.ring.version > ring.version
-                self._place(
-                    key, change, quorum, wants_copy, reply, tried if has_new_ring else (*tried, name), str(result)
-                )
-            elif isinstance(result, NoAnswer):
-                reply(NoAnswer(f"{result}; the write may still appear"))
-            else:
-                reply(result)
-
-        if me in preference.owners and me not in tried:
+        key, change, quorum, _ = write
+        me, preference = self.peers.name, self.preference(key, quorum)
+        on_answer = partial(self._on_placed, write, reply, tried, self.view.version)
+        owners = preference.owners
+        if tried or self.peers.down:
+            owners = without(owners, (*tried, *self.peers.down))
+        if me in owners:
             self._make(key, change, quorum, preference, partial(on_answer, me))
-        elif owners := [name for name in preference.owners if name not in tried and name not in self.peers.down]:
-            self._forward(owners, (key, change, quorum, wants_copy), on_answer)
-        elif quorum.sloppy and me in ring.after and me not in tried:
+        elif owners:
+            self._forward(owners, write, on_answer)
+        elif quorum.sloppy and me in self.view.ring.after and me not in tried:
             me_first = tuple(sorted(preference.fallbacks, key=lambda name: name != me))
             self._make(key, change, quorum, preference._replace(fallbacks=me_first), reply)
         else:
             self.counts["quorum_failures"] += 1
             reply(Unavailable(refusal))
 
-    def _forward(self, owners: list[str], write: tuple[Any, ...], on_answer: Callback) -> None:
-        """Pass a write to one of `owners`.  It cannot be taken back, so it goes to one that has just been heard.
+    def _on_placed(self, write: ClientWrite, reply: Reply, tried: Names, version: int, name: str, result: Any) -> None:
+        """Give the client the answer of the node `name`, or try another node if that one has certainly written nothing."""
+        if type(result) is bytes:
+            reply(result)
+        elif isinstance(result, Unavailable):
+            has_new_ring = isinstance(result, StaleRing) and self.view.version > version
+            self._place(write, reply, tried if has_new_ring else (*tried, name), str(result))
+        else:
+            reply(NoAnswer(f"{result}; the write may still appear") if isinstance(result, NoAnswer) else result)
 
-        If there is none, all of them are nudged, and the first that answers gets the write.
-        """
-        peers, version = self.peers, self.view.ring.version
+    def _forward(self, owners: Names, write: ClientWrite, on_answer: Callback) -> None:
+        """Pass a write to one of `owners`.  It cannot be taken back, so it goes to one that has just been heard."""
         self.counts["coord_redirs_total"] += 1
         for name in owners:
-            if peers.route(name).was_heard_within(PROMPT_S):
-                peers.call(name, FORWARD, version, write, on_answer)
+            if (route := self.peers.route(name)).was_heard_within(PROMPT_S):
+                route.request(FORWARD.name, self.view.version, write, on_answer)
                 return
-        silent = set(owners)
+        self._forward_to_first_awake(owners, write, on_answer)
+
+    def _forward_to_first_awake(self, owners: Names, write: ClientWrite, on_answer: Callback) -> None:
+        """Nudge all `owners`, and pass the write to the first that answers."""
+        peers, version, silent = self.peers, self.view.version, set(owners)
 
         def on_sign_of_life(name: str, result: Any) -> None:
             if name not in silent:  # another owner has got the write
@@ -153,8 +158,8 @@ class Coordinator:
             if len(self.operations) >= OPERATIONS_MAX:
                 raise Unavailable(f"{self.peers.name} is overloaded")
             if down := self.peers.down:
-                owners = sum(name not in down for name in preference.owners)
-                possible = owners + sum(name not in down for name in write.tally.fallbacks), owners
+                owners = len(without(preference.owners, down))
+                possible = owners + len(without(write.tally.fallbacks, down)), owners
                 if not write.is_met(possible):
                     raise Unavailable(f"{write.unsatisfied('W', possible)}; nothing was written")
             copy, made_from = self.replica.make_version(key, change, self._clock.now_us())
@@ -177,5 +182,5 @@ class Coordinator:
         def on_written(result: Any) -> None:
             reply(result if wants_copy or isinstance(result, KvError) else b"")
 
-        quorum = Quorum._make(counts)
-        self._make(key, Change._make(change), quorum, self.preference(key, quorum), on_written)
+        quorum = _as_quorum(counts)
+        self._make(key, as_change(change), quorum, self.preference(key, quorum), on_written)

@@ -22,6 +22,11 @@ if TYPE_CHECKING:
 class Operation:
     """One read or write under one version of the ring.  `reply` is None once the client has its answer."""
 
+    __slots__ = (
+        "_impatient_at", "_last_failure", "agreed", "coordinator", "deadline", "is_over", "key", "peers",
+        "primary_needed", "quorum", "reply", "tally", "version", "votes_needed",
+    )  # fmt: skip
+
     counts_of: Callable[[Quorum], tuple[int, int]]
     """Returns R and PR, or W and PW."""
 
@@ -36,7 +41,7 @@ class Operation:
     ) -> None:
         peers, now = coordinator.peers, coordinator.peers.now()
         self.coordinator, self.peers, self.key, self.quorum, self.reply = coordinator, peers, key, quorum, reply
-        self.version = coordinator.view.ring.version
+        self.version = coordinator.view.version
         self.tally = Tally(preference, preference.fallbacks if quorum.sloppy else ())
         self.agreed: set[str] = set()
         self.is_over, self._last_failure = False, ""
@@ -75,7 +80,7 @@ class Operation:
     def ask_holders(self) -> None:
         """Send the request to the old and new owners, and to a fallback for each that is known to be slow."""
         self.coordinator.operations[self] = None
-        for name in self.tally.preference.holders:
+        for name in self.tally.holders:
             self.ask(name)
         for name in self.peers.slow:
             if name in self.tally.waiting and not self.is_over:
@@ -89,7 +94,9 @@ class Operation:
         tally.waiting.discard(name)
         if not isinstance(result, KvError):
             self.take(name, result)
-            if tally.waiting and not tally.given_up and len(self.agreed) < self.votes_needed:
+            if tally.is_plain and tally.waiting:  # the operation cannot end yet, but the client may get its answer
+                if len(self.agreed) >= self.votes_needed and self.reply is not None:
+                    self.judge()
                 return
         elif self.peers.now() >= self.deadline:
             self.tick(self.deadline)

@@ -21,12 +21,14 @@ from .operation import Operation
 class Read(Operation):
     """One read.  The client's reply gets the encoded merge, which is empty if the key is not found."""
 
+    __slots__ = ("_arguments", "_copies", "_lent", "_merged", "_own")
+
     counts_of = attrgetter("r", "pr")
 
     def begin(self) -> None:
         """Read this node's own copy, and ask the others.  Those whose copy has the same digest need not send it."""
         self._copies: dict[str, bytes] = {}
-        is_holder = self.peers.name in self.tally.preference.holders
+        is_holder = self.peers.name in self.tally.holders
         self._merged = self._own = self.coordinator.replica.read(self.key) if is_holder else b""
         self._arguments, self._lent = (self.key, digest_of(self.key, self._own) if self._own else 0), b""
         self.ask_holders()
@@ -45,7 +47,7 @@ class Read(Operation):
         self._copies[name] = copy = self._own if copy is None else copy
         if copy != self._merged:
             self._merged = merge_encoded(self._merged, copy) if self._merged else copy
-        if not is_refilling and name in self.tally.preference.holders:
+        if not is_refilling and name in self.tally.holders:
             self.agreed.add(name)
 
     def judge(self) -> None:
@@ -66,7 +68,7 @@ class Read(Operation):
             return tally.votes(self.agreed if quorum.basic_quorum and most_lack_it else found)
 
         # The other nodes count only now, so that an old hint cannot outrun an owner that works.
-        holders = set(tally.preference.holders)
+        holders = set(tally.holders)
         if holders <= copies.keys():  # no owner is left that could know more than a refilling one
             return tally.votes(holders)
         holding = {name for name, copy in copies.items() if copy}
@@ -88,7 +90,7 @@ class Read(Operation):
     def conclude(self) -> None:
         """Send the merge to every owner that has answered with something else.  This is read repair."""
         for name, copy in self._copies.items():
-            if copy != self._merged and name in self.tally.preference.holders and self.peers.now() < self.deadline:
+            if copy != self._merged and name in self.tally.holders and self.peers.now() < self.deadline:
                 self.coordinator.counts["read_repairs_total"] += 1
                 self.peers.call(name, PUT, self.version, (self.key, self._merged, 0), ignore)
 

@@ -16,13 +16,15 @@ class Tally:
 
     waiting     the nodes that were asked and have not answered
     given_up    the nodes that have failed or are slow; a slow node still counts if it answers
+    is_plain    whether each node is one owner's whole vote: the range does not move, and no node is given up
     """
 
-    __slots__ = ("fallbacks", "given_up", "preference", "waiting")
+    __slots__ = ("fallbacks", "given_up", "holders", "is_plain", "preference", "waiting")
 
     def __init__(self, preference: Preference, fallbacks: Names) -> None:
         self.preference, self.fallbacks = preference, fallbacks
-        self.waiting = set(preference.holders)
+        self.holders, self.is_plain = preference.holders, not preference.successors
+        self.waiting = {*self.holders}
         self.given_up: set[str] = set()
 
     @property
@@ -38,7 +40,8 @@ class Tally:
         if name in self.given_up:
             return None
         self.given_up.add(name)
-        is_new_owner = name in self.preference.holders and name not in self.preference.owners
+        self.is_plain = False
+        is_new_owner = name in self.holders and name not in self.preference.owners
         if is_new_owner or not self.fallbacks:
             return None
         fallback, self.fallbacks = self.fallbacks[0], self.fallbacks[1:]
@@ -47,9 +50,9 @@ class Tally:
 
     def votes(self, agreed: Set[str]) -> tuple[int, int]:
         """Return the votes of the nodes `agreed`: all of them, and those of owners alone."""
-        owners, successors, holders, _ = self.preference
-        if not successors and not self.given_up:
+        if self.is_plain:
             return len(agreed), len(agreed)
+        owners, successors, holders, _ = self.preference
         votes, primary = sum(name not in holders for name in agreed), 0
         for owner in owners:
             if owner in agreed:

@@ -16,6 +16,8 @@ from .operation import Operation
 class Write(Operation):
     """The replication of one new version.  The client's reply gets the encoded copy."""
 
+    __slots__ = ("_arguments", "_is_stored_here")
+
     counts_of = attrgetter("w", "pw")
 
     def begin(self, copy: bytes, made_from: int, is_stored_here: bool) -> None:

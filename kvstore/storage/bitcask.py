@@ -22,7 +22,7 @@ from durable.disk import Disk, File
 
 from ..keys import partition_of
 from . import record
-from .record import DROPPED, ENTRY, HEADER, digest_of
+from .record import DROPPED, ENTRY, HEADER_BYTES, digest_of, pack_entry, unpack_entry
 
 logger = logging.getLogger("kvstore")
 
@@ -61,7 +61,7 @@ class Bitcask:
                 logger.info("Loaded %d of %d data files", count, len(numbers))
         self._activate(numbers[-1])
         self.total_bytes = sum(file.size() for file in self.files.values())
-        self.live_bytes = sum(ENTRY.unpack(entry)[3] for keys in self.directory.values() for entry in keys.values())
+        self.live_bytes = sum(unpack_entry(entry)[3] for keys in self.directory.values() for entry in keys.values())
 
     def __len__(self) -> int:
         return sum(map(len, self.directory.values()))
@@ -70,8 +70,8 @@ class Bitcask:
 
     def read(self, key: bytes, entry: bytes) -> bytes:
         """Return the value that an entry of the directory points to.  Raises Damaged."""
-        _, number, position, size, digest = ENTRY.unpack(entry)
-        skipped = HEADER.size + len(key)
+        _, number, position, size, digest = unpack_entry(entry)
+        skipped = HEADER_BYTES + len(key)
         try:
             value = self.files[number].pread(size - skipped, position + skipped)
         except OSError as error:
@@ -90,8 +90,8 @@ class Bitcask:
         position, digest, entries = self._appender.written, digest_of(key, value), self.directory[partition]
         size = self._appender.append(record.encode(kind, key, value, digest, position)) - position
         self.total_bytes += size
-        _, _, _, old_size, old_digest = ENTRY.unpack(entries.get(key, NO_ENTRY))
-        entries[key] = entry = ENTRY.pack(kind, self.active, position, size, digest)
+        _, _, _, old_size, old_digest = unpack_entry(entries.get(key, NO_ENTRY))
+        entries[key] = entry = pack_entry(kind, self.active, position, size, digest)
         self._active_keys.append(key)
         self._active_entries.append(entry)
         self.live_bytes += size - old_size
@@ -103,7 +103,7 @@ class Bitcask:
     def forget(self, partition: int, key: bytes) -> None:
         """Take a key out of the directory, without writing anything."""
         if entry := self.directory[partition].pop(key, None):
-            self.live_bytes -= ENTRY.unpack(entry)[3]
+            self.live_bytes -= unpack_entry(entry)[3]
 
     @property
     def write_error(self) -> OSError | None:

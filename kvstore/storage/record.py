@@ -23,6 +23,7 @@ MAGIC = b"k1"
 FIELDS = Struct(">2sBHIQ")
 HEADER = Struct(">2sBHIQI")
 ENTRY = Struct(">BIIIQ")
+HEADER_BYTES, pack_entry, unpack_entry = HEADER.size, ENTRY.pack, ENTRY.unpack  # looked up once, not for each record
 
 VALUE, TOMBSTONE, DROPPED = 1, 2, 3
 """The kinds of records.  A tombstone is a copy like any other.  DROPPED says that this node holds no copy any more."""

@@ -8,6 +8,7 @@ A frame carries all that a node has gathered for another.  Replies come in any o
 on the monotonic clock of the node that is asked; network/peer_link.py says what it is for.
 """
 
+from dataclasses import dataclass
 from struct import Struct
 from typing import Any, NamedTuple
 
@@ -15,7 +16,8 @@ import msgpack
 
 PROTOCOL = 1
 HEADER = Struct(">Id")
-ARRAY = Struct(">BI")
+HEADER_AND_ARRAY = Struct(">IdBI")
+HEADER_BYTES, ARRAY_BYTES = HEADER.size, HEADER_AND_ARRAY.size - HEADER.size
 ARRAY_32 = 0xDD
 GREETING_BYTES_MAX = 8 * 1024 * 1024
 FRAME_BYTES_MAX = 1024 * 1024 * 1024
@@ -24,7 +26,8 @@ GOSSIP, REQUESTS, BULK = "gossip", "requests", "bulk"
 """The lanes.  Each has a connection of its own, so a handoff delays no client and does not look like a death."""
 
 
-class Message(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class Message:
     """One kind of request between nodes.  `doc` names its arguments and its result."""
 
     name: str
@@ -75,7 +78,7 @@ pack = msgpack.Packer().pack
 
 def encode_frame(time: float, packed: list[bytes], size: int) -> bytes:
     """Return the frame of requests or replies that are packed already, and have `size` bytes together."""
-    return b"".join([HEADER.pack(ARRAY.size + size, time), ARRAY.pack(ARRAY_32, len(packed)), *packed])
+    return b"".join([HEADER_AND_ARRAY.pack(ARRAY_BYTES + size, time, ARRAY_32, len(packed)), *packed])
 
 
 class FrameReader:
@@ -91,11 +94,11 @@ class FrameReader:
             self._buffer += data
             data = self._buffer
         frames, start = [], 0
-        while start + HEADER.size <= len(data):
+        while start + HEADER_BYTES <= len(data):
             size, time = HEADER.unpack_from(data, start)
             if size > self.size_max:
                 raise ValueError(f"a frame of {size} bytes is too large")
-            if (end := start + HEADER.size + size) > len(data):
+            if (end := start + HEADER_BYTES + size) > len(data):
                 break
             frames.append((time, msgpack.unpackb(data[end - size : end], use_list=False, strict_map_key=False)))
             start = end

@@ -17,6 +17,7 @@ COUNTS = {b"*%d" % count: count for count in range(1, 16)}
 
 Value = bytes | str | int | None | Sequence["Value"] | Mapping[bytes, "Value"]
 """A reply.  Bytes are a bulk string, and a text is a status such as OK."""
+OK = "OK"
 
 
 class ProtocolError(Exception):
@@ -31,10 +32,10 @@ def single_request(data: bytes) -> list[bytes] | None:
     if len(data) < SHORT_BYTES:
         lines = data.split(b"\r\n")
         if len(lines) == 2 * COUNTS.get(lines[0], -1) + 2 and not lines[-1]:
-            for index in range(2, len(lines), 2):
-                if LENGTHS.get(lines[index - 1]) != len(lines[index]):
-                    return None
-            return lines[2::2]
+            index = len(lines) - 2
+            while index and LENGTHS.get(lines[index - 1]) == len(lines[index]):
+                index -= 2
+            return None if index else lines[2::2]
     return None
 
 
@@ -98,6 +99,8 @@ def _inline(line: bytes) -> list[bytes]:
 
 def encode(value: Value, protocol: int) -> bytes:
     """Return a reply in RESP2 or RESP3."""
+    if value is OK:
+        return b"+OK\r\n"
     if isinstance(value, bytes):
         return b"$%d\r\n%b\r\n" % (len(value), value)
     if isinstance(value, str):

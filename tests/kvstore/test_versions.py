@@ -5,12 +5,16 @@ from random import Random
 import pytest
 
 from kvstore.errors import BadRequest
-from kvstore.versions import ACTORS_MAX, NOTHING, decode, encode, merge, overwrite, write
+from kvstore.versions import ACTORS_MAX, NOTHING, decode, encode, join, merge, overwrite, write
 from kvstore.wire.context import decode_context, encode_context
 
 
 def put(held, context, actor, value, stamp=0):
     return write(held, context, actor, stamp, (), value)
+
+
+def overwritten(held, *arguments):
+    return decode(overwrite(encode(held), *arguments))
 
 
 def values(versions):
@@ -25,8 +29,8 @@ def test_the_siblings_are_exactly_the_known_writes_that_no_known_write_has_seen(
         one, other = random.sample(range(3), 2)
         if random.random() < 0.5:
             value, (context, seen) = b"%d" % number, random.choice([reads[0], *reads[-6:]])
-            how = random.choice((write, write, overwrite))
-            seen_by[value] = seen | known[one] if how is overwrite else seen
+            how = random.choice((write, write, overwritten))
+            seen_by[value] = seen | known[one] if how is overwritten else seen
             copies[one], known[one] = how(copies[one], context, one, 0, (), value), known[one] | seen | {value}
         else:
             copies[one], known[one] = merge(copies[one], copies[other]), known[one] | known[other]
@@ -35,6 +39,18 @@ def test_the_siblings_are_exactly_the_known_writes_that_no_known_write_has_seen(
         a, b, c = copies
         assert encode(merge(a, merge(b, c))) == encode(merge(merge(c, a), b))
         assert decode(encode(a)) == merge(a, a) == a
+
+
+@pytest.mark.parametrize("actors", [1, 3, 2 * ACTORS_MAX])
+def test_an_overwrite_has_the_bytes_of_a_write_that_has_seen_the_whole_copy(actors):
+    random, copies = Random(actors), [NOTHING, NOTHING]
+    for stamp in range(1500):
+        random.shuffle(copies)
+        held, context = copies[0], random.choice(({}, {}, copies[1].context()))
+        sibling = random.randrange(actors), stamp, (("a", "b"),), random.choice((b"value", b"", None))
+        expected = write(held, join(held.context(), context), *sibling)
+        assert overwrite(encode(held), context, *sibling) == encode(expected)
+        copies[0] = expected if random.random() < 0.1 else write(held, {}, *sibling)
 
 
 def test_two_clients_that_take_turns_through_one_node_keep_two_siblings():

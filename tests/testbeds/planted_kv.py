@@ -70,7 +70,7 @@ BUGS = {
     "read repair and handoff overwrite": Bug(
         Replica, "merge", "if self.digest(key)", "if made_from and self.digest(key)", "overwritten", "crash"),
     "a write is passed on twice": Bug(
-        Coordinator, "_place", "isinstance(result, Unavailable)", "isinstance(result, (Unavailable, NoAnswer))",
+        Coordinator, "_on_placed", "isinstance(result, Unavailable)", "isinstance(result, (Unavailable, NoAnswer))",
         "two siblings", "pause"),
     "a tombstone goes without asking the members": Bug(
         Tombstones, "round", "ring = self._view, self._view.ring",
