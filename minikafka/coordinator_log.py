@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
 
 from minikafka.groups.placement import partition_for
 from minikafka.groups.timers import Moment
-from minikafka.log.partition_log import Origin
+from minikafka.log.partition_log import Appended, Origin
 from minikafka.records.batch import BadBatch, Buffer, build_batch, walk
 from minikafka.records.record import Record
 from minikafka.replication.waiting import Deadline
@@ -68,6 +68,7 @@ class CoordinatorLog(Generic[CoordinatorType]):
         self.coordinator = coordinator
         self._deadline: Deadline | None = None
         self._moved = asyncio.Event()
+        self._is_appending = False
         partition.on_commit = self._committed
 
     def moment(self) -> Moment:
@@ -121,7 +122,7 @@ class CoordinatorLog(Generic[CoordinatorType]):
             now = self.moment()
             batch = self.next_batch(now.wall_ms)
             try:
-                appended = partition.append(batch, ALL_REPLICAS, now.now_ms, now.wall_ms, Origin.COORDINATOR)
+                appended = self._append(batch, now)
             except KafkaError as error:
                 if error.code is ErrorCode.KAFKA_STORAGE_ERROR:
                     self.broker.log_failed(partition, error)
@@ -132,6 +133,14 @@ class CoordinatorLog(Generic[CoordinatorType]):
             if partition.flush_asked:
                 self.broker.flush_soon(partition)
         self._wake_when_due()
+
+    def _append(self, batch: bytearray, now: Moment) -> Appended:
+        """Append a batch.  If that moves the high watermark, the caller tells the coordinator.  Raises KafkaError."""
+        self._is_appending = True
+        try:
+            return self.partition.append(batch, ALL_REPLICAS, now.now_ms, now.wall_ms, Origin.COORDINATOR)
+        finally:
+            self._is_appending = False
 
     def _wake_when_due(self) -> None:
         at_ms = self.coordinator.next_deadline_ms
@@ -148,7 +157,7 @@ class CoordinatorLog(Generic[CoordinatorType]):
 
     def _committed(self, partition: Partition) -> None:
         self._moved.set()
-        if self.current:
+        if self.current and not self._is_appending:
             self.coordinator.committed(partition.log.high_watermark, self.moment())
             self.settle()
 

@@ -30,11 +30,10 @@ VARLONG_BYTES = 10
 NULL = 1
 """The length -1 as a varint."""
 
-Keyed = tuple[bytes, int, bool, int, int, int]
-"""A record's key, its offset, whether it is a tombstone, and the positions of its length, its body and its end.
-
-A named tuple would take too long to build.
-"""
+Keyed = tuple[bytes, int, bool, int, int]
+"""A record's key, its offset, whether it is a tombstone, and its span.  A named tuple would take too long to build."""
+Span = tuple[int, int]
+"""Where a record begins and ends in the payload of its batch."""
 
 
 def read_batches(disk: Disk, path: str, size: int) -> Iterator[tuple[Batch, memoryview]]:
@@ -86,7 +85,7 @@ def keyed_records(batch: Batch, payload: bytes) -> list[Keyed]:
                 raise ValueError("a key is longer than its record")
             if key_length >= 0:
                 key = payload[position:value_at]
-                found.append((key, base_offset + offset_delta, payload[value_at] == NULL, start, body, end))
+                found.append((key, base_offset + offset_delta, payload[value_at] == NULL, start, end))
             start = end
     except (IndexError, ValueError) as error:
         raise BadBatch(f"the batch at offset {base_offset} cannot be read: {error}") from None
@@ -98,14 +97,17 @@ def horizon_of(batch: Batch) -> int | None:
     return batch.base_timestamp if batch.attributes & DELETE_HORIZON else None
 
 
-def rebuilt(batch: Batch, payload: bytes, kept: list[Keyed], horizon_ms: int | None) -> bytearray:
+def rebuilt(batch: Batch, payload: bytes, kept: list[Span], horizon_ms: int | None) -> bytearray:
     """Return `batch` with only the records `kept`, and with a delete horizon unless that is None.
 
     The horizon takes the place of the base timestamp, so the timestamp delta of each record is written again.
     """
     base_ms = batch.base_timestamp if horizon_ms is None else horizon_ms
     records, newest_ms, view = bytearray(), -1, memoryview(payload)
-    for _, _, _, start, body, end in kept:
+    for start, end in kept:
+        body = start + 1
+        while payload[body - 1] > 0x7F:  # skip the length
+            body += 1
         if (first := payload[body + 1]) & 0x81:
             delta_ms, rest = read_varint(payload, body + 1, VARLONG_BYTES)
         else:  # the usual delta has one byte

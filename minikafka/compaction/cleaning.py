@@ -13,13 +13,15 @@ A cleaning changes no file of the log.  It is a generator, so its caller can run
 Source: Kafka `Cleaner`, `CleanedTransactionMetadata`; KIP-98, KIP-534.  Next: swap.py.
 """
 
-from bisect import bisect_left
+from array import array
+from bisect import bisect_left, bisect_right
 from collections.abc import Generator, Iterator
 from dataclasses import dataclass, field
+from itertools import islice
 from posixpath import join
 
 from durable.disk import Disk
-from minikafka.compaction.batches import horizon_of, keyed_records, payload_of, read_batches, rebuilt
+from minikafka.compaction.batches import Keyed, Span, horizon_of, keyed_records, payload_of, read_batches, rebuilt
 from minikafka.compaction.plan import Job, Source
 from minikafka.log.leftovers import CLEANED
 from minikafka.log.open_files import OpenFiles
@@ -30,6 +32,8 @@ from minikafka.records.batch import Batch, Buffer, read_header
 
 MAP_ENTRY_BYTES = 140
 """About what a key costs in a dict, beside its own bytes."""
+BORDERS_BYTES_MAX = 32 * 1024 * 1024
+"""The memory for the positions of records.  The batches that find no room in it are decoded a second time."""
 
 
 @dataclass
@@ -48,6 +52,9 @@ class Cleaning:
         self.disk, self.job = disk, job
         self.result = Cleaned(job.first_dirty_offset)
         self._newest: dict[bytes, int] = {}  # key -> offset
+        self._newest_offsets: list[int] = []  # the same offsets, sorted
+        self._borders: dict[int, array[int]] = {}  # base offset -> the positions between the records of a plain batch
+        self._borders_bytes = 0
         self._need_marker: set[int] = set()  # the producers of which a batch was read since their last marker
         self._aborted: dict[int, list[AbortedTransaction]] = {}  # by producer id
         for aborted in job.aborted:
@@ -56,6 +63,7 @@ class Cleaning:
     def steps(self) -> Generator[int, None, None]:
         """Clean, and yield the bytes read and written after each batch.  Raises OSError, BadBatch, CompressionError."""
         yield from self._map_keys()
+        self._newest_offsets = sorted(self._newest.values())
         files = OpenFiles(self.disk)
         try:
             for group in self.job.groups:
@@ -79,18 +87,36 @@ class Cleaning:
 
     def _map_keys(self) -> Iterator[int]:
         """Note the newest offset of each dirty key.  If the map becomes too large, leave the rest to the next cleaning."""
-        job, newest, map_bytes = self.job, self._newest, 0
+        job, map_bytes = self.job, 0
         for batch, data in self._batches([each for each in job.sources if each.end_offset > job.first_dirty_offset]):
             if map_bytes > job.map_bytes_max:
                 self.result.end_offset = batch.base_offset
                 return
             if batch.last_offset >= job.first_dirty_offset and not batch.is_control and not self._aborted_with(batch):
-                for key, offset, _, _, _, _ in keyed_records(batch, payload_of(batch, data)):
-                    if key not in newest:
-                        map_bytes += len(key) + MAP_ENTRY_BYTES
-                    newest[key] = offset
+                map_bytes += self._map_batch(batch, keyed_records(batch, payload_of(batch, data)))
             yield batch.size
         self.result.end_offset = max(job.first_dirty_offset, job.sources[-1].end_offset)
+
+    def _map_batch(self, batch: Batch, records: list[Keyed]) -> int:
+        """Enter the records of a dirty batch into the map, and return by how many bytes the map has grown.
+
+        A batch is *plain* if each of its offsets has a record with a key and a value.  The offsets in the map then say
+        which of its records stay, so the copy needs only their positions and does not decode them again.
+        """
+        if not records:
+            return 0
+        newest, known = self._newest, len(self._newest)
+        keys, offsets, tombstones, starts, ends = zip(*records, strict=True)
+        newest.update(zip(keys, offsets, strict=True))
+        is_whole = len(records) == batch.record_count == batch.last_offset_delta + 1
+        is_plain = (
+            is_whole and offsets == tuple(range(batch.base_offset, batch.last_offset + 1)) and not any(tombstones)
+        )
+        if is_plain and self._borders_bytes < BORDERS_BYTES_MAX:
+            borders = self._borders[batch.base_offset] = array("I", (*starts, ends[-1]))
+            self._borders_bytes += MAP_ENTRY_BYTES + len(borders) * borders.itemsize
+        added = len(newest) - known
+        return added * MAP_ENTRY_BYTES + sum(map(len, islice(reversed(newest), added)))  # new keys are a dict's last
 
     def _copy(self, group: list[Source], files: OpenFiles) -> Iterator[int]:
         """Write what stays of some segments into a new one, with its indexes."""
@@ -123,12 +149,14 @@ class Cleaning:
         if batch.is_transactional:
             self._need_marker.add(batch.producer_id)
         payload, kept, has_tombstone = b"", [], False
-        if not self._aborted_with(batch):
+        if batch.base_offset in self._borders:
+            kept = self._newest_spans(batch)
+            payload = payload_of(batch, data) if kept else b""
+        elif not self._aborted_with(batch):
             payload, newest, expired = payload_of(batch, data), self._newest, self._has_expired(batch)
-            for record in keyed_records(batch, payload):
-                key, offset, is_tombstone, _, _, _ = record
+            for key, offset, is_tombstone, start, end in keyed_records(batch, payload):
                 if offset >= newest.get(key, -1) and not (is_tombstone and expired):
-                    kept.append(record)
+                    kept.append((start, end))
                     # A tombstone may only expire after a cleaning has removed the older records of its key.
                     has_tombstone |= is_tombstone and (key in newest or horizon_of(batch) is not None)
         if not (kept or ends_segment or self.job.last_batches.get(batch.producer_id) == batch.last_offset):
@@ -137,6 +165,13 @@ class Cleaning:
         if len(kept) == batch.record_count and horizon_ms == horizon_of(batch):
             return data
         return rebuilt(batch, payload, kept, horizon_ms)
+
+    def _newest_spans(self, batch: Batch) -> list[Span]:
+        """Return the spans of the records of a plain batch that are the newest of their keys."""
+        newest, base, borders = self._newest_offsets, batch.base_offset, self._borders[batch.base_offset]
+        offsets = newest[bisect_left(newest, base) : bisect_right(newest, batch.last_offset)]
+        # An offset can occur twice if a faulty producer has numbered a record beyond its own batch.
+        return [(borders[offset - base], borders[offset - base + 1]) for offset in dict.fromkeys(offsets)]
 
     def _filter_marker(self, batch: Batch, data: memoryview, ends_segment: bool) -> Buffer:
         """Return the bytes that stay of a marker, which may be none."""
@@ -147,7 +182,9 @@ class Cleaning:
             shows_epoch = self.job.last_markers.get(batch.producer_id) == batch.max_timestamp
             return data if ends_segment or shows_epoch else b""
         payload = payload_of(batch, data)
-        return rebuilt(batch, payload, keyed_records(batch, payload), self._horizon_for(batch))
+        return rebuilt(
+            batch, payload, [record[3:] for record in keyed_records(batch, payload)], self._horizon_for(batch)
+        )
 
     def _has_expired(self, batch: Batch) -> bool:
         horizon_ms = horizon_of(batch)

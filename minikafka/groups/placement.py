@@ -5,6 +5,8 @@ Clients never work this out (they ask FindCoordinator), but other brokers and to
 Source: Kafka `GroupCoordinatorService.partitionFor`, `Utils.abs`.
 """
 
+from functools import lru_cache
+
 
 def java_hash(text: str) -> int:
     """Return Java's `String.hashCode`: h = 31 h + unit over the UTF-16 units, as a signed 32-bit number."""
@@ -15,6 +17,7 @@ def java_hash(text: str) -> int:
     return value - 0x1_0000_0000 if value & 0x8000_0000 else value
 
 
+@lru_cache(maxsize=256)  # every request of a group or a transaction asks this
 def partition_for(group_id: str, count: int) -> int:
     """Return which of `count` partitions keeps a group.  The hash -2**31 has no positive counterpart and counts as 0."""
     value = java_hash(group_id)

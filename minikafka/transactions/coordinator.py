@@ -198,7 +198,8 @@ class TransactionCoordinator:
         """When `tick` must be called next, or None if nothing waits."""
         if self.phase is not Phase.ACTIVE:
             return None
-        return min((at_ms for at_ms in (self._timers.next_ms, self._writes.next_ms) if at_ms is not None), default=None)
+        timer_ms, write_ms = self._timers.next_ms, self._writes.next_ms
+        return write_ms if timer_ms is None else timer_ms if write_ms is None else min(timer_ms, write_ms)
 
     def tick(self, now: Moment) -> None:
         """Handle the timeouts that are due."""

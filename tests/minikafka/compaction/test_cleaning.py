@@ -2,9 +2,11 @@
 
 from contextlib import suppress
 from itertools import count, product
+from random import Random
 
 import pytest
 
+from minikafka.compaction import cleaning
 from minikafka.compaction.batches import keyed_records, payload_of
 from minikafka.records.batch import BadBatch, build_batch, read_header, read_records
 from minikafka.records.compression import Codec
@@ -35,6 +37,24 @@ def test_keys_are_found_whatever_the_sizes_of_the_varints():
     data = memoryview(build_batch(records, timestamp_ms=NOW))
     found = keyed_records(read_header(data), payload_of(read_header(data), data))
     assert [each[:3] for each in found] == [(each.key, each.offset, each.value is None) for each in read_records(data)]
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_a_cleaning_that_remembers_positions_writes_the_same_bytes_as_one_that_decodes_twice(seed, monkeypatch):
+    def cleaned():
+        log, random = new_log(), Random(seed)
+        for _ in range(3):
+            for _ in range(12):
+                sizes = random.choices((0, 1, 70, 9000), (1, 20, 5, 1), k=random.randint(1, 9))
+                records = [Record(b"%d" % random.randrange(40), bytes(size) or None, (), NOW - size) for size in sizes]
+                log.append_as_leader(build_batch(records, timestamp_ms=NOW, codec=random.choice(list(Codec))), 0, NOW)
+            roll(log)
+            assert clean(log, map_bytes_max=random.choice((2000, 1 << 20)))
+        return [bytes(data) for _, data in batches(log)]
+
+    remembering = cleaned()
+    monkeypatch.setattr(cleaning, "BORDERS_BYTES_MAX", 0)
+    assert remembering == cleaned()
 
 
 def test_a_tombstone_stays_until_its_horizon_and_the_last_batch_stays_empty():
