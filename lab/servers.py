@@ -37,6 +37,7 @@ class Server:
         tuple[str, int], ...
     ] = ()  # names and preferred ports beside the first; `command` and `connect` get them
     beside: tuple[str, ...] = ()  # servers above it in the table; `command` gets the port of each of their processes
+    folder_is_spent: str = ""  # the words in its log with which a node refuses its own folder for good
 
     def names(self) -> list[str]:
         """Return the names of this server's processes."""
@@ -128,6 +129,7 @@ def kv_server(nodes: int, http: int, resp: int, peer: int, options: Sequence[str
         answers=is_member,
         connect="mini kv ring --node {port}   or: redis-cli -p {resp}",
         nodes=nodes,
+        folder_is_spent="has left its cluster or was removed",
     )
 
 

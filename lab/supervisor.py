@@ -18,6 +18,8 @@ import shlex
 import signal
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
+from itertools import count
 from pathlib import Path
 from typing import Any
 
@@ -179,9 +181,27 @@ class Supervisor:
 
     async def _until_ready(self, member: Member) -> None:
         """Wait until a member answers, or until Ctrl-C.  Raises ChildError."""
-        server, ending = member.server, self._ending
-        await member.child.until_ready(lambda: ending.is_set() or server.answers(member.port), server.start_deadline_s)
+        server, child, ending = member.server, member.child, self._ending
+        wait = partial(
+            child.until_ready, lambda: ending.is_set() or server.answers(member.port), server.start_deadline_s
+        )
+        try:
+            await wait()
+        except ChildError:
+            if child.running or not server.folder_is_spent or server.folder_is_spent not in child.last_lines():
+                raise
+            self._set_folder_aside(member.name)
+            child.start()
+            await wait()
         member.ready = not ending.is_set()
+
+    def _set_folder_aside(self, name: str) -> None:
+        """Give a node that has left its cluster an empty folder.  Otherwise it would stop every later `mini up`."""
+        folder = self.data / name
+        aside = next(path for number in count(1) if not (path := self.data / f"{name}.left-{number}").exists())
+        folder.rename(aside)
+        folder.mkdir()
+        self.say(f"{name}: is no longer a member, and joins as a new node; its old folder is {aside}")
 
     async def _stop_all(self) -> None:
         """Stop all servers.  The nodes of a cluster stop one after the other, so that each can hand over its work."""

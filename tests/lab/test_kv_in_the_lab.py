@@ -1,5 +1,6 @@
 """The key-value store's drills, its benchmark and its lessons, each at its smallest size."""
 
+import asyncio
 from dataclasses import replace
 
 import pytest
@@ -8,7 +9,10 @@ from click.testing import CliRunner
 from cli.main import main
 from lab import kv_chaos
 from lab.child import ROOT
+from lab.kv_peers import http
+from lab.servers import kv_server
 from scenarios.kv_checker import ACKNOWLEDGED
+from tests.lab.test_supervisor import eventually, lab
 
 
 @pytest.mark.parametrize("name", kv_chaos.DRILLS)
@@ -19,6 +23,22 @@ def test_real_nodes_keep_their_promises(name):
     assert report.violations == []
     assert sum(write.outcome == ACKNOWLEDGED for history in report.histories for write in history.writes) > 60
     assert kv_chaos.report_lines(report)[0].split() == ["faults", "1"]
+
+
+async def test_a_node_that_has_left_joins_the_next_mini_up_as_a_new_one(tmp_path):
+    async def ask(supervisor, name, *request):
+        return await asyncio.to_thread(http, ("127.0.0.1", supervisor.members[name].port), *request)
+
+    async with lab(tmp_path, kv_server(2, 0, 0, 0)) as (supervisor, _):
+        await ask(supervisor, "kv-1", "PUT", "/buckets/b/keys/k", b"v", {"Content-Type": "text/plain"})
+        await ask(supervisor, "kv-1", "POST", "/admin/leave")
+        await eventually(lambda: not supervisor.members["kv-1"].child.running)
+    async with lab(tmp_path, kv_server(2, 0, 0, 0)) as (supervisor, said):
+        assert (await ask(supervisor, "kv-1", "GET", "/buckets/b/keys/k?local=true")).body == b"v"
+    assert [text for text in said if "as a new node" in text] == [
+        f"kv-1: is no longer a member, and joins as a new node; its old folder is {tmp_path / 'kv-1.left-1'}"
+    ]
+    assert (tmp_path / "kv-1.left-1" / "node.state").exists()
 
 
 def test_the_benchmark_prints_all_its_rows():
