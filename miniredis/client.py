@@ -21,6 +21,8 @@ if TYPE_CHECKING:
 
 BLOCKED = "blocked"
 ENDING = "ending"
+STRANGER, STRANGER_LIMIT = "stranger", (1024, 0, 0)
+"""The class of clients that have never logged in, and its output limit.  Without it, their errors could fill the memory."""
 LOOPBACK = ("127.", "[::1]", "::1", "[::ffff:127.")
 DENIED = RedisError(
     "DENIED Redis is running in protected mode because protected mode is enabled and no password is set for the "
@@ -35,7 +37,7 @@ class Client(Connection):
     def __init__(self, server: Server) -> None:
         super().__init__(server.connections, server.limits["normal"])
         self.server = server
-        self.kind = "normal"  # which output limits apply: "normal" or "pubsub"
+        self.kind = "normal"  # which output limits apply: "normal", "pubsub" or STRANGER
         self.gated = 0  # how many of this client's replies wait for an fsync
         self.unheard: deque[bytes] = deque()  # bytes that arrived while no request could run
         self.unheard_bytes = 0
@@ -58,6 +60,8 @@ class Client(Connection):
         if (bound := self.transport.get_extra_info("socket")) is not None:
             session.fd = bound.fileno()
         self.reader.authenticated = session.authenticated
+        if not session.authenticated:
+            self._enter_class(STRANGER)
         engine.stats.connections_received += 1
         if self.server.ending:
             self.hold(ENDING)
@@ -100,14 +104,13 @@ class Client(Connection):
     def _settle(self) -> None:
         """Handle the unusual results of requests: a login, a subscription, a protocol error, or a blocked client."""
         session = self.session
-        if not session.authenticated:
+        must_log_in = not session.authenticated and self.engine.acl.login_required
+        if must_log_in:
             self.reader.authenticated = False
         elif not self.reader.authenticated and (requests := self.reader.admit()):
             session.run(requests)
-        kind = "pubsub" if session.subscriptions else "normal"
-        if kind != self.kind:
-            self.kind = kind
-            self.use_limits(self.server.limits[kind])
+        if session.type != self.kind and not (must_log_in and self.kind == STRANGER):
+            self._enter_class(session.type)
         if isinstance(self.reader.error, CrossProtocol) and not session.blocked and not self.closing:
             self.server.log_foreigner(session.address)
             session.out.clear()
@@ -120,6 +123,10 @@ class Client(Connection):
         if session.closing:
             self.hold(ENDING)  # its last reply may still wait for an fsync; no request is run after it
         self.idle_allowed = session.waits_by_right
+
+    def _enter_class(self, kind: str) -> None:
+        self.kind = kind
+        self.use_limits(self.server.limits[kind])
 
     def resumed(self) -> None:
         """Run the requests that arrived while the client was held back."""

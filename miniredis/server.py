@@ -28,6 +28,7 @@ from miniredis.client import BLOCKED as BLOCKED
 from miniredis.client import DENIED as DENIED
 from miniredis.client import ENDING as ENDING
 from miniredis.client import LOOPBACK as LOOPBACK
+from miniredis.client import STRANGER, STRANGER_LIMIT
 from miniredis.client import Client as Client
 from miniredis.client import shown_address as shown_address
 from miniredis.engine import Engine
@@ -76,7 +77,7 @@ class Server:
         self.engine = engine = Engine(settings, clock, random, self._call_later)
         self.background = background or Background()
         self.endpoints = endpoints
-        self.limits = {"normal": Limits(), "pubsub": Limits()}
+        self.limits = {"normal": Limits(), "pubsub": Limits(), STRANGER: Limits()}
         self.connections = OpenConnections(refusal=b"-ERR max number of clients reached\r\n")
         self.listener = Listener(self.client, backlog=settings.tcp_backlog)
         self.persistence = FilePersistence(engine, disk, snapshotter, on_durable=self._open_gate, on_fatal=self._fail)
@@ -202,7 +203,7 @@ class Server:
         self.connections.maximum = settings.maxclients
         self.connections.use_idle_seconds(settings.timeout)
         for kind, limits in self.limits.items():
-            hard, soft, seconds = settings.client_output_buffer_limit[kind]
+            hard, soft, seconds = STRANGER_LIMIT if kind == STRANGER else settings.client_output_buffer_limit[kind]
             limits.output_hard_bytes = hard + REPLY_BUFFER if hard else 0
             limits.output_soft_bytes = soft
             limits.output_soft_seconds = seconds

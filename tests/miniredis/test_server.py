@@ -201,6 +201,27 @@ async def test_a_stranger_may_send_only_little_before_the_password():
         )
 
 
+async def test_a_stranger_cannot_pile_up_replies():
+    async with live_server(requirepass="secret") as live:
+        client = await live.dial()
+        client.send(b"x\n" * 2000)
+        assert (await client.rest(), live.server.connections.dropped_output) == (b"", 1)
+
+
+@pytest.mark.parametrize("how", ["AUTH", "no password any more"])
+async def test_the_limits_for_strangers_end_when_no_login_is_missing(how):
+    async with live_server(requirepass="secret") as live:
+        client, operator = await live.dial(), await live.dial()
+        client.send(request("AUTH", "secret" if how == "AUTH" else "wrong"))
+        await client.reader.readline()
+        if how != "AUTH":
+            operator.send(request("AUTH", "secret") + request("CONFIG", "SET", "requirepass", ""))
+            assert await operator.receive(b"+OK\r\n+OK\r\n") == b"+OK\r\n+OK\r\n"
+        client.send(request("ECHO", b"x" * 30_000) + request("RESET"))
+        expected = b"$30000\r\n" + b"x" * 30_000 + b"\r\n+RESET\r\n"
+        assert await client.receive(expected) == expected
+
+
 async def test_the_password_may_stand_in_front_of_the_pipeline():
     async with live_server(requirepass="secret") as live:
         client = await live.dial()
