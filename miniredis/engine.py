@@ -65,7 +65,8 @@ class Engine:
         "pause", "peak_memory", "pending", "persistence", "propagate_to", "pubsub", "random", "rates", "ready",
         "refresh_at_us", "replaced", "replication_id", "replication_offset", "request", "run_id",
         "script_instructions_max", "secret_random", "serve_while_busy", "session", "sessions", "settings", "slowlog",
-        "started_ms", "stats", "to_flush", "touching", "tracked", "tracking", "waiting", "weighing", "write_error",
+        "started_ms", "stats", "to_flush", "told_time_us", "touching", "tracked", "tracking", "waiting", "weighing",
+        "write_error",
     )  # fmt: skip
 
     def __init__(
@@ -88,6 +89,7 @@ class Engine:
 
         self.now_ms = clock.now_ms()  # does not advance while a command runs
         self.refresh_at_us = 0  # when `now_ms` is a millisecond old
+        self.told_time_us: int | None = None  # the last answer of TIME; a new script or transaction forgets it
         self.started_ms = self.now_ms
 
         # Data, clients and statistics.

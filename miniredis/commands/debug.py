@@ -270,7 +270,7 @@ def log(session: Session, text: bytes) -> Status:
 
 @subcommand("SET-DISABLE-DENY-SCRIPTS", 1)
 def set_disable_deny_scripts(session: Session, switch: bytes) -> Status:
-    """Allow (1) or forbid (0) scripts to call DEBUG PROTOCOL and DEBUG SLEEP, which test suites need."""
+    """Allow (1) or forbid (0) scripts to call DEBUG PROTOCOL, DEBUG SLEEP and CLIENT LIST, which test suites need."""
     session.engine.scripts.may_debug = bool(parse_integer(switch))
     return OK
 

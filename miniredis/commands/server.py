@@ -35,7 +35,12 @@ if TYPE_CHECKING:
 @command("TIME", LOADING | STALE | FAST, since="2.6.0")
 def time(session: Session) -> list[bytes]:
     """Read the server's clock: seconds since 1970, and microseconds of the second.  O(1)."""
-    return [b"%d" % part for part in divmod(session.engine.clock.now_us(), 1_000_000)]
+    # The time stands still in a transaction and in a script.  It moves again when a script has run too long.
+    engine = session.engine
+    stands_still = session.in_exec or (session.in_script and not engine.scripts.busy)
+    if not stands_still or engine.told_time_us is None:
+        engine.told_time_us = engine.clock.now_us()
+    return [b"%d" % part for part in divmod(engine.told_time_us, 1_000_000)]
 
 
 @command("ROLE", NOSCRIPT | LOADING | STALE | FAST, since="2.8.12")

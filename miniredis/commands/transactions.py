@@ -49,7 +49,7 @@ def exec_(session: Session) -> Any:
         return NULL_ARRAY
     # The replies are queued one by one, because SUBSCRIBE queues its own and CLIENT REPLY may switch them off midway.
     session.reply(Encoded(b"*%d\r\n" % len(queued)))
-    session.in_exec = True
+    session.in_exec, session.engine.told_time_us = True, None
     try:
         for row, request in queued:
             try:

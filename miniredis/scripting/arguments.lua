@@ -61,7 +61,7 @@ end
 -- Convert a number to a 32-bit int, as a cast in C does.
 function checks.int(position, value, count)
     local number = checks.number(position, value, count)
-    if number ~= number then return 0 end
+    if number ~= number or number >= 2 ^ 63 or number < -2 ^ 63 then return 0 end
     number = (number < 0 and ceil(number) or floor(number)) % 2 ^ 32
     return number < 2 ^ 31 and number or number - 2 ^ 32
 end

@@ -2,7 +2,8 @@
 --
 -- Redis patched Lua to make tables read-only.  Here a script sees an empty table in place of each library: its metatable
 -- reads from the real table and refuses writes.  `pairs`, `next`, `rawget`, `rawset`, `setmetatable` and `getmetatable` know
--- such tables, so that no script leaves a trace for the next.
+-- such tables, so that no script leaves a trace for the next.  The next may run with the permissions of another user, so a
+-- script must never get hold of a real table.
 --
 -- Three rules keep Python and Lua apart:
 --
@@ -19,7 +20,7 @@ local getinfo, sethook = debug.getinfo, debug.sethook
 local error, type, rawset, setmetatable, getmetatable, newproxy = error, type, rawset, setmetatable, getmetatable, newproxy
 local next, select, tonumber, tostring, xpcall, rawget = next, select, tonumber, tostring, xpcall, rawget
 local loadstring, setfenv, getfenv, ipairs, pcall = loadstring, setfenv, getfenv, ipairs, pcall
-local dump, byte, concat = string.dump, string.byte, table.concat
+local dump, byte, concat, unpack = string.dump, string.byte, table.concat, unpack
 local lua_globals = _G
 
 local function our(name) return loadstring(program(name)) end
@@ -36,6 +37,13 @@ local function protect(real)
     local front = setmetatable({}, {__index = real, __newindex = readonly})
     behind[front] = real
     return front
+end
+
+-- `table.insert` ignores metatables, so it can write into the empty table itself.  That is undone after each script.
+local function empty_fronts()
+    for front in next, behind do
+        for key in next, front do rawset(front, key, nil) end
+    end
 end
 
 -- redis ----------------------------------------------------------------------------------------------------------------
@@ -164,8 +172,7 @@ function mathematics.randomseed(...) python.random_seed(checks.int(1, (...), sel
 
 local globals = {
     assert = assert, collectgarbage = collectgarbage, error = error, gcinfo = gcinfo, ipairs = ipairs, rawequal = rawequal,
-    select = select, tonumber = tonumber, tostring = tostring, type = type, unpack = unpack, xpcall = xpcall,
-    _VERSION = _VERSION,
+    select = select, tonumber = tonumber, tostring = tostring, type = type, xpcall = xpcall, _VERSION = _VERSION,
 }
 
 local function a_table(value, count)
@@ -182,7 +189,22 @@ function globals.next(...)
     return next(a_table(values, select('#', ...)), key)
 end
 
-function globals.pairs(...) return next, a_table((...), select('#', ...)), nil end
+function globals.pairs(...)
+    local values = ...
+    return a_table(values, select('#', ...)) == values and next or globals.next, values, nil
+end
+
+-- Lua 5.1 computes the number of results in a C int.  If that overflows, it writes beyond its stack (CVE-2025-46817).
+local STACK_MAX = 8000                                  -- the arguments and results of a C function together
+function globals.unpack(...)
+    local count, values, first, last = select('#', ...), ...
+    if type(values) ~= 'table' then checks.expected('table', 1, values, count) end
+    if count == 1 and #values < STACK_MAX then return unpack(values) end
+    first = first == nil and 1 or checks.int(2, first, count)
+    last = last == nil and #values or checks.int(3, last, count)
+    if last - first + 1 + 3 > STACK_MAX then checks.fail('too many results to unpack') end
+    return unpack(values, first, last)
+end
 
 function globals.rawget(...)
     local values, key = ...
@@ -224,7 +246,7 @@ end
 function globals.newproxy(model)
     if model == null then checks.bad_argument(1, 'boolean or proxy expected') end
     local made = newproxy(model)
-    if model == true then setmetatable(getmetatable(made), {__newindex = without_finalizer}) end
+    if model == true then setmetatable(getmetatable(made), {__newindex = without_finalizer, __metatable = false}) end
     return made
 end
 
@@ -259,7 +281,10 @@ function globals.setfenv(level, values)
 end
 
 -- Precompiled chunks are not checked by Lua and can break it, so only source text is accepted.
+-- A text is also limited in size, because Lua's lexer counts in C ints (CVE-2025-46819).
+local TEXT_MAX = 2 ^ 30
 local function compiled(text, name)
+    if #text >= TEXT_MAX then return nil, 'chunk is too large' end
     if byte(text, 1) == 27 then text = ' ' .. text end
     local chunk, failure = loadstring(text, name)
     if not chunk then return nil, failure end
@@ -379,6 +404,7 @@ end
 local function attempt(body)
     local ok, result = xpcall(body, handler) if killed then sethook() end       -- on one line, so that no line hook runs
     globals.KEYS, globals.ARGV = nil, nil
+    empty_fronts()
     if changed then
         setfenv(body, environment)
         changed = false

@@ -52,6 +52,9 @@ LONGEST_CODE = 31
 NO_WRITES, ALLOW_OOM, ALLOW_STALE = b"no-writes", b"allow-oom", b"allow-stale"
 DECLARABLE = set(FLAGS)
 
+ALLOWED_FOR_DEBUGGING = (b"DEBUG PROTOCOL", b"DEBUG SLEEP", b"CLIENT LIST")
+"""What scripts may call after DEBUG SET-DISABLE-DENY-SCRIPTS 1, although it is flagged NOSCRIPT."""
+
 
 @dataclass(slots=True)
 class Script:
@@ -178,6 +181,8 @@ class Scripts:
         self.protocol, self.replicate = 2, REPLICATE_ALL
         self.started_us = engine.clock.monotonic_us()
         self.spent_instructions = 0
+        if not caller.in_exec:
+            engine.told_time_us = None
         try:
             result = start(body, sandbox.table_from(keys), sandbox.table_from(arguments))
             if type(result) is tuple:
@@ -307,9 +312,7 @@ class Scripts:
         if command.handler is None or not command.accepts(len(request)):
             raise RedisError("ERR Wrong number of args calling Redis command from script")
         refused, changes, grows = _traits(command)
-        if refused and not (
-            self.may_debug and command.name == "debug" and request[1].upper() in (b"PROTOCOL", b"SLEEP")
-        ):
+        if refused and not (self.may_debug and b" ".join(request[:2]).upper() in ALLOWED_FOR_DEBUGGING):
             raise RedisError("ERR This Redis command is not allowed from script")
         if not self.engine.loading:  # the log of an old Redis holds scripts, which were allowed when they were written
             self.engine.acl.check(self.session, command, request)

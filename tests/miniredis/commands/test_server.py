@@ -1,5 +1,7 @@
 """TIME, ROLE, MONITOR, LOLWUT; SAVE and its family; SHUTDOWN; WAIT and WAITAOF."""
 
+from itertools import count
+
 from miniredis.host import NoHost, ShutdownWish
 from miniredis.persistence.contract import NoPersistence
 from tests.miniredis.engine_fixtures import Redis
@@ -45,6 +47,17 @@ def test_time_and_role():
     redis.clock.us += 123
     assert redis("TIME") == b"*2\r\n$10\r\n1700000000\r\n$3\r\n123\r\n"
     assert redis("ROLE") == b"*3\r\n$6\r\nmaster\r\n:0\r\n*0\r\n"
+
+
+def test_time_stands_still_inside_a_script_or_transaction_and_moves_between_them():
+    redis, ticks = Redis(), count(1)
+    redis.clock.now_us = lambda: next(ticks)
+    twice = "return {redis.call('TIME')[2], redis.call('TIME')[2]}"
+    assert [redis.ask("EVAL", twice, "0") for _ in range(2)] == [["1", "1"], ["2", "2"]]
+    for request in (["MULTI"], ["TIME"], ["EVAL", twice, 0], ["TIME"]):
+        redis(*request)
+    assert redis.ask("EXEC") == [["0", "3"], ["3", "3"], ["0", "3"]]
+    assert [redis.ask("TIME") for _ in range(2)] == [["0", "4"], ["0", "5"]]
 
 
 def test_a_monitor_sees_commands_as_they_were_said():

@@ -129,8 +129,48 @@ def test_a_proxy_has_no_finalizer(redis):
     """A finalizer would run between two scripts, where nothing can stop it."""
     redis("EVAL", "getmetatable(newproxy(true)).__gc = function() redis.call('SET', 'late', 1) end", 0)
     redis("EVAL", "rawset(getmetatable(newproxy(true)), '__gc', function() redis.call('SET', 'late', 1) end)", 0)
+    for unguard in ("setmetatable(m, nil)", "getmetatable(m).__newindex = nil"):
+        late = "m.__gc = function() redis.call('SET', 'late', 1) end"
+        assert redis("EVAL", f"local m = getmetatable(newproxy(true)) {unguard} {late}", 0).startswith(b"-ERR")
     redis("EVAL", "collectgarbage() collectgarbage()", 0)
     assert redis("EXISTS", "late") == b":0\r\n"
+
+
+def test_no_table_that_a_script_can_reach_keeps_a_change_for_the_next_script(redis):
+    """The next script may belong to a user with more permissions."""
+    walk = """
+        local seen, count = {}, 0
+        local function walk(value)
+            if type(value) == 'function' then return walk(getfenv(value)) end
+            if type(value) ~= 'table' or seen[value] or value == KEYS or value == ARGV then return end
+            seen[value] = true
+            VISIT
+            walk(getmetatable(value))
+            walk((select(2, pairs(value))))
+            walk((select(2, ipairs(value))))
+            for _, inner in pairs(value) do walk(inner) end
+        end
+        walk(_G) walk(getmetatable('')) walk(getmetatable(cjson.null))
+        return count"""
+    change = "count = count + 1 pcall(rawset, value, 'x', 1) pcall(function() value.x = 1 end) table.insert(value, 1)"
+    assert int(redis("EVAL", walk.replace("VISIT", change), 0)[1:]) > 10
+    assert redis("EVAL", walk.replace("VISIT", "count = count + #value + (rawget(value, 'x') or 0)"), 0) == b":0\r\n"
+
+
+@pytest.mark.parametrize(
+    "bounds", ["-2, 2^31 - 1", "0, 2^31 - 1", "-2^31, -2", "1/0, 2^31 - 1", "2^63 + 2^30, 2^31 - 1"]
+)
+def test_unpack_refuses_a_range_whose_size_overflows(redis, bounds):
+    reply = redis("EVAL", f"return {{unpack({{1, 2, 3}}, {bounds})}}", 0)
+    assert reply.startswith(b"-ERR user_script:1: too many results to unpack")
+
+
+@pytest.mark.parametrize(
+    ("arguments", "count"), [("t", 7999), ("t, 3", 7997), ("t, nil, '2'", 2), ("t, -1, 5", 7), ("t, 1, -1", 0)]
+)
+def test_unpack_returns_as_many_values_as_fit_on_the_stack(redis, arguments, count):
+    program = f"local t = {{}} for i = 1, 7999 do t[i] = i end return select('#', unpack({arguments}))"
+    assert redis("EVAL", program, 0) == b":%d\r\n" % count
 
 
 @pytest.mark.parametrize(
