@@ -23,13 +23,19 @@ def test_the_java_client_and_streams_count_each_committed_word_once(request, bro
     assert printed == ["fenced", "a b a", "a1 b1 a2", "a1 b1 a2 b2 a3"]
 
 
-@pytest.mark.parametrize("brokers", ["kafka", "three"])
-def test_franz_go_copies_only_committed_records(request, brokers: str):
+@pytest.fixture(scope="module")
+def franz_go(tmp_path_factory) -> Path:
+    """The compiled client.  Its download and its first compilation must not count against the test's patience."""
     assert shutil.which("go"), "franz-go needs Go, in the version that franz-go/go.mod names"
-    command = ["go", "run", ".", request.getfixturevalue(brokers).bootstrap]
-    ended = subprocess.run(
-        command, cwd=HERE / "franz-go", capture_output=True, text=True, timeout=PATIENCE_S, check=False
-    )
+    program = tmp_path_factory.mktemp("franz-go") / "client"
+    subprocess.run(["go", "build", "-buildvcs=false", "-o", program, "."], cwd=HERE / "franz-go", check=True)
+    return program
+
+
+@pytest.mark.parametrize("brokers", ["kafka", "three"])
+def test_franz_go_copies_only_committed_records(request, franz_go: Path, brokers: str):
+    command = [franz_go, request.getfixturevalue(brokers).bootstrap]
+    ended = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
     assert ended.stdout.split() == ["first", "last"], ended.stderr
 
 
