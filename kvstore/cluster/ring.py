@@ -113,7 +113,7 @@ NO_RING = Ring(0, b"", 1, 1, (), (), ())
 
 def without(names: Names, others: Container[str]) -> Names:
     """Return the `names` that are not among `others`, in their order."""
-    return tuple(name for name in names if name not in others)
+    return tuple([name for name in names if name not in others])
 
 
 @lru_cache(maxsize=64)

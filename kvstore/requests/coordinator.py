@@ -157,7 +157,7 @@ class Coordinator:
         try:
             if len(self.operations) >= OPERATIONS_MAX:
                 raise Unavailable(f"{self.peers.name} is overloaded")
-            if down := self.peers.down:
+            if (down := self.peers.down) and not down.isdisjoint(preference.owners):
                 owners = len(without(preference.owners, down))
                 possible = owners + len(without(write.tally.fallbacks, down)), owners
                 if not write.is_met(possible):

@@ -90,14 +90,9 @@ class Operation:
     def on_answer(self, name: str, result: Any) -> None:
         if self.is_over:
             return
-        tally = self.tally
-        tally.waiting.discard(name)
+        self.tally.waiting.discard(name)
         if not isinstance(result, KvError):
             self.take(name, result)
-            if tally.is_plain and tally.waiting:  # the operation cannot end yet, but the client may get its answer
-                if len(self.agreed) >= self.votes_needed and self.reply is not None:
-                    self.judge()
-                return
         elif self.peers.now() >= self.deadline:
             self.tick(self.deadline)
         elif isinstance(result, StaleRing) and self.coordinator.view.ring.version > self.version:
@@ -143,9 +138,10 @@ class Operation:
 
     def _advance(self) -> None:
         """Answer the client if that is possible, and end if nothing is left to wait for."""
-        if self.reply is not None and not self.is_over:
-            self.judge()
         tally = self.tally
+        may_be_met = len(self.agreed) >= self.votes_needed or tally.waiting <= tally.given_up
+        if may_be_met and self.reply is not None and not self.is_over:
+            self.judge()
         if not self.is_over and (not tally.waiting or (self.reply is None and tally.waiting <= tally.given_up)):
             self._end()
             self.conclude()

@@ -6,8 +6,6 @@
 Source: Dynamo §4.5 and §4.6.  Next: operation.py sends the requests.
 """
 
-from collections.abc import Set
-
 from ..cluster.ring import Names, Preference
 
 
@@ -16,14 +14,13 @@ class Tally:
 
     waiting     the nodes that were asked and have not answered
     given_up    the nodes that have failed or are slow; a slow node still counts if it answers
-    is_plain    whether each node is one owner's whole vote: the range does not move, and no node is given up
     """
 
-    __slots__ = ("fallbacks", "given_up", "holders", "is_plain", "preference", "waiting")
+    __slots__ = ("fallbacks", "given_up", "holders", "preference", "waiting")
 
     def __init__(self, preference: Preference, fallbacks: Names) -> None:
         self.preference, self.fallbacks = preference, fallbacks
-        self.holders, self.is_plain = preference.holders, not preference.successors
+        self.holders = preference.holders
         self.waiting = {*self.holders}
         self.given_up: set[str] = set()
 
@@ -40,7 +37,6 @@ class Tally:
         if name in self.given_up:
             return None
         self.given_up.add(name)
-        self.is_plain = False
         is_new_owner = name in self.holders and name not in self.preference.owners
         if is_new_owner or not self.fallbacks:
             return None
@@ -48,14 +44,14 @@ class Tally:
         self.waiting.add(fallback)
         return fallback
 
-    def votes(self, agreed: Set[str]) -> tuple[int, int]:
+    def votes(self, agreed: set[str]) -> tuple[int, int]:
         """Return the votes of the nodes `agreed`: all of them, and those of owners alone."""
-        if self.is_plain:
-            return len(agreed), len(agreed)
         owners, successors, holders, _ = self.preference
-        votes, primary = sum(name not in holders for name in agreed), 0
-        for owner in owners:
-            if owner in agreed:
+        if not successors:
+            votes, primary = len(agreed), len(agreed.intersection(owners))
+        else:  # the range moves, and an old owner votes together with its successors
+            votes, primary = len(agreed.difference(holders)), 0
+            for owner in agreed.intersection(owners):
                 missing = {new for old, new in successors if old == owner and new not in agreed}
                 primary += not missing
                 votes += missing <= self.given_up

@@ -122,21 +122,42 @@ def five_nodes(folder: Path, rounds: int, seconds: float, note: Note) -> Iterato
         yield f"\nThe fullest node holds {max(held) / mean(held):.3f} of the mean."
         yield f"{seen.count(1) / len(seen):.2%} of {len(seen):,} reads by {SHOPPERS} clients saw one version; Dynamo: 99.94%."
 
-        note("five nodes: one is frozen")
-        rate = 0.8 * median(each[0].per_second for each in figures)
-        latencies = sorted(uvloop.run(_with_a_frozen_node(cluster, ports, rate, 5 * seconds)))
-        tail = ", ".join(
-            f"p{100 * part:g} {1000 * latencies[int(part * len(latencies))]:.0f} ms" for part in (0.5, 0.99, 0.999)
-        )
-        yield f"At 80% load with a node frozen: {tail}; {latencies.count(inf)} of {len(latencies):,} requests failed."
+        tails = []
+        for number in range(1, rounds + 1):
+            note(f"five nodes: one is frozen, round {number} of {rounds}")
+            tails.append(_with_a_frozen_node(cluster, ports, seconds))
+        yield from _tail_lines(tails)
 
 
-async def _with_a_frozen_node(cluster: Cluster, ports: list[int], rate: float, seconds: float) -> list[float]:
-    """Return the latencies at the first four nodes.  The fifth gets SIGSTOP after a tenth of the time."""
-    load = Load(ports[:-1], 500)
-    asyncio.get_running_loop().call_later(seconds / 10, cluster.children[f"n{NODES}"].pause)
-    await load.at_rate(rate, seconds)
-    return load.latencies
+def _with_a_frozen_node(cluster: Cluster, ports: list[int], seconds: float) -> list[float]:
+    """Return the sorted latencies at four nodes, at 80% of the rate that all five have just reached.
+
+    The fifth node gets SIGSTOP after a tenth of the time.  Afterwards it is resumed, and receives its hints.
+    """
+    rate = 0.8 * _flat_out(ports, cluster.children.values(), 250, seconds).per_second
+    load, frozen = Load(ports[:-1], 500), cluster.children[f"n{NODES}"]
+
+    async def freeze_under_load() -> None:
+        asyncio.get_running_loop().call_later(seconds / 2, frozen.pause)
+        await load.at_rate(rate, 5 * seconds)
+
+    def has_recovered() -> bool:
+        all_stats = [cluster.stats(name) for name in cluster.children]
+        return all(stats and len(stats["up"]) == NODES and not stats["hints"] for stats in all_stats)
+
+    uvloop.run(freeze_under_load())
+    frozen.resume()
+    frozen.wait_ready(has_recovered, START_S)
+    return sorted(load.latencies)
+
+
+def _tail_lines(tails: list[list[float]]) -> Iterator[str]:
+    """Yield the percentiles of each round's sorted latencies, and how many requests have failed."""
+    failed, total = sum(tail.count(inf) for tail in tails), sum(map(len, tails))
+    yield f"At 80% load with a node frozen, {failed} of {total:,} requests failed."
+    for part in (0.5, 0.99, 0.999):
+        figures = [1000 * tail[int(part * len(tail))] for tail in tails]
+        yield f"  p{100 * part:g}: {median(figures):.0f} ms; the rounds had {', '.join(f'{each:.0f}' for each in figures)}"
 
 
 def start(folder: Path, keys: int, note: Note) -> Iterator[str]:
