@@ -34,6 +34,7 @@ from typing import Any
 from durable.appender import Appender
 from durable.disk import File
 from miniredis.engine import Unit
+from miniredis.wire.replies import ARRAY_HEADERS, BULK_HEADERS
 from miniredis.wire.requests import Request
 from serving.clock import Clock
 
@@ -51,14 +52,18 @@ SLOW_FSYNC_US = 2_000_000
 
 def encode(request: Request) -> bytes:
     """Encode `request` as an array of bulk strings."""
-    count = len(request)
-    if count == 3:
+    if len(request) == 3:  # as SET has; its value is often too long for the tables below
         name, key, value = request
         return FORMATS[3] % (len(name), name, len(key), key, len(value), value)
-    if count == 2:
-        name, key = request
-        return FORMATS[2] % (len(name), name, len(key), key)
-    return b"*%d\r\n%b" % (count, b"".join([ARGUMENT % (len(word), word) for word in request]))
+    try:
+        lines = [ARRAY_HEADERS[len(request)]]
+        for word in request:
+            lines.append(BULK_HEADERS[len(word)])
+            lines.append(word)
+    except IndexError:  # the tables have no header for so long a word, or for so many words
+        return b"*%d\r\n%b" % (len(request), b"".join([ARGUMENT % (len(word), word) for word in request]))
+    lines.append(b"")
+    return b"\r\n".join(lines)
 
 
 def select(database: int) -> bytes:
