@@ -91,7 +91,7 @@ bench-kafka: setup peers real-kafka  ## one broker and three, beside Apache Kafk
 bench-rabbit: setup peers real-rabbit  ## minirabbit beside RabbitMQ and a bare floor; ten minutes
 	$(BIN)/mini bench rabbit
 
-bench-kv: setup peers  ## the key-value store beside miniredis and a bare floor; three minutes
+bench-kv: setup peers  ## the key-value store beside miniredis and a bare floor; four minutes
 	$(BIN)/mini bench kv
 
 bench-lb: setup peers  ## the load balancer beside haproxy, nginx and a bare floor; five minutes
