@@ -180,7 +180,10 @@ class Supervisor:
             raise errors[0]
 
     async def _until_ready(self, member: Member) -> None:
-        """Wait until a member answers, or until Ctrl-C.  Raises ChildError."""
+        """Wait until a member answers, or until Ctrl-C.  Raises ChildError.
+
+        If the member refuses its own folder for good, it is started once more with an empty one.
+        """
         server, child, ending = member.server, member.child, self._ending
         wait = partial(
             child.until_ready, lambda: ending.is_set() or server.answers(member.port), server.start_deadline_s

@@ -21,8 +21,10 @@ if TYPE_CHECKING:
 
 BLOCKED = "blocked"
 ENDING = "ending"
-STRANGER, STRANGER_LIMIT = "stranger", (1024, 0, 0)
-"""The class of clients that have never logged in, and its output limit.  Without it, their errors could fill the memory."""
+STRANGER = "stranger"
+"""The class of clients that have never logged in."""
+STRANGER_LIMIT = (1024, 0, 0)
+"""A stranger's output limit: hard bytes, soft bytes, soft seconds.  Without it, unread errors could fill the memory."""
 LOOPBACK = ("127.", "[::1]", "::1", "[::ffff:127.")
 DENIED = RedisError(
     "DENIED Redis is running in protected mode because protected mode is enabled and no password is set for the "
@@ -109,6 +111,7 @@ class Client(Connection):
             self.reader.authenticated = False
         elif not self.reader.authenticated and (requests := self.reader.admit()):
             session.run(requests)
+        # A client stays a stranger until its first login.  RESET does not make it one again.
         if session.type != self.kind and not (must_log_in and self.kind == STRANGER):
             self._enter_class(session.type)
         if isinstance(self.reader.error, CrossProtocol) and not session.blocked and not self.closing:

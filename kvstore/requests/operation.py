@@ -139,6 +139,7 @@ class Operation:
     def _advance(self) -> None:
         """Answer the client if that is possible, and end if nothing is left to wait for."""
         tally = self.tally
+        # Counting votes is costly.  It waits until enough nodes agree, or until no working node is left to answer.
         may_be_met = len(self.agreed) >= self.votes_needed or tally.waiting <= tally.given_up
         if may_be_met and self.reply is not None and not self.is_over:
             self.judge()

@@ -108,6 +108,8 @@ class Cleaning:
         newest, known = self._newest, len(self._newest)
         keys, offsets, tombstones, starts, ends = zip(*records, strict=True)
         newest.update(zip(keys, offsets, strict=True))
+
+        # Remember the positions of a plain batch.  The lengths are compared first, because the range may be huge.
         is_whole = len(records) == batch.record_count == batch.last_offset_delta + 1
         is_plain = (
             is_whole and offsets == tuple(range(batch.base_offset, batch.last_offset + 1)) and not any(tombstones)
@@ -115,8 +117,10 @@ class Cleaning:
         if is_plain and self._borders_bytes < BORDERS_BYTES_MAX:
             borders = self._borders[batch.base_offset] = array("I", (*starts, ends[-1]))
             self._borders_bytes += MAP_ENTRY_BYTES + len(borders) * borders.itemsize
+
+        # A dict keeps its order, so the new keys are its last ones.
         added = len(newest) - known
-        return added * MAP_ENTRY_BYTES + sum(map(len, islice(reversed(newest), added)))  # new keys are a dict's last
+        return added * MAP_ENTRY_BYTES + sum(map(len, islice(reversed(newest), added)))
 
     def _copy(self, group: list[Source], files: OpenFiles) -> Iterator[int]:
         """Write what stays of some segments into a new one, with its indexes."""
@@ -182,9 +186,8 @@ class Cleaning:
             shows_epoch = self.job.last_markers.get(batch.producer_id) == batch.max_timestamp
             return data if ends_segment or shows_epoch else b""
         payload = payload_of(batch, data)
-        return rebuilt(
-            batch, payload, [record[3:] for record in keyed_records(batch, payload)], self._horizon_for(batch)
-        )
+        spans = [(start, end) for _, _, _, start, end in keyed_records(batch, payload)]
+        return rebuilt(batch, payload, spans, self._horizon_for(batch))
 
     def _has_expired(self, batch: Batch) -> bool:
         horizon_ms = horizon_of(batch)

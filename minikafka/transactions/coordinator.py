@@ -199,7 +199,9 @@ class TransactionCoordinator:
         if self.phase is not Phase.ACTIVE:
             return None
         timer_ms, write_ms = self._timers.next_ms, self._writes.next_ms
-        return write_ms if timer_ms is None else timer_ms if write_ms is None else min(timer_ms, write_ms)
+        if timer_ms is None or write_ms is None:
+            return write_ms if timer_ms is None else timer_ms
+        return min(timer_ms, write_ms)
 
     def tick(self, now: Moment) -> None:
         """Handle the timeouts that are due."""

@@ -202,7 +202,8 @@ function globals.unpack(...)
     if count == 1 and #values < STACK_MAX then return unpack(values) end
     first = first == nil and 1 or checks.int(2, first, count)
     last = last == nil and #values or checks.int(3, last, count)
-    if last - first + 1 + 3 > STACK_MAX then checks.fail('too many results to unpack') end
+    local arguments, results = 3, last - first + 1
+    if arguments + results > STACK_MAX then checks.fail('too many results to unpack') end
     return unpack(values, first, last)
 end
 
@@ -280,9 +281,9 @@ function globals.setfenv(level, values)
     return setfenv(body, values)
 end
 
+local TEXT_MAX = 2 ^ 30                                 -- Lua's lexer counts in C ints (CVE-2025-46819)
+
 -- Precompiled chunks are not checked by Lua and can break it, so only source text is accepted.
--- A text is also limited in size, because Lua's lexer counts in C ints (CVE-2025-46819).
-local TEXT_MAX = 2 ^ 30
 local function compiled(text, name)
     if #text >= TEXT_MAX then return nil, 'chunk is too large' end
     if byte(text, 1) == 27 then text = ' ' .. text end
