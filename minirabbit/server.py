@@ -17,6 +17,7 @@ it keeps asking for replies that it does not read.  RabbitMQ stops both at once,
 from __future__ import annotations
 
 import asyncio
+import errno
 import json
 import logging
 from collections.abc import Callable, Sequence
@@ -190,6 +191,7 @@ class Server:
         self._looks = 0
         self._lock: Any = None
         self._empty: asyncio.Future[None] | None = None  # done when the last client has gone, during `stop`
+        self._progressed = asyncio.Event()  # set when more batches are durable, or when none will be any more
         # The engine and its files.
         self.broker = Broker(
             settings,
@@ -283,6 +285,7 @@ class Server:
             while self.broker.dead_letters:
                 self.broker.end_turn()
             self.over = True
+            self._progressed.set()
             self.broker.store.close()
             if self._definitions is not None:
                 self._definitions.close()
@@ -293,6 +296,7 @@ class Server:
         """Drop all clients and exit, because the disk may have lost written data.  Nothing more may be confirmed."""
         logger.critical("Cannot make messages durable: %s: exiting", error)
         self.over = True
+        self._progressed.set()
         for connection in self.connections:
             connection.abort("server failure")
         self.request_stop(1)
@@ -354,6 +358,27 @@ class Server:
         """Send the confirms that waited for this batch.  The log calls this after an fsync, in a turn of its own."""
         self.begin_turn()
         self.broker.confirm(batch)
+        self._progressed.set()
+
+    async def make_durable(self) -> None:
+        """End the turn, and wait until all changes so far, of definitions and of messages, are durable.
+
+        Raises OSError if the disk refuses them.  They then hold in memory, and are written as soon as the disk takes
+        them.
+        """
+        store = self.broker.store
+        batch = store.batch
+        if not self.over:
+            self.begin_turn()
+            store.sync()
+            self.end_turn()
+            if store.refusing is not None:
+                store.flush_or_raise()
+        while store.durable_batch < batch:
+            if self.over:
+                raise OSError(errno.EIO, "the server stops, and writes nothing more")
+            self._progressed.clear()
+            await self._progressed.wait()
 
     def _go_on(self) -> None:
         """Continue the deliveries that the last turn cut short."""

@@ -91,6 +91,9 @@ class Store(Protocol):
     def flush(self) -> None:
         """End the turn: write the batch that was gathered."""
 
+    def flush_or_raise(self) -> None:
+        """Write the batch and the declarations at once, because a client waits for the result.  Raises OSError."""
+
     def sync(self) -> None:
         """Make the current batch durable as soon as it is written, because a publisher waits for a confirm."""
 

@@ -219,6 +219,18 @@ class MessageLog:
         ):
             self._write()
 
+    def flush_or_raise(self) -> None:
+        """Write the batch that was gathered, even if the disk refused the last one.  Raises OSError if it is not written.
+
+        The batch then stays in memory, and is written as soon as the disk takes it.
+        """
+        if self.refusing is None:
+            self.flush()
+        elif not self._is_broken:
+            self._write_again()
+        if self.refusing is not None and (self._is_broken or self._gathered or self._definitions.waiting):
+            raise self.refusing.with_traceback(None)
+
     def _write(self) -> None:
         """Write one batch.  If that fails, keep it and try again: at once after freeing the reserve, otherwise later."""
         end = self._end
@@ -251,10 +263,12 @@ class MessageLog:
             self._try_timer = self._later(TRY_AGAIN_AFTER_S, self._try_again)
 
     def _try_again(self) -> None:
-        """Retry after a refused write.  The notes may now fit into the space of the reserve, or the disk has room again."""
         self._try_timer = None
-        if self.refusing is None:
-            return
+        if self.refusing is not None:
+            self._write_again()
+
+    def _write_again(self) -> None:
+        """Retry after a refused write.  The notes may now fit into the space of the reserve, or the disk has room again."""
         for queue, numbers in list(self._gathered.settled.items()):
             if len(numbers) == self._ledger.count_held(queue):
                 del self._gathered.settled[queue]

@@ -51,6 +51,9 @@ class NoLog:
     def flush(self) -> None:
         """Nothing is written."""
 
+    def flush_or_raise(self) -> None:
+        """Nothing is written, so nothing can be refused."""
+
     def sync(self) -> None:
         """Nobody has to wait."""
 
