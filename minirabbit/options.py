@@ -42,6 +42,9 @@ LEVELS = ("debug", "info", "notice", "warning", "error", "critical", "alert", "e
 PLACE = [
     Option("dir", Text, "data/rabbit", "Folder for durable data; if empty, everything stays in memory.",
            mutable=False, ours=True),
+    Option("accept-data-loss", Boolean, False,
+           "Start with what is left of a damaged folder.  Nothing is deleted: the old files stay in a subfolder.",
+           mutable=False, ours=True),
     Option("node-name", Text, "rabbit@localhost", "The name of this node, as RABBITMQ_NODENAME sets it.",
            mutable=False, ours=True),
     fixed("cluster_name", Text, "", "The cluster name reported to clients; the node's name if empty."),
