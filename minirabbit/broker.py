@@ -2,7 +2,7 @@
 
     Broker ─┬─ virtual_hosts   name -> VirtualHost: exchanges, bindings, queues
             ├─ users           who may log in, and what each may do
-            ├─ policies        settings for many queues and exchanges by a pattern
+            ├─ policies        settings for many queues and exchanges by a pattern;  operator_policies: limits on top of them
             ├─ store           messages that survive;  definitions: what is declared and survives
             ├─ sessions        the clients that are connected
             └─ counts, alarms, timers
@@ -24,8 +24,11 @@ from minirabbit.alarms import Alarms
 from minirabbit.counters import Counts
 from minirabbit.definitions_transfer import import_definitions
 from minirabbit.errors import ConnectionForced, PreconditionFailed
-from minirabbit.policies import Policies, Policy
+from minirabbit.policies import OPERATOR_POLICY, Policies, Policy, operator_policy_of
+from minirabbit.queues.arguments import default_type_of
 from minirabbit.queues.timers import Timers
+from minirabbit.stored_definitions import check_storable, restore
+from minirabbit.subscription import stop_forbidden_consumers
 from minirabbit.virtual_host import VirtualHost
 
 if TYPE_CHECKING:
@@ -75,6 +78,7 @@ class Broker:
         self.users = Users(random)
         self.users.loopback_only = {user for user, held in settings.loopback_users.items() if held}
         self.policies = Policies()
+        self.operator_policies = Policies()  # made from the parameters of the component OPERATOR_POLICY
         self.parameters: dict[tuple[str, str, str], Any] = {}  # (component, virtual host, name) -> value
         self.global_parameters: dict[str, Any] = {}
         self.sessions: dict[Session, None] = {}  # dicts serve as sets that keep their order: a simulated run replays
@@ -138,38 +142,8 @@ class Broker:
 
         Returns one line for each skipped entry of the document.  Raises BadDefinitions if the document is invalid.
         """
-        kept: dict[str, list[tuple[tuple[str, ...], dict[str, Any]]]] = {}
-        if self.definitions is not None:
-            for kind, names, definition in self.definitions.everything():
-                kept.setdefault(kind, []).append((names, definition))
-        # Users, rights and policies come first: a queue follows the policies that exist when it is restored.
-        for (name,), value in kept.get("vhost", []):
-            self.virtual_hosts[name] = VirtualHost(self, name, value)
-        for (name,), value in kept.get("user", []):
-            user = self.users.put(
-                name, tags=value["tags"], password_hash=value["password_hash"], hashing=value["hashing"]
-            )
-            user.limits.update(value["limits"])
-        for (name, vhost), value in kept.get("permission", []):
-            if (known := self.users.by_name.get(name)) is not None:
-                known.permissions[vhost] = Permission(**value)
-        for (name, vhost, exchange), value in kept.get("topic_permission", []):
-            if (known := self.users.by_name.get(name)) is not None:
-                known.topic_permissions[vhost, exchange] = TopicPermission(**value)
-        for (vhost, name), value in kept.get("policy", []):
-            self.policies.put(Policy(vhost, name, **value))
-        for (component, vhost, name), value in kept.get("parameter", []):
-            self.parameters[component, vhost, name] = value["value"]
-        for (name,), value in kept.get("global_parameter", []):
-            self.global_parameters[name] = value["value"]
-        # Exchanges and queues come before the bindings that refer to them.
-        for (vhost, name), value in kept.get("exchange", []):
-            self.virtual_hosts[vhost].restore_exchange(name, value)
-        restored = [
-            self.virtual_hosts[vhost].restore_queue(name, value) for (vhost, name), value in kept.get("queue", [])
-        ]
-        for (vhost, *binding), value in kept.get("binding", []):
-            self.virtual_hosts[vhost].restore_binding(binding, value)
+        kept = [] if self.definitions is None else list(self.definitions.everything())
+        restored = restore(self, kept)
         # Only now can the log be read: it must know which queues still exist.
         held = self.store.recover([queue.number for queue in restored])
         for queue in restored:
@@ -202,17 +176,20 @@ class Broker:
 
         metadata   `description`, `tags`, `default_queue_type`
 
-        Raises PreconditionFailed if there are as many as `vhost_max` allows.
+        Raises PreconditionFailed if there are as many as `vhost_max` allows, or if the default queue type is unknown.
         """
+        default_type_of(metadata or {})
         host = self.virtual_hosts.get(name)
         if host is None:
             limit = self.settings.vhost_max
             if len(self.virtual_hosts) >= limit:
                 raise PreconditionFailed(f"cannot create vhost '{name}': vhost limit of {limit} is reached")
-            host = self.virtual_hosts[name] = VirtualHost(self, name, metadata)
+            host = VirtualHost(self, name, metadata)
+            self.remember("vhost", (name,), host.metadata)
+            self.virtual_hosts[name] = host
         elif metadata is not None:
+            self.remember("vhost", (name,), metadata)
             host.metadata = dict(metadata)
-        self.remember("vhost", (name,), host.metadata)
         return host
 
     def delete_virtual_host(self, name: str) -> None:
@@ -224,8 +201,6 @@ class Broker:
         for session in [session for session in self.sessions if session.vhost is host]:
             session.close(ConnectionForced.code, f"vhost '{name}' is deleted")
         host.delete_everything()
-        del self.virtual_hosts[name]
-        self.forget("vhost", (name,))
         for user in self.users.by_name.values():
             if user.permissions.pop(name, None) is not None:
                 self.forget("permission", (user.name, name))
@@ -235,6 +210,8 @@ class Broker:
             self.forget("policy", (name, policy.name))
         for key in [key for key in self.parameters if key[1] == name]:
             self.delete_parameter(*key)
+        del self.virtual_hosts[name]
+        self.forget("vhost", (name,))
 
     # -- users, policies, parameters: changed here, so that they survive ------------------------------------------------
 
@@ -250,6 +227,9 @@ class Broker:
         """Create or change a user.  Without `limits` the old ones stay."""
         if password is not None and not hashing:
             hashing = self.settings.password_hashing_module
+        tags = list(tags)
+        given = {"password_hash": password_hash, "hashing": hashing, "tags": tags, "limits": dict(limits or {})}
+        check_storable("user", (name,), given)  # the record itself needs the hash, which `Users.put` makes
         user = self.users.put(name, password, tags, password_hash, hashing)
         if limits is not None:
             user.limits.clear()
@@ -277,15 +257,23 @@ class Broker:
     def put_permission(self, user: str, vhost: str, permission: Permission) -> None:
         """Say what a user may do in a virtual host.  Raises KeyError if there is no such user, BadUser for a bad pattern."""
         check_patterns(permission)
-        self.users.by_name[user].permissions[vhost] = permission
+        permissions = self.users.by_name[user].permissions
         self.remember("permission", (user, vhost), permission._asdict())
+        permissions[vhost] = permission
         self._rights_changed()
+        self._check_consumers_of(user)
 
     def delete_permission(self, user: str, vhost: str) -> None:
         """Take all rights in a virtual host from a user.  Raises KeyError if there is no such user."""
         self.users.by_name[user].permissions.pop(vhost, None)
         self.forget("permission", (user, vhost))
         self._rights_changed()
+        self._check_consumers_of(user)
+
+    def _check_consumers_of(self, name: str) -> None:
+        """Stop the consumers of this user that have lost the right to read their queues."""
+        user = self.users.by_name[name]
+        stop_forbidden_consumers(session for session in self.sessions if session.user is user)
 
     def put_topic_permission(self, user: str, vhost: str, exchange: str, permission: TopicPermission) -> None:
         """Say with which routing keys a user may use a topic exchange, whether or not there is one of that name yet.
@@ -293,8 +281,9 @@ class Broker:
         Raises KeyError if there is no such user, BadUser for a bad pattern.
         """
         check_patterns(permission)
-        self.users.by_name[user].topic_permissions[vhost, exchange] = permission
+        permissions = self.users.by_name[user].topic_permissions
         self.remember("topic_permission", (user, vhost, exchange), permission._asdict())
+        permissions[vhost, exchange] = permission
         self._rights_changed()
 
     def delete_topic_permissions(self, user: str, vhost: str | None = None, exchange: str | None = None) -> None:
@@ -314,7 +303,7 @@ class Broker:
 
     def put_policy(self, policy: Policy) -> None:
         """Add or replace a policy, and apply it to the queues and exchanges that exist.  Raises BadPolicy."""
-        self.policies.put(policy)
+        policy.check()
         value = {
             "pattern": policy.pattern,
             "definition": dict(policy.definition),
@@ -322,6 +311,7 @@ class Broker:
             "apply_to": policy.apply_to,
         }
         self.remember("policy", (policy.vhost, policy.name), value)
+        self.policies.put(policy)
         self.virtual_hosts[policy.vhost].apply_policies()
 
     def delete_policy(self, vhost: str, name: str) -> bool:
@@ -333,19 +323,25 @@ class Broker:
         return True
 
     def put_parameter(self, component: str, vhost: str, name: str, value: Any) -> None:
-        """Keep a runtime parameter, such as a shovel's definition.  Nothing here acts on one, except `vhost-limits`."""
-        self.parameters[component, vhost, name] = value
+        """Keep a runtime parameter.  Only `operator_policy` and `vhost-limits` have an effect.  Raises BadPolicy."""
+        policy = operator_policy_of(vhost, name, value) if component == OPERATOR_POLICY else None
         self.remember("parameter", (component, vhost, name), {"value": value})
+        self.parameters[component, vhost, name] = value
+        if policy is not None:
+            self.operator_policies.put(policy)
+            self.virtual_hosts[vhost].apply_policies()
 
     def delete_parameter(self, component: str, vhost: str, name: str) -> None:
         """Forget a runtime parameter.  Raises KeyError."""
         del self.parameters[component, vhost, name]
         self.forget("parameter", (component, vhost, name))
+        if component == OPERATOR_POLICY and self.operator_policies.remove(vhost, name):
+            self.virtual_hosts[vhost].apply_policies()
 
     def put_global_parameter(self, name: str, value: Any) -> None:
         """Keep a parameter that belongs to no virtual host, such as the cluster's name."""
-        self.global_parameters[name] = value
         self.remember("global_parameter", (name,), {"value": value})
+        self.global_parameters[name] = value
 
     def delete_global_parameter(self, name: str) -> None:
         """Forget a global parameter.  Raises KeyError."""
@@ -353,8 +349,12 @@ class Broker:
         self.forget("global_parameter", (name,))
 
     def remember(self, kind: str, key: tuple[str, ...], value: Mapping[str, Any]) -> None:
-        """Store a declaration so that it survives a restart.  Do nothing if the broker keeps no files."""
+        """Store a declaration so that it survives a restart.  Do nothing if the broker keeps no files.
+
+        Raises PreconditionFailed if the declaration cannot be stored.  So call this before changing anything in memory.
+        """
         if self.definitions is not None:
+            check_storable(kind, key, value)
             self.definitions.put(kind, key, dict(value))
 
     def forget(self, kind: str, key: tuple[str, ...]) -> None:

@@ -204,7 +204,9 @@ class Channel:
         wake(self.subscriptions.values())
 
     def check_age(self, now_ms: int) -> None:
-        """Raise PreconditionFailed if a delivery is open for longer than `consumer_timeout`: its consumer hangs, perhaps.
+        """Raise PreconditionFailed if a delivery is open for longer than its consumer timeout: its consumer may hang.
+
+        The timeout is that of the delivery's queue, or `consumer_timeout` if the queue has none.
 
         Instead of a time for each delivery, the latest tag is noted once a minute.  So the error comes up to a minute
         late, and a delivery costs nothing.
@@ -219,12 +221,20 @@ class Channel:
         while notes and notes[0][1] < oldest:
             notes.popleft()
         notes.append((now_ms, self.last_delivery_tag))
-        timeout_ms = self.session.broker.settings.consumer_timeout
-        if notes[0][0] + timeout_ms < now_ms:
-            raise PreconditionFailed(
-                f"delivery acknowledgement on channel {self.number} timed out. Timeout value used: {timeout_ms} ms. "
-                "This timeout value can be configured, see consumers doc guide to learn more"
-            )
+        checked: set[Queue] = set()
+        for tag, entry in self.unacked.items():
+            if entry.queue in checked:  # only the oldest delivery of each queue matters
+                continue
+            checked.add(entry.queue)
+            timeout_ms = entry.queue.rules.consumer_timeout
+            if timeout_ms is None:
+                timeout_ms = self.session.broker.settings.consumer_timeout
+            delivered_by_ms = next(noted_ms for noted_ms, latest_tag in notes if latest_tag >= tag)
+            if delivered_by_ms + timeout_ms < now_ms:
+                raise PreconditionFailed(
+                    f"delivery acknowledgement on channel {self.number} timed out. Timeout value used: {timeout_ms} ms. "
+                    "This timeout value can be configured, see consumers doc guide to learn more"
+                )
 
     # -- what a publisher is told -------------------------------------------------------------------------------------
 

@@ -1,8 +1,8 @@
 """Regular expressions that operators write: in permissions and in policies.
 
 RabbitMQ hands them to Erlang's `re`, which is PCRE.  What people write there is nearly always understood by Python too.  The
-few things that differ and do occur are translated: `\\z` and `\\Z` for the end, and classes such as `[[:alnum:]]`.  Letters
-are those of ASCII.
+few things that differ and do occur are translated: `\\z` and `\\Z` for the end, classes such as `[[:alnum:]]`, and named
+groups such as `(?<tenant>...)`.  Letters are those of ASCII.
 
 A pattern may match anywhere in a name: `^` and `$` must be written if they are meant.
 
@@ -34,7 +34,9 @@ POSIX_CLASSES = {
     "xdigit": "0-9a-fA-F",
 }
 
-DIALECT = re.compile(r"\[:(?P<posix>\w+):\]|(?P<end>\\z)|(?P<last>\\Z)|\\.", re.DOTALL)
+DIALECT = re.compile(
+    r"\[:(?P<posix>\w+):\]|(?P<end>\\z)|(?P<last>\\Z)|\(\?[<'](?P<group>\w+)[>']|\\k<(?P<again>\w+)>|\\.", re.DOTALL
+)
 
 
 @lru_cache(maxsize=1_000)
@@ -44,6 +46,10 @@ def compiled(pattern: str) -> re.Pattern[str]:
     def translate(found: re.Match[str]) -> str:
         if found["posix"] in POSIX_CLASSES:
             return POSIX_CLASSES[found["posix"]]
+        if found["group"]:
+            return f"(?P<{found['group']}>"
+        if found["again"]:
+            return f"(?P={found['again']})"
         return r"\Z" if found["end"] else r"(?=\n?\Z)" if found["last"] else found[0]
 
     try:
@@ -53,7 +59,7 @@ def compiled(pattern: str) -> re.Pattern[str]:
 
 
 @lru_cache(maxsize=1_000)
-def _finder(pattern: str) -> Callable[[str], object]:
+def finder(pattern: str) -> Callable[[str], object]:
     """Return a function whose result is truthy if the pattern matches a name.  Raises re.error."""
     by_re = compiled(pattern)
     try:
@@ -65,7 +71,7 @@ def _finder(pattern: str) -> Callable[[str], object]:
 
 def is_found(pattern: str, name: str) -> bool:
     """Whether the pattern matches somewhere in the name.  Raises re.error."""
-    return bool(_finder(pattern)(name))
+    return bool(finder(pattern)(name))
 
 
 @lru_cache(maxsize=10_000)

@@ -10,8 +10,9 @@ that is left to chance.
 
 If a queue type does not support one of a policy's settings, the whole policy does not apply to queues of that type.
 
-queues/rules.py combines the definition with a queue's own arguments; an exchange takes only
-`alternate-exchange`.
+An operator policy sets limits that the users of a virtual host cannot raise.  One of them at most applies to a queue, beside
+its ordinary policy, and `merged` puts the two together.  queues/rules.py combines the result with the queue's own
+arguments.  An exchange takes only `alternate-exchange`.
 
 Source: https://www.rabbitmq.com/docs/policies; the texts of refusals are RabbitMQ's.
 """
@@ -19,10 +20,11 @@ Source: https://www.rabbitmq.com/docs/policies; the texts of refusals are Rabbit
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
+from typing import Any
 
 from minirabbit.erlang_terms import term
-from minirabbit.patterns import compiled, is_found
+from minirabbit.patterns import compiled, finder
 
 
 class BadPolicy(ValueError):
@@ -56,6 +58,7 @@ def duration(value: object) -> bool:
 
 SETTINGS: dict[str, tuple[Check, str]] = {
     "alternate-exchange": (text, "is not a valid alternate exchange name"),
+    "consumer-timeout": (at_least(0), "is not a valid consumer timeout"),
     "dead-letter-exchange": (text, "is not a valid dead letter exchange name"),
     "dead-letter-routing-key": (text, "is not a valid dead letter routing key"),
     "dead-letter-strategy": (one_of("at-most-once", "at-least-once"), "is not a valid dead letter strategy"),
@@ -82,29 +85,66 @@ SETTINGS: dict[str, tuple[Check, str]] = {
     "queue-master-locator": (one_of("client-local", "min-masters", "random"), "invalid queue-master-locator value"),
     "queue-mode": (one_of("default", "lazy"), "is not a valid queue-mode value"),
     "queue-version": (one_of(1, 2), "is not a valid queue-version value"),
+    "stream-filter-size-bytes": (one_of(*range(16, 256)), "is not a valid filter size. Valid range is 16-255"),
     "stream-max-segment-size-bytes": (at_least(0), "is not a valid segment size"),
+    "target-group-size": (at_least(1), "is not a valid qq target count value"),
 }
 """The settings of a definition, each with its check and the end of its error text."""
 
 STREAMS = {"initial-cluster-size", "max-age", "stream-max-segment-size-bytes"}
 MIRRORS = {name for name in SETTINGS if name.startswith("ha-")}
 
+QUORUM_ONLY = {
+    "dead-letter-strategy",
+    "delivery-limit",
+    "max-in-memory-bytes",
+    "max-in-memory-length",
+    "queue-leader-locator",
+    "target-group-size",
+}
+
 NOT_FOR: dict[str, set[str]] = {
-    "classic": STREAMS | {"dead-letter-strategy", "delivery-limit", "max-in-memory-bytes", "max-in-memory-length"},
+    "classic": STREAMS | QUORUM_ONLY,
     "quorum": STREAMS | MIRRORS | {"queue-master-locator", "queue-mode"},
 }
 """By type of queue, the settings that keep a policy from applying."""
 
 APPLY_TO = ("queues", "classic_queues", "quorum_queues", "streams", "exchanges", "all")
 
+OPERATOR_POLICY = "operator_policy"
+"""RabbitMQ keeps and exports operator policies as the runtime parameters of this component."""
 
-def check_definition(definition: object) -> None:
-    """Raise BadPolicy if a definition is empty, holds an unknown setting or a wrong value."""
+
+def operator_wins(value: object, of_operator: object) -> object:
+    """Return the operator's value of a setting that both policies have."""
+    return of_operator
+
+
+OPERATOR_SETTINGS: dict[str, Callable[[Any, Any], object]] = {
+    "delivery-limit": min,
+    "expires": min,
+    "ha-mode": operator_wins,  # RabbitMQ chooses the mode with more mirrors; one node has none
+    "ha-params": operator_wins,
+    "ha-sync-mode": operator_wins,
+    "max-in-memory-bytes": min,
+    "max-in-memory-length": min,
+    "max-length": min,
+    "max-length-bytes": min,
+    "message-ttl": min,
+    "overflow": operator_wins,
+    "queue-version": operator_wins,
+    "target-group-size": max,
+}
+"""The settings that an operator policy may have.  The function chooses a value if the ordinary policy has one too."""
+
+
+def check_definition(definition: object, known: Collection[str] = SETTINGS) -> None:
+    """Raise BadPolicy if a definition is empty, or holds a wrong value or a setting that is not in `known`."""
     if not isinstance(definition, Mapping):
         raise BadPolicy(f"definition must be a dictionary: {term(definition)}")
     if not definition:
         raise BadPolicy("no policy provided")
-    unknown = [f"{{{term(name)},{term(value)}}}" for name, value in sorted(definition.items()) if name not in SETTINGS]
+    unknown = [f"{{{term(name)},{term(value)}}}" for name, value in sorted(definition.items()) if name not in known]
     if unknown:
         raise BadPolicy(f"[{','.join(unknown)}] are not recognised policy settings")
     for name, value in definition.items():
@@ -121,7 +161,7 @@ def check_definition(definition: object) -> None:
 class Policy:
     """One policy of a virtual host.  `apply_to` is one of `APPLY_TO`."""
 
-    __slots__ = ("apply_to", "definition", "name", "pattern", "priority", "vhost")
+    __slots__ = ("_finder", "apply_to", "definition", "name", "pattern", "priority", "vhost")
 
     def __init__(
         self,
@@ -138,14 +178,16 @@ class Policy:
         self.definition = definition
         self.priority = priority
         self.apply_to = apply_to
+        self._finder: Callable[[str], object] | None = None
 
     def __eq__(self, other: object) -> bool:
-        return isinstance(other, Policy) and all(getattr(self, name) == getattr(other, name) for name in self.__slots__)
+        fields = (name for name in self.__slots__ if name != "_finder")
+        return isinstance(other, Policy) and all(getattr(self, name) == getattr(other, name) for name in fields)
 
     __hash__ = None  # type: ignore[assignment]
 
-    def check(self) -> None:
-        """Raise BadPolicy if one of the values is wrong."""
+    def check(self, known: Collection[str] = SETTINGS) -> None:
+        """Raise BadPolicy if one of the values is wrong, or if the definition has a setting that is not in `known`."""
         if not isinstance(self.priority, int | float) or isinstance(self.priority, bool):
             raise BadPolicy(f"priority should be a number, actually was {term(self.priority)}")
         if not isinstance(self.pattern, str):
@@ -158,19 +200,50 @@ class Policy:
         if self.apply_to not in APPLY_TO:
             choices = ", ".join(f"'{choice}'" for choice in APPLY_TO[:-1])
             raise BadPolicy(f"apply-to '{self.apply_to}' unrecognised; should be one of: {choices}, or 'all'")
-        check_definition(self.definition)
+        check_definition(self.definition, known)
 
     def applies_to_queue(self, name: str, kind: str) -> bool:
         """Whether the policy matches a queue of this type, classic or quorum."""
         return (
             self.apply_to in ("all", "queues", f"{kind}_queues")
             and NOT_FOR[kind].isdisjoint(self.definition)
-            and is_found(self.pattern, name)
+            and self._matches(name)
         )
 
     def applies_to_exchange(self, name: str) -> bool:
         """Whether the policy matches an exchange."""
-        return self.apply_to in ("all", "exchanges") and is_found(self.pattern, name)
+        return self.apply_to in ("all", "exchanges") and self._matches(name)
+
+    def _matches(self, name: str) -> bool:
+        """Whether the pattern is found in a name.  Each policy keeps its finder, since a cache may be too small for all."""
+        if self._finder is None:
+            self._finder = finder(self.pattern)
+        return bool(self._finder(name))
+
+
+def operator_policy_of(vhost: str, name: str, value: object) -> Policy:
+    """Return the operator policy that the value of a runtime parameter describes.  Raises BadPolicy."""
+    if not isinstance(value, Mapping) or "pattern" not in value:
+        raise BadPolicy(f"an operator policy must be a dictionary with a pattern and a definition: {term(value)}")
+    policy = Policy(
+        vhost,
+        name,
+        value["pattern"],
+        value.get("definition", {}),
+        value.get("priority", 0),
+        value.get("apply-to", "all"),
+    )
+    policy.check(OPERATOR_SETTINGS)
+    return policy
+
+
+def merged(policy: Policy | None, operator_policy: Policy | None) -> dict[str, object]:
+    """Return the definition that results from a queue's policy and its operator policy.  Either may be missing."""
+    definition = dict(policy.definition) if policy else {}
+    if operator_policy is not None:
+        for name, value in operator_policy.definition.items():
+            definition[name] = OPERATOR_SETTINGS[name](definition.get(name, value), value)
+    return definition
 
 
 class Policies:

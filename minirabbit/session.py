@@ -239,6 +239,8 @@ class Session:
         elif kind == ChannelOpen.ID and self.vhost is not None and self.closed_channels.get(number, True):
             open_channel(self, self.vhost, number)
         elif number in self.closed_channels:
+            if kind == ChannelOpen.ID:  # the client has not answered our Channel.Close, so the number is still in use
+                raise ChannelFault("second 'channel.open' seen")
             if kind == ChannelCloseOk.ID:
                 del self.closed_channels[number]
             elif kind == ChannelClose.ID:  # both sides closed it at the same time

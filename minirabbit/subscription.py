@@ -10,15 +10,18 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
+from minirabbit.access import check_right
+from minirabbit.errors import AccessRefused
 from minirabbit.queues.consumers import Consumer
 from minirabbit.wire.content import Deliveries
-from minirabbit.wire.methods import BasicCancel
+from minirabbit.wire.methods import BasicCancel, BasicConsume
 
 if TYPE_CHECKING:
     from minirabbit.channel import Channel
     from minirabbit.message import Message
     from minirabbit.queues.entry import Entry
     from minirabbit.queues.queue import Queue
+    from minirabbit.session import Session
 
 BACKLOG_BYTES = 1024 * 1024
 """How much of a backlog one turn of the event loop delivers to one client.  A client that starts to consume a long queue
@@ -80,6 +83,26 @@ class Subscription(Consumer):
         channel.subscriptions.pop(self.tag, None)
         if channel.session.understands("consumer_cancel_notify"):
             channel.send(BasicCancel(consumer_tag=self.tag, no_wait=True))
+
+
+def stop_forbidden_consumers(sessions: Iterable[Session]) -> None:
+    """Close with ACCESS_REFUSED each channel that consumes from a queue which its user may no longer read.
+
+    All such consumers are paused first.  Otherwise one of them could get the messages that a closed channel gives back.
+    """
+    refused: dict[Channel, AccessRefused] = {}
+    for session in sessions:
+        for channel in session.channels.values():
+            for consumer in channel.subscriptions.values():
+                if session.user is None or consumer.queue is None:  # a consumer of direct replies has no queue
+                    continue
+                try:
+                    check_right(session.user, "read", channel.vhost.name, "queue", consumer.queue.name)
+                except AccessRefused as error:
+                    consumer.paused = True
+                    refused[channel] = error
+    for channel, refusal in refused.items():
+        channel.session.refuse(channel.number, BasicConsume.ID, refusal)
 
 
 def wake(consumers: Iterable[Consumer]) -> None:

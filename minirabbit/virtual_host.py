@@ -17,7 +17,8 @@ from typing import TYPE_CHECKING, Any, cast
 
 from minirabbit.errors import AccessRefused, CommandInvalid, NotFound, PreconditionFailed
 from minirabbit.option_kinds import INFINITY
-from minirabbit.queues.arguments import check_declaration
+from minirabbit.policies import merged
+from minirabbit.queues.arguments import check_declaration, default_type_of
 from minirabbit.queues.dead_letters import dead_letter_of, is_circle
 from minirabbit.queues.queue_types import new_queue
 from minirabbit.refusals import (
@@ -98,11 +99,11 @@ class VirtualHost:
             return existing
         check_new(wanted, self.name)
         refuse_reserved("exchange", name)
-        self.routing.add_exchange(wanted)
-        self._apply_policy_to_exchange(wanted)
         if durable:
             value = {"kind": kind, "auto_delete": auto_delete, "internal": internal, "arguments": wanted.arguments}
             self.broker.remember("exchange", (self.name, name), value)
+        self.routing.add_exchange(wanted)
+        self._apply_policy_to_exchange(wanted)
         return wanted
 
     def delete_exchange(self, name: str, *, if_unused: bool = False) -> None:
@@ -172,20 +173,20 @@ class VirtualHost:
             existing.touch()
             return existing
 
-        # Create the queue, and store its declaration if it is durable.
+        # Store the declaration if it is durable, and only then create the queue.
         check_declaration(name, self.name, arguments, durable=durable, exclusive=exclusive, auto_delete=auto_delete)
         self._check_room_for(name)
         durable = durable and not exclusive  # an exclusive queue cannot outlive its connection, so it survives nothing
         number = self.broker.store.new_queue()  # a transient queue needs one too: it may be paged out to the log
+        if durable:
+            value = {"auto_delete": auto_delete, "arguments": dict(arguments), "number": number}
+            self.broker.remember("queue", (self.name, name), value)
         queue = new_queue(
             self, name, durable=durable, owner=owner, auto_delete=auto_delete, arguments=arguments, number=number
         )
         self._add_queue(queue)
         if owner is not None:
             owner.exclusive_queues[name] = queue
-        if durable:
-            value = {"auto_delete": auto_delete, "arguments": queue.arguments, "number": number}
-            self.broker.remember("queue", (self.name, name), value)
         self.broker.counts.queues_created += 1
         return queue
 
@@ -193,10 +194,10 @@ class VirtualHost:
         self, arguments: Mapping[str, Any], durable: bool, exclusive: bool, auto_delete: bool
     ) -> Mapping[str, Any]:
         """Add the default queue type to the arguments, if they name none and the queue can have that type."""
-        kind = self.metadata.get("default_queue_type") or self.broker.settings.default_queue_type
-        if not kind or kind == "classic" or "x-queue-type" in arguments or exclusive or auto_delete or not durable:
+        if "x-queue-type" in arguments or exclusive or auto_delete or not durable:
             return arguments
-        return {**arguments, "x-queue-type": kind}
+        kind = default_type_of(self.metadata) or self.broker.settings.default_queue_type
+        return arguments if not kind or kind == "classic" else {**arguments, "x-queue-type": kind}
 
     def _check_room_for(self, name: str) -> None:
         """Raise PreconditionFailed if the virtual host or the broker has reached its limit of queues."""
@@ -290,9 +291,11 @@ class VirtualHost:
             self._unbind(source, self.exchange(destination), key, arguments or {})
 
     def _bind(self, source: str, destination: Exchange | Queue, key: str, arguments: Mapping[str, Any]) -> None:
-        binding = self.routing.bind(source, destination, key, arguments)
-        if binding is not None and binding.source.durable and destination.durable:
-            self.broker.remember("binding", self._binding_key(binding), {"arguments": dict(arguments)})
+        binding = self.routing.new_binding(source, destination, key, arguments)
+        if binding is not None:
+            if binding.source.durable and destination.durable:
+                self.broker.remember("binding", self._binding_key(binding), {"arguments": dict(arguments)})
+            self.routing.add_binding(binding)
 
     def _unbind(self, source: str, destination: Exchange | Queue, key: str, arguments: Mapping[str, Any]) -> None:
         self._forget(self.routing.unbind(source, destination, key, arguments))
@@ -361,9 +364,13 @@ class VirtualHost:
         for exchange in self.routing.exchanges.values():
             self._apply_policy_to_exchange(exchange)
 
+    def policy_definition(self, queue: Queue) -> dict[str, object]:
+        """Return the settings that a queue gets from its policy and its operator policy together."""
+        wanted = self.name, queue.name, queue.kind
+        return merged(self.broker.policies.for_queue(*wanted), self.broker.operator_policies.for_queue(*wanted))
+
     def _apply_policy_to_queue(self, queue: Queue) -> None:
-        policy = self.broker.policies.for_queue(self.name, queue.name, queue.kind)
-        queue.use_policy(policy.definition if policy else {})
+        queue.use_policy(self.policy_definition(queue))
 
     def _apply_policy_to_exchange(self, exchange: Exchange) -> None:
         policy = self.broker.policies.for_exchange(self.name, exchange.name)
@@ -386,7 +393,7 @@ class VirtualHost:
         return queue
 
     def restore_binding(self, key: Sequence[str], value: Mapping[str, Any]) -> None:
-        """Restore a binding of an earlier run."""
+        """Restore a binding of an earlier run.  Raises KeyError if its source or its destination does not exist."""
         source, kind, name, routing_key, _ = key
         destination = self.queues[name] if kind == "queue" else self.routing.exchanges[name]
         self.routing.bind(source, destination, routing_key, value["arguments"])

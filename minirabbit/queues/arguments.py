@@ -3,9 +3,9 @@
     Queue.Declare  x-max-length=-1      406 PRECONDITION_FAILED - invalid arg 'x-max-length' for queue 'jobs' in vhost '/':
                                         {value_negative,-1}
 
-`ARGUMENTS` is the whole list.  An argument of the other queue type is refused; one that nobody knows is kept and ignored.  A
-queue that is declared again must have the same known arguments, compared by value: an integer is the same in 32 and in 64
-bits.
+`ARGUMENTS` lists those that are checked.  An argument of the other queue type is refused; one that nobody knows is kept and
+ignored.  A queue that is declared again must have the same known arguments, compared by value: an integer is the same in 32
+and in 64 bits.  As in RabbitMQ, `x-consumer-timeout` has an effect (rules.py), but is neither checked nor compared.
 
 RabbitMQ prints some faults as Erlang terms, hence the braces.  It names the exact integer type that a client sent; the codec
 here keeps only the value, so the smallest type that a client would choose is named.
@@ -162,6 +162,25 @@ def check_declaration(
         ):
             if is_set:
                 raise PreconditionFailed(f"invalid property '{property_name}' for {queue}")
+
+
+DEFAULT_TYPES = {
+    CLASSIC: CLASSIC,
+    QUORUM: QUORUM,
+    "rabbit_classic_queue": CLASSIC,
+    "rabbit_quorum_queue": QUORUM,
+    "undefined": "",
+    "": "",
+}
+"""The queue type for each value of `default_queue_type`.  RabbitMQ exports "undefined" if a virtual host has none."""
+
+
+def default_type_of(metadata: Mapping[str, Any]) -> str:
+    """Return the default queue type in a virtual host's metadata, or "" if there is none.  Raises PreconditionFailed."""
+    value = metadata.get("default_queue_type") or ""
+    if not isinstance(value, str) or value not in DEFAULT_TYPES:
+        raise PreconditionFailed(f"unsupported queue type '{value}': default_queue_type must be classic or quorum")
+    return DEFAULT_TYPES[value]
 
 
 def check_consumer(name: str, virtual_host: str, kind: str, arguments: Mapping[str, Any]) -> int:

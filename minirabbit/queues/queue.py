@@ -58,6 +58,8 @@ class Queue:
     kind = CLASSIC
     overflows: tuple[str, ...] = (DROP_HEAD, REJECT, REJECT_AND_DEAD_LETTER)
     """The overflow modes that this type of queue supports.  The first one replaces an unsupported mode."""
+    policy_wins: tuple[str, ...] = ()
+    """The settings for which a policy replaces the queue's own argument."""
 
     __slots__ = (
         "_expiry_at", "_lent", "_may_expire", "_places", "_store", "_subscribers", "_waiting",
@@ -455,7 +457,7 @@ class Queue:
 
     def use_policy(self, definition: Mapping[str, Any]) -> None:
         """Apply a policy's definition ({} for none) together with the queue's own arguments."""
-        before, self.rules = self.rules, Rules(self.arguments, definition)
+        before, self.rules = self.rules, Rules(self.arguments, definition, self.policy_wins)
         if self.rules.overflow not in self.overflows:
             self.rules.overflow = self.overflows[0]
         if self.rules.expires != before.expires:

@@ -38,6 +38,7 @@ class QuorumQueue(Queue):
 
     kind = QUORUM
     overflows = (DROP_HEAD, REJECT)
+    policy_wins = ("expires", "overflow")
 
     __slots__ = ()
 

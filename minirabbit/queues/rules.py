@@ -1,14 +1,14 @@
 """The effective rules of a queue: its own arguments combined with the policy that applies to it.
 
 A queue can get another policy at any time; its arguments never change.  If both set a text, the argument wins.  If both
-set a number, the smaller one wins.
+set a number, the smaller one wins.  A quorum queue has two exceptions: its policy decides `overflow` and `expires`.
 
 Source: https://www.rabbitmq.com/docs/parameters#policies, and `rabbit_queue_type_util:args_policy_lookup`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
@@ -27,10 +27,12 @@ class Rules:
     dead_letter_exchange     where messages go that died here; the empty name is the default exchange
     dead_letter_routing_key  the key that they get, instead of their own
     delivery_limit           how often a message of a quorum queue may come back; a negative argument sets no limit
+    consumer_timeout         milliseconds that a delivery may stay unacknowledged, instead of the broker's setting
     limits_messages          whether one of message_ttl, max_length and max_bytes is set
     """
 
     __slots__ = (
+        "consumer_timeout",
         "dead_letter_exchange",
         "dead_letter_routing_key",
         "delivery_limit",
@@ -42,7 +44,12 @@ class Rules:
         "overflow",
     )
 
-    def __init__(self, arguments: Mapping[str, Any], policy: Mapping[str, Any]) -> None:
+    def __init__(
+        self, arguments: Mapping[str, Any], policy: Mapping[str, Any], policy_wins: Collection[str] = ()
+    ) -> None:
+        """Combine arguments and a policy.  For the settings in `policy_wins`, the policy replaces the argument."""
+        arguments = {**arguments, **{"x-" + name: policy[name] for name in policy_wins if name in policy}}
+
         def text(name: str) -> str | None:
             value = arguments.get("x-" + name, policy.get(name))
             return None if value is None else str(value)
@@ -56,6 +63,7 @@ class Rules:
         self.max_length = number("max-length")
         self.max_bytes = number("max-length-bytes")
         self.delivery_limit = number("delivery-limit")
+        self.consumer_timeout = number("consumer-timeout")
         self.overflow = text("overflow") or DROP_HEAD
         self.dead_letter_exchange = text("dead-letter-exchange")
         self.dead_letter_routing_key = text("dead-letter-routing-key")

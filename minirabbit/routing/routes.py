@@ -96,7 +96,7 @@ class Routing(Generic[Q]):
     def add_queue(self, queue: Q) -> None:
         """From now on the default exchange reaches the queue by its name."""
         self._to[queue] = {}
-        self._add(Binding(self._default, queue, queue.name, {}))
+        self.add_binding(Binding(self._default, queue, queue.name, {}))
 
     def remove_queue(self, queue: Q) -> Removed[Q]:
         """Forget the queue and its bindings.  The cost depends on their number only."""
@@ -115,12 +115,18 @@ class Routing(Generic[Q]):
         self, source: str, destination: Exchange | Q, key: str, arguments: Mapping[str, object]
     ) -> Binding[Q] | None:
         """Add a binding; return it, or None if the same one is there.  Raises PreconditionFailed if the kind refuses it."""
+        binding = self.new_binding(source, destination, key, arguments)
+        if binding is not None:
+            self.add_binding(binding)
+        return binding
+
+    def new_binding(
+        self, source: str, destination: Exchange | Q, key: str, arguments: Mapping[str, object]
+    ) -> Binding[Q] | None:
+        """Return a binding without adding it, or None if the same one is there.  Raises PreconditionFailed."""
         binding = Binding(self.exchanges[source], destination, key, arguments)
         self._matchers[binding.source].check(binding)
-        if binding.identity in self._to[destination]:
-            return None
-        self._add(binding)
-        return binding
+        return None if binding.identity in self._to[destination] else binding
 
     def unbind(self, source: str, destination: Exchange | Q, key: str, arguments: Mapping[str, object]) -> Removed[Q]:
         """Remove a binding.  Nothing is removed, and nothing is wrong, if there is none."""
@@ -140,7 +146,8 @@ class Routing(Generic[Q]):
         """The bindings whose destination is this queue or exchange; a queue's begin with that of the default exchange."""
         return list(self._to[destination].values())
 
-    def _add(self, binding: Binding[Q]) -> None:
+    def add_binding(self, binding: Binding[Q]) -> None:
+        """Add a binding that does not exist yet, and that the kind of its exchange accepts."""
         self._matchers[binding.source].add(binding)
         self._from[binding.source][binding] = None
         self._to[binding.destination][binding.identity] = binding

@@ -26,7 +26,7 @@ import struct
 from typing import TypeAlias
 
 from minirabbit.errors import AmqpError, FrameError, UnexpectedFrame
-from minirabbit.wire.methods import METHODS, ChannelClose, ChannelCloseOk
+from minirabbit.wire.methods import METHODS, ChannelClose, ChannelCloseOk, ChannelOpen
 
 PROTOCOL_HEADER = b"AMQP\x00\x00\x09\x01"
 """What a client sends before its first frame: the protocol's name and the version 0-9-1."""
@@ -123,7 +123,8 @@ class Reader:
         """Discard all frames of a closing channel, including an incomplete content.
 
         The peer may have sent many frames before it learns of the error.  The discarding ends with its Channel.CloseOk
-        or its own Channel.Close, which is the next item of the channel.
+        or its own Channel.Close, which is the next item of the channel.  A Channel.Open ends it too, because the peer
+        waits for an answer.
         """
         self._forget(channel)
         self._contents[channel] = DROPPED
@@ -215,7 +216,7 @@ class Reader:
             if channel or payload:
                 raise FrameError("a heartbeat has no payload and belongs to channel 0")
         elif content is DROPPED:
-            if kind == METHOD and payload[:4] in ENDS_CHANNEL:
+            if kind == METHOD and (payload[:4] in ENDS_CHANNEL or payload[:4] == ChannelOpen.ID):
                 del self._contents[channel]
                 items.append((channel, payload, None, b""))
         elif kind == METHOD:

@@ -18,6 +18,8 @@ from minirabbit.patterns import compiled, matches
         (r"^a\[:digit:]$", "a[:digit:]", "a1"),
         ("^(?!amq\\.).*", "jobs", "amq.direct"),
         ("(?i)^jobs$", "JOBS", "job"),
+        (r"^(?<tenant>\w+)\.(?'again'\k<tenant>)$", "a.a", "a.b"),
+        ("(?<=a)b>(?<!c)", "ab>", "cb>"),
     ],
 )
 def test_patterns_mean_what_they_mean_to_rabbitmq(pattern, found, not_found):

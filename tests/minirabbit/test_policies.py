@@ -100,3 +100,17 @@ def test_a_wrong_policy_is_refused_with_rabbitmqs_text(wrong, text):
 def test_a_pattern_that_cannot_be_read_is_refused():
     with pytest.raises(BadPolicy, match=r"^pattern should be regular expression but is invalid: "):
         Policies().put(policy(pattern="("))
+
+
+@pytest.mark.parametrize(
+    ("definition", "kinds"),
+    [
+        ({"queue_leader_locator": "balanced"}, ["quorum"]),
+        ({"target_group_size": 3}, ["quorum"]),
+        ({"consumer_timeout": 0}, ["classic", "quorum"]),
+        ({"stream_filter_size_bytes": 16}, ["classic", "quorum"]),
+    ],
+)
+def test_the_types_of_queue_that_a_setting_is_for(definition, kinds):
+    policies = policies_of(policy(**definition))
+    assert [kind for kind in ("classic", "quorum") if policies.for_queue("/", "a", kind)] == kinds

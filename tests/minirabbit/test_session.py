@@ -43,6 +43,12 @@ def test_a_mistake_closes_its_channel_and_no_other(broker):
     assert client.call(QueueDeclare(queue="jobs"), channel=2) == [(2, QueueDeclareOk("jobs", 0, 0))]
 
 
+def test_opening_a_channel_before_its_close_was_answered_ends_the_connection(broker):
+    client = Client(broker)
+    client.call(BasicGet(queue="missing"))
+    assert client.call(ChannelOpen()) == [ConnectionClose(504, "CHANNEL_ERROR - second 'channel.open' seen", 20, 10)]
+
+
 def test_what_follows_a_mistake_on_its_channel_is_dropped(broker):
     """The client sent the later methods before it learned of the error."""
     client = Client(broker)

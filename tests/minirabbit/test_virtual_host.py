@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from minirabbit.errors import AmqpError
+from minirabbit.errors import AmqpError, PreconditionFailed
 from minirabbit.policies import Policy
 from tests.minirabbit.brokers import make_broker, publish, take
 
@@ -212,3 +212,17 @@ def test_a_virtual_host_may_prefer_a_type_of_queue(broker):
     host = broker.add_virtual_host("q", {"default_queue_type": "quorum"})
     kinds = [host.declare_queue(None, name, durable=durable).kind for name, durable in (("a", True), ("b", False))]
     assert kinds == ["quorum", "classic"]
+
+
+@pytest.mark.parametrize(("value", "kind"), [("undefined", "classic"), (None, "classic"), ("quorum", "quorum")])
+def test_the_default_queue_type_as_rabbitmq_exports_it(value, kind):
+    host = make_broker().add_virtual_host("shop", {"default_queue_type": value})
+    assert host.declare_queue(None, "q", durable=True).kind == kind
+
+
+@pytest.mark.parametrize("value", ["stream", "qorum", ["quorum"]])
+def test_a_wrong_default_queue_type_is_refused_when_it_is_set(value):
+    broker = make_broker()
+    with pytest.raises(PreconditionFailed, match="default_queue_type must be classic or quorum"):
+        broker.add_virtual_host("shop", {"default_queue_type": value})
+    assert "shop" not in broker.virtual_hosts
