@@ -26,6 +26,7 @@ Next: compile.py.
 
 import base64
 import binascii
+import sys
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from types import UnionType
@@ -186,13 +187,23 @@ class Field:
         return self.item
 
 
+def _annotations_in(body: dict[str, Any]) -> dict[str, Any]:
+    """Return the annotations of a class body.  From Python 3.14 on, the body holds a function that computes them."""
+    if sys.version_info >= (3, 14):
+        import annotationlib
+
+        if annotate := annotationlib.get_annotate_from_class_namespace(body):
+            return annotationlib.call_annotate_function(annotate, annotationlib.Format.VALUE)
+    return dict(body.get("__annotations__", {}))
+
+
 class _StructMeta(type):
     """A metaclass that turns annotated fields into slots, and keeps their right sides in `__declared__`."""
 
     def __new__(mcs, name: str, bases: tuple[type, ...], names: dict[str, Any]) -> "_StructMeta":
         annotations = {
             field: annotation
-            for field, annotation in names.get("__annotations__", {}).items()
+            for field, annotation in _annotations_in(names).items()
             if get_origin(annotation) is not ClassVar
         }
         names["__declared__"] = {field: (annotations[field], names.pop(field, MISSING)) for field in annotations}
