@@ -5,6 +5,8 @@
 
 The levels have Redis's names, which cover those of the other servers: debug, verbose, notice, warning, and error.  Code
 logs in Python's usual way, `logging.getLogger("miniredis").info(...)`.  Python's info is Redis's notice.
+
+No client can fill the log: after LINES_BURST lines, one place in the code logs only one line a second.
 """
 
 import json
@@ -25,6 +27,8 @@ LEVELS = {
     "nothing": logging.CRITICAL + 1,
 }
 NAMES = {number: name for name, number in LEVELS.items()} | {logging.CRITICAL: "critical"}
+LINES_BURST = 1000
+"""How many lines one place in the code may log at once.  It is enough for a line about each partition of a broker."""
 
 
 class HumanFormatter(logging.Formatter):
@@ -56,6 +60,31 @@ def _level(record: logging.LogRecord) -> str:
     return NAMES.get(record.levelno) or record.levelname.lower()
 
 
+class RepeatedLines(logging.Filter):
+    """A token bucket for each place in the code.  The next line that passes says how many were left out.
+
+    Debug and verbose lines always pass, since somebody has asked for them.
+    """
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._buckets: dict[tuple[str, int], tuple[float, float, int]] = {}  # place -> tokens, time, lines left out
+
+    def filter(self, record: logging.LogRecord) -> bool:
+        if record.levelno < logging.INFO:
+            return True
+        place, now = (record.pathname, record.lineno), record.created
+        tokens, then, left_out = self._buckets.get(place, (LINES_BURST, now, 0))
+        tokens = min(LINES_BURST, tokens + max(now - then, 0))
+        if tokens < 1:
+            self._buckets[place] = tokens, now, left_out + 1
+            return False
+        self._buckets[place] = tokens - 1, now, 0
+        if left_out:
+            record.msg, record.args = f"{record.getMessage()} ({left_out:,} lines like this were left out)", ()
+        return True
+
+
 class Syslog(NamedTuple):
     """How lines reach the system's own log: under which name and facility, and at which socket."""
 
@@ -72,10 +101,12 @@ def start_logging(level: int, log_format: str, file: str = "", syslog: Syslog | 
     handler: logging.Handler
     handler = logging.handlers.WatchedFileHandler(file) if file else logging.StreamHandler(sys.stdout)
     handler.setFormatter(JsonFormatter() if log_format == "json" else HumanFormatter())
+    handler.addFilter(RepeatedLines())
     logging.basicConfig(level=level, handlers=[handler], force=True)
     if syslog is not None and os.path.exists(syslog.address):
         system = logging.handlers.SysLogHandler(syslog.address, syslog.facility)
         system.setFormatter(logging.Formatter(f"{syslog.name}[{os.getpid()}]: %(message)s"))
+        system.addFilter(RepeatedLines())
         logging.getLogger().addHandler(system)
     elif syslog is not None:
         logging.getLogger().warning("Nothing is sent to the system's log: there is no %s", syslog.address)

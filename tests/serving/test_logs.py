@@ -3,7 +3,7 @@ import socket
 
 import pytest
 
-from serving.logs import Syslog, start_logging
+from serving.logs import LINES_BURST, Syslog, start_logging
 
 
 @pytest.fixture(autouse=True)
@@ -42,3 +42,20 @@ def test_a_system_without_a_log_is_no_obstacle(tmp_path):
     first, second = (tmp_path / "file").read_text().splitlines()
     assert first.endswith(f"Nothing is sent to the system's log: there is no {absent}")
     assert second.endswith("notice  miniredis: ready")
+
+
+def test_one_place_in_the_code_cannot_fill_the_log(tmp_path):
+    handler = start_logging(logging.DEBUG, "human", str(tmp_path / "file"))
+
+    def log(text, created=100.0, lineno=1, levelno=logging.INFO):
+        handler.handle(logging.makeLogRecord({"msg": text, "created": created, "lineno": lineno, "levelno": levelno}))
+
+    for _ in range(LINES_BURST + 2000):
+        log("closed")
+    log("elsewhere", lineno=2)
+    log("asked for", levelno=logging.DEBUG)
+    log("100% closed", created=101.0)
+    log("closed", created=101.5)
+    lines = [line.partition("None: ")[2] for line in (tmp_path / "file").read_text().splitlines()]
+    last = "100% closed (2,000 lines like this were left out)"
+    assert lines == ["closed"] * LINES_BURST + ["elsewhere", "asked for", last]
