@@ -7,7 +7,6 @@ Next: server.py decides when the replies are sent.
 
 from __future__ import annotations
 
-from collections import deque
 from typing import TYPE_CHECKING, Any
 
 from miniredis.errors import RedisError
@@ -15,6 +14,7 @@ from miniredis.session import Session
 from miniredis.wire.replies import encode_error
 from miniredis.wire.requests import CrossProtocol, RequestReader
 from serving.connection import Connection
+from serving.fairness import SLICE_BYTES
 
 if TYPE_CHECKING:
     from miniredis.server import Server
@@ -41,8 +41,6 @@ class Client(Connection):
         self.server = server
         self.kind = "normal"  # which output limits apply: "normal", "pubsub" or STRANGER
         self.gated = 0  # how many of this client's replies wait for an fsync
-        self.unheard: deque[bytes] = deque()  # bytes that arrived while no request could run
-        self.unheard_bytes = 0
 
     def made(self) -> None:
         self.engine = engine = self.server.engine
@@ -72,8 +70,8 @@ class Client(Connection):
             self.close("protected mode")
 
     def data_received(self, data: bytes) -> None:
-        if self.held:
-            self._hear_later(data)
+        if self.held or len(data) > SLICE_BYTES:
+            self.receive_in_slices(data)
             return
         counted = self.counted
         counted.input_bytes += len(data)
@@ -92,16 +90,18 @@ class Client(Connection):
         if self.engine.to_flush:
             self.server.flush_sessions()
 
-    def _hear_later(self, data: bytes) -> None:
-        """Keep `data` until the client may go on.
+    def backlog_grew(self, size: int) -> None:
+        """Go on reading the socket of a client that waits, up to the limit of the query buffer.
 
-        The socket is read all the time, up to the limit of the query buffer.  So the server notices when a client that waits
-        in BLPOP hangs up, however much that client has sent before, and gives it no element.
+        So the server notices when a client that waits in BLPOP hangs up, however much that client has sent before, and
+        gives it no element.
         """
-        if not self.closing:
-            self.unheard.append(data)
-            self.unheard_bytes += len(data)
-            self.check_query_buffer(self.unheard_bytes + self.reader.buffered)
+        self.check_query_buffer(self.unheard_bytes + self.reader.buffered)
+
+    @property
+    def unheard_bytes(self) -> int:
+        """The bytes that arrived while no request could run."""
+        return len(self.backlog)
 
     def _settle(self) -> None:
         """Handle the unusual results of requests: a login, a subscription, a protocol error, or a blocked client."""
@@ -137,10 +137,6 @@ class Client(Connection):
         self._settle()
         if self.session.out:
             self.server.queue_replies(self)
-        while self.unheard and not self.held:
-            data = self.unheard.popleft()
-            self.unheard_bytes -= len(data)
-            self.data_received(data)
 
     def flush_session(self) -> None:
         """Act on a scheduled session: queue its output, resume it if it is unblocked, or close it."""

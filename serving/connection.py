@@ -10,6 +10,7 @@ that method, and `write` adds only one comparison.  The base class acts in the u
 
     a request must wait (BLPOP)       hold("blocked"): no further request begins.  The socket is still read, to notice
                                       a client that hangs up.  Past READ_AHEAD bytes the kernel keeps the rest.
+    it sends without a pause          hold(TURN): the other connections are served first (fairness.py)
     the peer does not read            hold(SLOW_READER): the socket is not read until the peer has caught up
     it reads too slowly for all       crowded(), later relieved(): the server stops pushing data.  It goes on reading,
     that is sent to it                since it may need the peer's acknowledgements to continue.
@@ -34,11 +35,14 @@ import asyncio
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, cast
 
+from serving.fairness import SLICE_BYTES, TURN_SECONDS, BrokenTransport, input_left_in
+
 if TYPE_CHECKING:
     from serving.open_connections import OpenConnections
 
 SLOW_READER = "slow reader"
 PARTNER_CROWDED = "partner crowded"
+TURN = "the turn of the others"
 READ_AHEAD = 256 * 1024
 """Bytes that are read while requests are held.  This is enough for a pipeline, and too little to exhaust memory."""
 CLOSE_SECONDS = 10
@@ -97,6 +101,11 @@ class Link(asyncio.BaseProtocol):
     peer_ended = eof_written = False
     partner: Link | None = None
     """The connection that is not read while this one is crowded."""
+    backlog: bytes | bytearray = b""
+    """Input that the server has not seen yet, because the connection is held."""
+    _worked = 0.0  # seconds, since the connection last gave way
+    _has_given_way = False
+    _deaf = False  # whether one of the holds is deaf
 
     def __init__(self, connections: OpenConnections, limits: Limits | None = None) -> None:
         self.connections = connections
@@ -167,11 +176,23 @@ class Link(asyncio.BaseProtocol):
             return
         self._open = True
         self.use_limits(self.limits)
+        if hasattr(transport, "set_read_buffer_limits"):
+            # While reading is paused, TLS would read on, and drop what it has read when it meets the end of the stream.
+            transport.set_read_buffer_limits(high=1, low=0)
         self.made()
 
     def connection_lost(self, error: Exception | None) -> None:
         if not self._open:
             return
+        if self._has_given_way and self._holds in ([], [TURN]) and not self.closing:  # see fairness.py
+            self._keep_for_later(input_left_in(self.transport))
+            if self.backlog or self._holds:
+                self.transport = BrokenTransport(self.transport, error)
+                self._give_way()
+                return
+        self._end(error)
+
+    def _end(self, error: Exception | None) -> None:
         self._open = False
         self._begin_end()
         for timer in (self._soft_timer, self._close_timer):
@@ -237,6 +258,7 @@ class Link(asyncio.BaseProtocol):
             self._holds.append(reason)
             self.held = True
         if deaf or reason == SLOW_READER:
+            self._deaf = True
             self._stop_reading()
 
     def resume(self, reason: str) -> None:
@@ -248,14 +270,13 @@ class Link(asyncio.BaseProtocol):
             return
         if self.closing:
             return
-        self.held = False
+        self.held = self._deaf = False
         self.resumed()
-        if self.held:
-            return
-        self._ahead = 0
-        if self._stopped and not self.transport.is_closing():
-            self._stopped = False
-            self.transport.resume_reading()
+        if self.backlog:
+            self._work_off_backlog()
+        if not self.held:
+            self._ahead = 0
+            self._start_reading()
 
     def read_ahead(self, size: int) -> None:
         """Count `size` bytes that were buffered during a hold.  Without this call, the peer could fill the memory."""
@@ -268,12 +289,60 @@ class Link(asyncio.BaseProtocol):
             self._stopped = True
             self.transport.pause_reading()
 
+    def _start_reading(self) -> None:
+        if self._stopped and not self.transport.is_closing():
+            self._stopped = False
+            self.transport.resume_reading()
+
     def check_query_buffer(self, size: int) -> None:
         """Drop the connection if `size`, the bytes of an incomplete request, exceeds the query-buffer limit."""
         limit = self.limits.query_buffer_bytes
         if limit and size > limit:
             self.connections.dropped_query_buffer += 1
             self.abort("query buffer limit")
+
+    # -- fairness: see fairness.py -----------------------------------------------------------------
+
+    def count_work(self, since: float) -> float:
+        """Count the time from `since` as this connection's work, and give way if its turn is used.  Return the time."""
+        now = self.loop.time()
+        self._worked += now - since
+        if self._worked >= TURN_SECONDS and not self.held:
+            self._give_way()
+        return now
+
+    def _give_way(self) -> None:
+        """Hold the connection, and stop reading, until the next turn of the loop."""
+        self._worked, self._has_given_way = 0.0, True
+        if TURN not in self._holds:
+            self.hold(TURN)
+            self._stop_reading()
+            self.loop.call_soon(self._next_turn)
+
+    def _next_turn(self) -> None:
+        try:
+            self.resume(TURN)
+        except Exception:  # the loop ends a connection whose `data_received` raises, and this is the same work
+            self.abort("internal error")
+            raise
+        finally:
+            if isinstance(self.transport, BrokenTransport) and TURN not in self._holds:
+                self._end(self.transport.error)
+
+    def _keep_for_later(self, data: bytes | memoryview) -> None:
+        if not self.backlog:
+            self.backlog = bytearray()
+        self.backlog += data
+
+    def _from_backlog(self, size: int) -> bytes:
+        """Remove the first `size` bytes from the backlog, and return them."""
+        assert isinstance(self.backlog, bytearray)
+        piece = bytes(self.backlog[:size])
+        del self.backlog[:size]
+        return piece
+
+    def _work_off_backlog(self) -> None:
+        """Pass the backlog to the server, until it is empty or the connection is held again."""
 
     # -- writing -----------------------------------------------------------------------------------
 
@@ -439,11 +508,11 @@ class Connection(Link, asyncio.Protocol):
     """The base for small requests.  Override `data_received(data)`:
 
     def data_received(self, data):
+        if self.held or len(data) > SLICE_BYTES:
+            self.receive_in_slices(data)
+            return
         self.reader.receive(data)
-        if self.held:
-            self.read_ahead(len(data))
-        else:
-            self.work()
+        self.work()
 
     def work(self):                              # also what `resumed` calls
         replies = []
@@ -452,3 +521,29 @@ class Connection(Link, asyncio.Protocol):
             replies.append(self.session.execute(request))
         self.write(b"".join(replies))
     """
+
+    def receive_in_slices(self, data: bytes) -> None:
+        """Call `data_received` with one slice of `data` after the other.  Keep what is left when the connection is held."""
+        start, now = 0, self.loop.time()
+        while start < len(data) and not self.held:
+            self.data_received(data[start : start + SLICE_BYTES])
+            start += SLICE_BYTES
+            now = self.count_work(now)
+        if start < len(data) and not self.closing:
+            self._keep_for_later(memoryview(data)[start:])
+            self.backlog_grew(len(data) - start)
+
+    def backlog_grew(self, size: int) -> None:
+        """Called when `size` more bytes wait in `backlog`.  The default stops reading after READ_AHEAD bytes."""
+        self.read_ahead(size)
+
+    def _work_off_backlog(self) -> None:
+        now = self.loop.time()
+        while self.backlog and not self.held:
+            self.data_received(self._from_backlog(SLICE_BYTES))
+            now = self.count_work(now)
+
+    def _next_turn(self) -> None:
+        super()._next_turn()
+        if TURN not in self._holds and not self._deaf and self._ahead <= READ_AHEAD:
+            self._start_reading()  # a request may wait now, and the server must notice if its client hangs up

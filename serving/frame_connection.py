@@ -103,7 +103,8 @@ class FrameConnection(Link, asyncio.BufferedProtocol):
         self._make_room()
 
     def _work(self) -> None:
-        """Pass every complete frame to `frame_received`."""
+        """Pass every complete frame to `frame_received`, until the connection is held or its turn is used."""
+        now = self.loop.time()
         if self._large is not None:
             if self._large_filled < self._large_size:
                 return
@@ -113,6 +114,7 @@ class FrameConnection(Link, asyncio.BufferedProtocol):
             self._spare = frame if len(frame) <= SPARE_BYTES else None
             self._header_first = True
             self.large_received()
+            now = self.count_work(now)
         # Cut frames from the shared buffer.  A frame that is too large for it gets a buffer of its own.
         header = self.header_bytes
         while not self.held and self._filled - self._start >= header:
@@ -135,6 +137,15 @@ class FrameConnection(Link, asyncio.BufferedProtocol):
             self._header_first = False
             self.heard = True
             self.frame_received(whole)
+            now = self.count_work(now)
+
+    def _work_off_backlog(self) -> None:
+        while self.backlog and not self.held:
+            buffer = self.get_buffer(-1)
+            piece = self._from_backlog(len(buffer))
+            buffer[: len(piece)] = piece
+            del buffer  # a large frame's memory cannot be used again while there is a view of it
+            self.buffer_updated(len(piece))
 
     def _begin_large(self, size: int) -> None:
         self._large_size = size

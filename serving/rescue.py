@@ -23,6 +23,7 @@ from collections.abc import Callable, Iterable
 from typing import Any
 
 from serving.connection import Connection, Link
+from serving.fairness import plain_fd
 from serving.open_connections import OpenConnections
 
 READ_BYTES = 64 * 1024
@@ -55,7 +56,7 @@ class Rescue:
         for connection in self.connections:
             if connection is standing or connection.closing or not isinstance(connection, Connection):
                 continue
-            if (fd := _plain_fd(connection.transport)) >= 0:
+            if (fd := plain_fd(connection.transport)) >= 0:
                 by_fd[fd] = connection
                 poll.register(fd, select.POLLIN)
         for fd, _ in poll.poll(0):
@@ -98,14 +99,6 @@ class Rescue:
 
 def _giving(connection: Link) -> Callable[[], Any]:
     return lambda: connection
-
-
-def _plain_fd(transport: asyncio.Transport) -> int:
-    """Return the file descriptor of a transport, or -1 if it uses TLS or has no socket."""
-    bound = transport.get_extra_info("socket")
-    if bound is None or transport.get_extra_info("sslcontext") is not None:
-        return -1
-    return int(bound.fileno())
 
 
 class BareTransport(asyncio.Transport):

@@ -67,6 +67,7 @@ SERVING_SEEN_BY = {
 SERVING_SEEN_IN_LB = {"lb/leg.py", "lb/frontend.py", "lb/admin/site.py"}
 """The balancer's connections, and what they are handed."""
 CONNECTIONS = {"miniredis/client.py", "kvstore/network/peers.py", "kvstore/api/redis_connection.py"}
+HTTP_SITES = {"minirabbit/management/site.py"}
 HANDED_DOWN = {"serving.clock", "serving.config", "serving.background", "serving.encodings", "serving.kinds"}
 
 MEETS_THE_MACHINE = {
@@ -86,6 +87,7 @@ MEETS_THE_MACHINE = {
     "serving/logs.py",  # the log file
     "serving/program.py",  # the configuration file, the environment, signals
     "serving/rescue.py",  # sockets, while the loop stands still
+    "serving/fairness.py",  # the last bytes of a broken socket
     "serving/admin.py",
 }
 """The modules that may use files, clocks, threads and processes.  A simulation omits or replaces them."""
@@ -166,7 +168,7 @@ def test_rabbits_codec_knows_nothing_but_the_spec(path):
     ids=name_of,
 )
 def test_the_engine_is_handed_what_it_needs_of_the_machine(path):
-    if path.name in SERVING_SEEN_BY or name_of(path) in SERVING_SEEN_IN_LB | CONNECTIONS:
+    if path.name in SERVING_SEEN_BY or name_of(path) in SERVING_SEEN_IN_LB | CONNECTIONS | HTTP_SITES:
         return
     wrong = {module for module, for_types in imports(path) if module.startswith("serving") and not for_types}
     assert wrong <= HANDED_DOWN

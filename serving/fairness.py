@@ -1,0 +1,64 @@
+"""Fairness between connections: no client keeps the event loop for more than a moment.
+
+The loop reads a ready socket up to 32 times, 256 KB each, before it looks at the next socket.  That can be a million
+pipelined requests, and all other clients would wait for seconds.  So a connection works in slices, and then gives way:
+
+    one read ──▶ slice, slice, slice ──▶ TURN_SECONDS are used ──▶ the rest waits in the backlog, and reading pauses
+                   ▲                                                        │
+                   └───────────── the next turn of the loop, after the other connections were served
+
+A connection gives way only between two requests.  So a transaction or a script stays whole, however long it takes.
+
+Giving way has one danger.  A client may send everything and close without reading its replies.  Then our first replies
+break the connection while requests still wait.  These requests were received, so they are still carried out: those in
+the backlog, and those that the kernel holds (unless they are encrypted).
+
+`Link` in connection.py does all this.  This module has the limits, and the parts for a connection that has broken.
+Redis reads 16 KB from each client in a turn (networking.c, PROTO_IOBUF_LEN).
+"""
+
+import asyncio
+import os
+from contextlib import suppress
+
+SLICE_BYTES = 16 * 1024
+"""The most input that a server gets at once.  Even the smallest requests of this much input take only milliseconds."""
+TURN_SECONDS = 0.002
+"""How long one connection may work before it gives way.  Shorter turns would make the batches of a log too small."""
+READ_BYTES = 256 * 1024
+
+
+def plain_fd(transport: asyncio.Transport) -> int:
+    """Return the file descriptor of a transport, or -1 if it uses TLS or has no socket."""
+    bound = transport.get_extra_info("socket")
+    if bound is None or transport.get_extra_info("sslcontext") is not None:
+        return -1
+    return int(bound.fileno())
+
+
+def input_left_in(transport: asyncio.Transport) -> bytes:
+    """Return the bytes that the kernel had received, but nobody had read, when the connection broke."""
+    pieces = []
+    with suppress(OSError, ValueError):
+        while piece := os.read(plain_fd(transport), READ_BYTES):
+            pieces.append(piece)
+    return b"".join(pieces)
+
+
+class BrokenTransport(asyncio.Transport):
+    """Stands in for the transport of a broken connection while its last requests are carried out.  Output is dropped."""
+
+    def __init__(self, broken: asyncio.Transport, error: Exception | None) -> None:
+        super().__init__({name: broken.get_extra_info(name) for name in ("peername", "sockname")})
+        self.error = error
+
+    def is_closing(self) -> bool:
+        return True
+
+    def get_write_buffer_size(self) -> int:
+        return 0
+
+    def _ignore(self, *arguments: object, **keywords: object) -> None:
+        pass
+
+    write = writelines = set_write_buffer_limits = close = abort = _ignore

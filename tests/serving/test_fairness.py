@@ -1,0 +1,157 @@
+"""A connection that floods gives way to the others, and still has all its requests carried out, in order.
+
+The loop's clock is replaced by one that advances with each request, so no test depends on the speed of the machine.
+"""
+
+import asyncio
+import socket
+import ssl
+import struct
+import subprocess
+from types import SimpleNamespace
+
+import pytest
+
+from serving.connection import Connection
+from serving.fairness import SLICE_BYTES, TURN_SECONDS
+from serving.frame_connection import FrameConnection
+from serving.listener import Tcp, tls_context
+from serving.open_connections import OpenConnections
+from tests.serving.peers import Service, until, within
+
+REQUEST = struct.Struct("!II")  # a frame of four bytes, which hold its number
+REQUESTS_PER_TURN = 1000
+BLOCK, FAIL = 2**32 - 1, 2**32 - 2
+
+
+class Counting:
+    """Answers each request with one byte, and notes its number.  Each request takes a thousandth of a turn."""
+
+    def __init__(self, connections):
+        super().__init__(connections)
+        loop = self.loop
+        self.numbers, self.kept = [], b""
+        self.ready, self.over = loop.create_future(), loop.create_future()
+        self.loop = SimpleNamespace(
+            time=lambda: len(self.numbers) * TURN_SECONDS / REQUESTS_PER_TURN,
+            call_soon=loop.call_soon,
+            call_later=loop.call_later,
+        )
+
+    def made(self):
+        self.ready.set_result(None)
+
+    def frame_received(self, frame):
+        number = REQUEST.unpack(frame)[1]
+        if number == FAIL:
+            raise ValueError("a bug in the server")
+        if number == BLOCK:
+            self.hold("blocked")
+        else:
+            self.numbers.append(number)
+            self.send(b".")
+
+    def lost(self, why):
+        self.over.set_result(len(self.numbers))
+
+
+class Frames(Counting, FrameConnection):
+    pass
+
+
+class Stream(Counting, Connection):
+    def data_received(self, data):
+        if self.held or len(data) > SLICE_BYTES:
+            self.receive_in_slices(data)
+            return
+        self.kept += data
+        self.resumed()
+
+    def resumed(self):
+        while len(self.kept) >= REQUEST.size and not self.held:
+            frame, self.kept = self.kept[: REQUEST.size], self.kept[REQUEST.size :]
+            self.frame_received(frame)
+
+
+def requests(*numbers):
+    return b"".join(REQUEST.pack(4, number) for number in numbers)
+
+
+both_kinds = pytest.mark.parametrize("kind", [Stream, Frames])
+
+
+@both_kinds
+async def test_a_turn_of_the_loop_serves_only_a_part_of_a_flood(kind):
+    async with Service(OpenConnections(), kind) as service:
+        reader, writer, served = await service.dial()
+        writer.write(requests(*range(100_000)))
+        seen = [0]
+        await until(lambda: seen.append(len(served.numbers)) or seen[-1] == 100_000)
+        assert await within(reader.readexactly(100_000)) == b"." * 100_000
+    assert served.numbers == list(range(100_000))
+    most = max(after - before for before, after in zip(seen, seen[1:], strict=False))  # noqa: RUF007
+    assert most <= 2 * (REQUESTS_PER_TURN + SLICE_BYTES // REQUEST.size)  # the backlog, and one read in the same turn
+
+
+@both_kinds
+async def test_what_a_client_sent_before_it_closed_is_carried_out_although_the_replies_break_the_connection(kind):
+    async with Service(OpenConnections(), kind) as service:
+        with socket.create_connection(("127.0.0.1", service.listener.port)) as client:
+            await until(lambda: service.made and service.made[0].ready.done())
+            (served,) = service.made
+            served.transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 2**20)
+            client.sendall(requests(*range(12_000)))
+        assert await within(served.over) == 12_000
+    assert served.numbers == list(range(12_000))
+
+
+async def test_what_a_client_sent_over_tls_before_it_closed_is_carried_out(tmp_path):
+    key, certificate = str(tmp_path / "key"), str(tmp_path / "certificate")
+    options = f"-x509 -newkey ed25519 -nodes -subj /CN=here -keyout {key} -out {certificate}".split()
+    await asyncio.to_thread(subprocess.run, ["openssl", "req", *options], check=True, capture_output=True)
+    trusting = ssl.create_default_context(cafile=certificate)
+
+    def send_and_end(port):
+        with trusting.wrap_socket(socket.create_connection(("127.0.0.1", port)), server_hostname="here") as client:
+            client.sendall(requests(*range(100_000)))
+            client.shutdown(socket.SHUT_WR)
+            while client.recv(65536):
+                pass
+
+    service = Service(OpenConnections(), Stream)
+    await service.listener.start([Tcp("127.0.0.1", 0, tls_context(certificate=certificate, key=key, clients="no"))])
+    await within(asyncio.to_thread(send_and_end, service.listener.port))
+    service.listener.stop_accepting()
+    assert await within(service.made[0].over) == 100_000
+
+
+async def test_a_client_that_blocks_after_a_flood_is_seen_to_hang_up():
+    async with Service(OpenConnections(), Stream) as service:
+        reader, writer, served = await service.dial()
+        writer.write(requests(*range(10_000), BLOCK, 1, 2, 3))
+        await within(reader.readexactly(10_000))
+        writer.close()
+        assert await within(served.over) == 10_000
+
+
+async def test_requests_behind_a_blocked_one_keep_their_order():
+    async with Service(OpenConnections(), Stream) as service:
+        reader, writer, served = await service.dial()
+        writer.write(requests(*range(5000), BLOCK, *range(5000, 10_000)))
+        await within(reader.readexactly(5000))
+        writer.write(requests(10_000))
+        await until(lambda: len(served.kept) + len(served.backlog) == 5001 * REQUEST.size)
+        served.resume("blocked")
+        await within(reader.readexactly(5001))
+    assert served.numbers == list(range(10_001))
+
+
+@both_kinds
+async def test_a_bug_in_a_later_turn_ends_the_connection(kind):
+    errors = []
+    asyncio.get_running_loop().set_exception_handler(lambda _, context: errors.append(str(context["exception"])))
+    async with Service(OpenConnections(), kind) as service:
+        _, writer, served = await service.dial()
+        writer.write(requests(*range(5000), FAIL, 1))
+        assert await within(served.over) == 5000
+    assert errors == ["a bug in the server"]
