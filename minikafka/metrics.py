@@ -10,6 +10,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from serving.admin import Admin, Metric, connection_metrics
+from serving.site import Guard
 
 if TYPE_CHECKING:
     from minikafka.node import Node
@@ -89,4 +90,4 @@ def admin_of(node: Node) -> Admin:
             return "fenced"
         return None
 
-    return Admin("minikafka", metrics_of(node), trouble)
+    return Admin("minikafka", metrics_of(node), trouble, browsers=Guard(node.settings.allowed_hosts))

@@ -32,7 +32,7 @@ class Place(NamedTuple):
     """A site and where it listens.
 
     name     what people find there, for the log
-    module   its `make_application(server)` returns the aiohttp application
+    module   its `make_site(server)` returns the `serving.site.Site`
     """
 
     name: str
@@ -89,17 +89,10 @@ class Site:
 
     async def _open(self) -> None:
         """Build the site and let it accept; the connection that woke us still waits in the kernel."""
-        web: Any = await asyncio.to_thread(import_module, "aiohttp.web")
         module = await asyncio.to_thread(import_module, self.place.module)
-        runner = web.AppRunner(
-            module.make_application(self.server),
-            handle_signals=False,
-            access_log=None,
-            shutdown_timeout=self.server.settings.drain_seconds,
-        )
-        self._stop = runner.cleanup
-        await runner.setup()
-        await web.SockSite(runner, self._socket, ssl_context=self.place.tls).start()
+        site = module.make_site(self.server)
+        self._stop = site.stop
+        await site.start_on(self._socket, self.place.tls)
 
     def __str__(self) -> str:
         return f"{self.place.name} on http{'s' if self.place.tls else ''}://{shown(self.address)}"

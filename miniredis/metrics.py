@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from serving.admin import Admin, Metric, connection_metrics
+from serving.site import Guard
 
 if TYPE_CHECKING:
     from miniredis.server import Server
@@ -59,4 +60,4 @@ def admin_of(server: Server) -> Admin:
             return "loading"
         return "cannot write" if server.engine.write_error else None
 
-    return Admin("miniredis", metrics_of(server), trouble)
+    return Admin("miniredis", metrics_of(server), trouble, browsers=Guard(server.settings.allowed_hosts))

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from serving.admin import Admin, Figure, Labels, Metric
+from serving.site import Guard
 
 from .failing import GuardedStore
 from .memory_store import MemoryStore
@@ -66,4 +67,4 @@ def admin_of(server: Server) -> Admin:
             return "the store does not answer"
         return None
 
-    return Admin("ratelimit", metrics_of(server), trouble)
+    return Admin("ratelimit", metrics_of(server), trouble, browsers=Guard(server.settings.allowed_hosts))

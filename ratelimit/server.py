@@ -33,6 +33,7 @@ from serving.background import Background
 from serving.config import Settings
 from serving.listener import listen_error
 from serving.program import StartError
+from serving.site import Guard, Site
 
 from . import problem, questions
 from .answers import described, described_rule
@@ -51,6 +52,8 @@ from .verdicts import Verdict
 logger = logging.getLogger("ratelimit")
 
 TOP_MOST = 200
+DECIDING = frozenset({"/check", "/check/batch", "/auth"})
+"""A proxy asks these routes with its client's `Host`, `Origin` and `User-Agent`, so the site does not judge those."""
 FORBIDDEN = 403
 """The status of a denial at `/auth?denied=403`.  nginx's auth_request takes any denial but 401 or 403 for a failure."""
 
@@ -132,9 +135,8 @@ class Server:
                 web.get("/busiest", self._get_busiest),
             ]
         )
-        self._runner = web.AppRunner(
-            self._app, handle_signals=False, access_log=None, shutdown_timeout=settings.drain_seconds
-        )
+        guard = Guard(settings.allowed_hosts, is_exempt=lambda request: request.path in DECIDING, refusal=_forbidden)
+        self._site = Site(self._app, guard, settings.drain_seconds)
         self._addresses: list[tuple[str, int] | str] = []
         self._grpc: Any = None
 
@@ -147,14 +149,8 @@ class Server:
         """Connect to the store and listen.  Raises AddressInUse, ListenError; an unreachable store is only a warning."""
         if isinstance(self.store, GuardedStore):
             await self.store.connect()
-        bind, port = self.settings.bind, self.settings.port
-        await self._runner.setup()
-        try:
-            await web.TCPSite(self._runner, bind, port).start()
-        except OSError as error:
-            await self._runner.cleanup()
-            raise listen_error(error, f"{bind}:{port}") from None
-        self._addresses = [(address[0], address[1]) for address in self._runner.addresses]
+        await self._site.start(self.settings.bind, self.settings.port)
+        self._addresses = [*self._site.addresses]
         if self.settings.grpc_port:
             await self.start_grpc(self.settings.grpc_port)
         self.background.every(lambda: max(SETTLE_MS, self.rules_file.wait_ms) / 1000, self._look, "rules file")
@@ -183,7 +179,7 @@ class Server:
             await self.admin.stop()
         if self._grpc is not None:
             self._grpc.close()  # its connections end with the process: Envoy never closes them
-        await self._runner.cleanup()
+        await self._site.stop()
         if isinstance(self.store, GuardedStore):
             await self.store.close()
 
@@ -342,6 +338,10 @@ def as_response(denial: Denial) -> web.Response:
     for name, value in denial.fields:
         response.headers[FIELD_NAMES.get(name) or name.decode().title()] = value.decode()
     return response
+
+
+def _forbidden(reason: str) -> web.Response:
+    return as_response(problem.answer(problem.document(403, "Forbidden", reason)))
 
 
 FIELD_NAMES = {b"ratelimit": "RateLimit", b"ratelimit-policy": "RateLimit-Policy"}

@@ -26,8 +26,8 @@ from prometheus_client.exposition import choose_encoder
 from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
 from prometheus_client.metrics_core import Metric as Family
 
-from serving.listener import listen_error
 from serving.open_connections import OpenConnections
+from serving.site import Guard, Site
 
 Labels = tuple[str, ...]
 
@@ -132,6 +132,7 @@ class Admin:
     health    returns None if the server is healthy, or else the reason
     routes    (method, path, handler) in aiohttp's terms
     guard     sees every request first, and raises an HTTP error of aiohttp to refuse it
+    browsers  says which requests of browsers are refused before that
     """
 
     def __init__(
@@ -143,6 +144,7 @@ class Admin:
         *,
         process_metrics: bool = True,
         guard: Callable[[web.Request], None] = lambda request: None,
+        browsers: Guard | None = None,
     ) -> None:
         @web.middleware
         async def guarded(request: web.Request, handler: Handler) -> web.StreamResponse:
@@ -159,22 +161,16 @@ class Admin:
         self._app.router.add_get("/health", self._answer_health)
         for method, path, handler in routes:
             self._app.router.add_route(method, path, handler)
-        self._runner = web.AppRunner(self._app, handle_signals=False, access_log=None)
+        self._site = Site(self._app, browsers or Guard())
         self.address: tuple[str, int] | None = None
 
     async def start(self, host: str, port: int) -> None:
         """Listen.  Raises AddressInUse, ListenError."""
-        await self._runner.setup()
-        try:
-            await web.TCPSite(self._runner, host, port).start()
-        except OSError as error:
-            await self._runner.cleanup()
-            raise listen_error(error, f"{host}:{port} (admin)") from None
-        bound = self._runner.addresses[0]
-        self.address = (bound[0], bound[1])
+        await self._site.start(host, port, "admin")
+        self.address = self._site.addresses[0]
 
     async def stop(self) -> None:
-        await self._runner.cleanup()
+        await self._site.stop()
 
     async def _answer_metrics(self, request: web.Request) -> web.Response:
         encode, content_type = choose_encoder(request.headers.get("Accept", ""))

@@ -25,6 +25,14 @@ OUR_OPTIONS = [
     ),
     Option("admin-bind", Text, "127.0.0.1", "Address of the admin port.", mutable=False, ours=True),
     Option(
+        "allowed-hosts",
+        Text,
+        "",
+        "Host names besides localhost by which a browser may reach the admin and API ports on loopback; * means all.",
+        mutable=False,
+        ours=True,
+    ),
+    Option(
         "ready-file",
         Text,
         "",

@@ -5,11 +5,8 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from functools import partial
 
-from aiohttp import web
-from aiohttp.http import HttpProcessingError
-
-from serving.listener import listen_error
 from serving.open_connections import OpenConnections
+from serving.site import Guard, Site, is_clients_mistake
 
 from ..cluster.membership import Address
 from ..node import Node
@@ -20,27 +17,20 @@ LINE_BYTES_MAX = 16 * 1024
 """Enough for the longest key with every byte quoted."""
 
 logger = logging.getLogger("kvstore.http")
-# A client that sends malformed HTTP gets its 400.  A traceback in the log would say that the node is at fault.
-logger.addFilter(lambda record: not (record.exc_info and isinstance(record.exc_info[1], HttpProcessingError)))
+logger.addFilter(lambda record: not is_clients_mistake(record))
 
 
 @asynccontextmanager
 async def riak_site(node: Node) -> AsyncIterator[Address]:
     """Serve Riak's API, and yield its address.  A compressed body is stored as it came.  Raises ListenError."""
     host, port = node.settings.http
-    server = web.Server(
-        partial(answer, node), logger=logger, access_log=None, auto_decompress=False, max_line_size=LINE_BYTES_MAX
-    )
-    runner = web.ServerRunner(server, shutdown_timeout=node.settings.drain_seconds)
-    await runner.setup()
+    options = {"logger": logger, "auto_decompress": False, "max_line_size": LINE_BYTES_MAX}
+    site = Site(partial(answer, node), Guard(node.settings.allowed_hosts), node.settings.drain_seconds, **options)
+    await site.start(host, port)
     try:
-        try:
-            await web.TCPSite(runner, host, port, backlog=511).start()
-        except OSError as error:
-            raise listen_error(error, f"{host}:{port}") from None
-        yield host, runner.addresses[0][1]
+        yield host, site.addresses[0][1]
     finally:
-        await runner.cleanup()
+        await site.stop()
 
 
 @asynccontextmanager
@@ -53,7 +43,7 @@ async def admin_site(node: Node, clients: OpenConnections) -> AsyncIterator[None
         *(Metric(name, "counter", doc, partial(node.counts.__getitem__, name)) for name, doc in COUNTERS.items()),
         *connection_metrics(clients),
     ]
-    admin = Admin("kvstore", metrics, partial(trouble_of, node))
+    admin = Admin("kvstore", metrics, partial(trouble_of, node), browsers=Guard(node.settings.allowed_hosts))
     await admin.start(node.settings.admin_bind, node.settings.admin_port)
     try:
         yield

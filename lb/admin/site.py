@@ -7,8 +7,8 @@
     POST   /api/reload
     GET    /metrics, /health
 
-Any web page can make a browser send a request to loopback.  So a request from another origin is refused.  Without a password
-a request for a foreign host name is refused too, since that name may have been pointed to 127.0.0.1 (DNS rebinding).
+The rules against web pages are stricter than those of serving/site.py, because they hold for every client and method.  A
+request from another origin is refused.  Without a password, a request for a foreign host name is refused too.
 """
 
 import base64
@@ -21,6 +21,7 @@ from aiohttp import web
 from ratelimit.who import without_port
 from serving.admin import Admin, Handler
 from serving.listener import AddressInUse, shown
+from serving.site import Guard, host_of, is_from_another_site
 
 from ..backend import Mode
 from ..options import LOOPBACK
@@ -52,7 +53,8 @@ class AdminSite:
             ("POST", "/api/pools/{pool}/{command:failover|failback}", self._post_pool),
             ("POST", "/api/reload", self._post_reload),
         ]
-        self.http = Admin("lb", metrics_of(server), self._trouble, routes, guard=self._guard)
+        self._browsers = Guard(server.settings.allowed_hosts, is_exempt=lambda request: True)  # `_guard` is stricter
+        self.http = Admin("lb", metrics_of(server), self._trouble, routes, guard=self._guard, browsers=self._browsers)
 
     async def start(self) -> None:
         """Listen.  Raises ListenError, unless it is only the default port that another balancer has taken."""
@@ -78,10 +80,12 @@ class AdminSite:
         password = self._server.settings.admin_password
         if request.path == "/health":
             return
-        if request.headers.get("Origin", f"//{request.host}").partition("//")[2] != request.host:
+        if is_from_another_site(request):
             raise web.HTTPForbidden(text="Requests from other sites are refused.")
-        if not password and without_port(request.host) not in LOOPBACK:
-            raise web.HTTPForbidden(text="Without admin-password, this port answers only as localhost or 127.0.0.1.")
+        if not password and without_port(request.host) not in LOOPBACK and not self._browsers.allows(host_of(request)):
+            raise web.HTTPForbidden(
+                text="Without admin-password, this port answers only as localhost, 127.0.0.1 or a name in allowed-hosts."
+            )
         if password and not hmac.compare_digest(_password_in(request), password.encode()):
             raise web.HTTPUnauthorized(
                 text="The admin password is needed.", headers={"WWW-Authenticate": 'Basic realm="lb"'}

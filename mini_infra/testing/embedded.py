@@ -26,7 +26,10 @@ NEEDED = (
     "serving",
 )
 
-IMPORTED_LATE = {"minirabbit": ("minirabbit.management.site",), "ratelimit": ("ratelimit.redis_store",)}
+IMPORTED_LATE = {
+    "minirabbit": ("minirabbit.management.site", "minirabbit.management.metrics"),
+    "ratelimit": ("ratelimit.redis_store",),
+}
 """Modules that a running server may import, when `_our_packages` is no longer in effect."""
 
 _hidden: dict[str, ModuleType] = {}

@@ -23,6 +23,7 @@ from prometheus_client.metrics_core import Metric as Family
 from minirabbit import PRODUCT, RABBIT_VERSION
 from minirabbit.machine import open_files_max, resident_octets
 from serving.admin import Figure, Labels, Metric
+from serving.site import Guard, Site
 
 if TYPE_CHECKING:
     from minirabbit.broker import Broker
@@ -182,3 +183,8 @@ async def answer(registry: CollectorRegistry, request: web.Request) -> web.Respo
     """The text that Prometheus reads."""
     encode, content_type = choose_encoder(request.headers.get("Accept", ""))
     return web.Response(body=encode(registry), headers={"Content-Type": content_type})
+
+
+def make_site(server: Server) -> Site:
+    """Return the application behind its guard."""
+    return Site(make_application(server), Guard(server.settings.allowed_hosts), server.settings.drain_seconds)

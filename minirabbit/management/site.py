@@ -20,8 +20,7 @@ import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
 from contextlib import suppress
 from importlib import resources
-from typing import TYPE_CHECKING, Any
-from urllib.parse import urlsplit
+from typing import TYPE_CHECKING, Any, cast
 
 from aiohttp import web
 
@@ -33,6 +32,7 @@ from minirabbit.management.lists import answer_list, as_json
 from minirabbit.management.rates import Counters, Rates
 from minirabbit.management.views import client_counters, queue_counters
 from minirabbit.policies import BadPolicy
+from serving.site import Guard, Site, is_from_another_site
 
 if TYPE_CHECKING:
     from minirabbit.server import Server
@@ -204,7 +204,6 @@ def handler(
 
     async def handle(request: web.Request) -> web.StreamResponse:
         try:
-            check_origin(request)
             login = login_of(request)
             local = is_local(request)
             user = server.broker.users.log_in(*login, from_loopback=local) if login is not None else None
@@ -274,11 +273,11 @@ def is_local(request: web.Request) -> bool:
 def check_origin(request: web.Request) -> None:
     """Raise Refused if a page of another site asks for a change.
 
-    A browser sends a remembered login along with every request to this site, whichever page has caused it.
+    A browser sends a remembered login along with every request to this site, whichever page has caused it.  The
+    site's guard applies this rule to every request.
     """
-    origin = request.headers.get("Origin")
-    if origin and request.method in CHANGING and urlsplit(origin).netloc != request.host:
-        raise Refused(403, "not_authorised", f"a page of {origin} may not change anything here")
+    if request.method in CHANGING and is_from_another_site(request):
+        raise Refused(403, "not_authorised", f"a page of {request.headers['Origin']} may not change anything here")
 
 
 async def open_answer(_: web.Request) -> web.Response:
@@ -309,3 +308,13 @@ def file_of_page(name: str, kind: str) -> Callable[[web.Request], Awaitable[web.
         return web.Response(text=text, content_type=kind, headers=headers)
 
     return handle
+
+
+def make_site(server: Server) -> Site:
+    """Return the application behind its guard.  Every web page knows guest's password, so that login is no secret."""
+    guard = Guard(
+        server.settings.allowed_hosts,
+        needs_secret=lambda request: (login_of(cast(web.Request, request)) or ("", ""))[0] != "guest",
+        refusal=lambda reason: refusal(403, "not_authorised", reason),
+    )
+    return Site(make_application(server), guard, server.settings.drain_seconds)

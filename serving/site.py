@@ -1,0 +1,175 @@
+"""The HTTP site behind every admin and API port, and its guard against web pages.
+
+Any web page can make its reader's browser send requests to this machine.  The site refuses the two ways to abuse that:
+
+    cross-site request   A page sends a change to 127.0.0.1.  The browser names the page in `Origin`, which is not `Host`.
+    DNS rebinding        A page points its own name to 127.0.0.1, and may then read the answers too.  `Origin` and `Host`
+                         agree, but `Host` is a name that this machine does not have.
+
+The second rule holds only on loopback, and only for browsers.  Other clients may use any name, as they do behind a proxy
+or in a container.  A browser is known by its `User-Agent` or by `Origin`.  The setting `allowed-hosts` admits more names.
+"""
+
+import asyncio
+import ipaddress
+import logging
+import re
+import socket
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from ssl import SSLContext
+from typing import Any
+
+from aiohttp import web
+from aiohttp.http import HttpProcessingError
+
+from serving.listener import listen_error, shown
+
+Request = web.BaseRequest
+Answer = Callable[[Request], Awaitable[web.StreamResponse]]
+
+READING = frozenset({"GET", "HEAD", "OPTIONS"})
+BACKLOG = 511
+REQUESTS_PER_TURN = 32
+"""From Python 3.12 on, aiohttp answers pipelined requests without a pause.  After so many, the site lets others run."""
+
+
+def is_clients_mistake(record: logging.LogRecord) -> bool:
+    """Return whether a log record is about malformed HTTP.  A traceback for that would say that the server is at fault."""
+    return bool(record.exc_info and isinstance(record.exc_info[1], HttpProcessingError))
+
+
+logger = logging.getLogger("serving.http")
+logger.addFilter(lambda record: not is_clients_mistake(record))
+
+
+def host_of(request: Request) -> str:
+    """Return the name or address in `Host`, in lower case, and without port, brackets or a final dot."""
+    return re.sub(r":\d*$", "", request.headers.get("Host", "")).strip("[]").removesuffix(".").lower()
+
+
+def is_from_another_site(request: Request) -> bool:
+    """Return whether a page of another site has caused the request."""
+    origin = request.headers.get("Origin")
+    return origin is not None and origin.partition("://")[2].lower() != request.host.lower()
+
+
+def _address_in(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
+    try:
+        return ipaddress.ip_address(text.removeprefix("::ffff:"))
+    except ValueError:
+        return None
+
+
+def _printable(field: str) -> str:
+    return field.encode("ascii", "backslashreplace").decode()
+
+
+def _never(request: Request) -> bool:
+    return False
+
+
+def _plain_refusal(reason: str) -> web.StreamResponse:
+    return web.Response(status=403, text=f"{reason}\n", headers={"X-Content-Type-Options": "nosniff"})
+
+
+@dataclass(frozen=True)
+class Guard:
+    """Decides which requests of browsers are refused.
+
+    allowed_hosts   the value of the setting: names with commas or spaces between them, or * for every name
+    is_exempt       returns whether neither rule applies to a request
+    needs_secret    returns whether a request is useless without a password that a foreign page cannot know
+    refusal         turns the reason into the response
+    """
+
+    allowed_hosts: str = ""
+    is_exempt: Callable[[Request], bool] = _never
+    needs_secret: Callable[[Request], bool] = _never
+    refusal: Callable[[str], web.StreamResponse] = _plain_refusal
+
+    def objection(self, request: Request) -> str | None:
+        """Return why `request` is refused, or None if it may be served."""
+        headers = request.headers
+        if ("Origin" not in headers and "Mozilla/" not in headers.get("User-Agent", "")) or self.is_exempt(request):
+            return None
+        if request.method not in READING and is_from_another_site(request):
+            return f"a page of {_printable(headers['Origin'])} may not change anything here"
+        if self._may_be_rebound(request) and not self.needs_secret(request):
+            return (
+                f"a browser may not reach this port as {_printable(host_of(request))}: "
+                "use localhost, or add the name to the setting allowed-hosts"
+            )
+        return None
+
+    def allows(self, host: str) -> bool:
+        """Return whether the setting `allowed-hosts` names `host`."""
+        names = self.allowed_hosts.lower().replace(",", " ").split()
+        return host in names or "*" in names
+
+    def _may_be_rebound(self, request: Request) -> bool:
+        """Return whether the request came over loopback, under a name that somebody else may control."""
+        host = host_of(request)
+        if f".{host}".endswith(".localhost") or _address_in(host) or self.allows(host):
+            return False
+        here = request.get_extra_info("sockname")
+        address = _address_in(here[0]) if here else None
+        return address is None or address.is_loopback
+
+
+class Site:
+    """An HTTP server on one port.
+
+    answer          an application of aiohttp, or one function that answers every request
+    drain_seconds   how long `stop` waits for the requests that are under way
+    options         for aiohttp's request handler, such as `max_line_size`
+    """
+
+    def __init__(
+        self, answer: web.Application | Answer, guard: Guard, drain_seconds: float = 60, **options: Any
+    ) -> None:
+        self._answer, self._guard, self._drain_seconds = answer, guard, drain_seconds
+        self._options = {"logger": logger, "access_log": None, **options}
+        self._runner: web.AppRunner | web.ServerRunner | None = None
+        self._requests = 0
+        self.addresses: list[tuple[str, int]] = []
+
+    async def start(self, host: str, port: int, purpose: str = "") -> None:
+        """Listen.  Raises AddressInUse or ListenError, whose text names the port's `purpose`."""
+        try:
+            await self._start(lambda runner: web.TCPSite(runner, host, port, backlog=BACKLOG))
+        except OSError as error:
+            await self.stop()
+            raise listen_error(error, shown((host, port)) + (f" ({purpose})" if purpose else "")) from None
+
+    async def start_on(self, listening: socket.socket, tls: SSLContext | None = None) -> None:
+        """Accept connections from a socket that listens already.  `stop` closes it."""
+        await self._start(lambda runner: web.SockSite(runner, listening, ssl_context=tls, backlog=BACKLOG))
+
+    async def stop(self) -> None:
+        """Close the port and all connections.  Do nothing if the site does not run."""
+        runner, self._runner = self._runner, None
+        if runner is not None:
+            await runner.cleanup()
+
+    async def _start(self, port_of: Callable[[Any], web.BaseSite]) -> None:
+        runner: web.AppRunner | web.ServerRunner
+        if isinstance(self._answer, web.Application):
+            runner = web.AppRunner(self._answer, shutdown_timeout=self._drain_seconds, **self._options)
+        else:
+            runner = web.ServerRunner(web.Server(self._answer, **self._options), shutdown_timeout=self._drain_seconds)
+        self._runner = runner
+        await runner.setup()
+        server: Any = runner.server
+        self._handle: Answer = server.request_handler
+        server.request_handler = self._guarded
+        await port_of(runner).start()
+        self.addresses = [(address[0], address[1]) for address in runner.addresses]
+
+    async def _guarded(self, request: Request) -> web.StreamResponse:
+        self._requests += 1
+        if not self._requests % REQUESTS_PER_TURN:
+            await asyncio.sleep(0)
+        if (reason := self._guard.objection(request)) is not None:
+            return self._guard.refusal(reason)
+        return await self._handle(request)

@@ -1,0 +1,85 @@
+"""What the HTTP site refuses to web pages, and what it leaves alone."""
+
+import asyncio
+import logging
+from contextlib import asynccontextmanager
+
+import pytest
+from aiohttp import web
+
+from serving.site import Guard, Site
+from tests.serving.peers import within
+
+BROWSER = "User-Agent: Mozilla/5.0 (X11; Linux x86_64)"
+
+
+async def hello(request):
+    return web.Response(text="hello")
+
+
+@asynccontextmanager
+async def running(guard):
+    site = Site(hello, guard)
+    await site.start("127.0.0.1", 0)
+    try:
+        yield site
+    finally:
+        await site.stop()
+
+
+async def ask(site, *lines):
+    """Send one request, and return the status and the body of its response."""
+    reader, writer = await asyncio.open_connection(*site.addresses[0])
+    first, *fields = lines
+    writer.write("\r\n".join([f"{first} HTTP/1.1", *fields, "Connection: close", "", ""]).encode("latin-1"))
+    head, _, body = (await within(reader.read())).partition(b"\r\n\r\n")
+    writer.close()
+    return int(head.split()[1]), body.decode()
+
+
+@pytest.mark.parametrize(
+    ("status", "lines"),
+    [
+        (200, ["POST /", "Host: any.example"]),
+        (200, ["GET /", "Host: localhost:80", BROWSER]),
+        (200, ["GET /", "Host: App.LocalHost.:80", BROWSER]),
+        (200, ["GET /", "Host: 127.0.0.1:80", BROWSER]),
+        (200, ["GET /", "Host: [::1]:80", BROWSER]),
+        (200, ["GET /", "Host: Laptop.example:80", BROWSER]),
+        (200, ["GET /", "Host: localhost:80", "Origin: http://other.example"]),
+        (200, ["POST /", "Host: localhost:80", "Origin: http://localhost:80", BROWSER]),
+        (403, ["POST /", "Host: localhost:80", "Origin: http://localhost:81", BROWSER]),
+        (403, ["DELETE /", "Host: localhost:80", "Origin: null"]),
+        (403, ["PUT /", "Host: localhost:80", "Origin: http://\xff.example"]),
+        (403, ["GET /", "Host: other.example:80", BROWSER]),
+        (403, ["GET /", "Host: localhost.other.example", BROWSER]),
+        (403, ["GET /", "Host: notlocalhost", BROWSER]),
+        (403, ["GET /", "Host: 127.0.0.1.other.example", BROWSER]),
+        (403, ["POST /", "Host: other.example", "Origin: http://other.example"]),
+        (200, ["POST /exempt", "Host: other.example", "Origin: null", BROWSER]),
+        (200, ["GET /secret", "Host: other.example", BROWSER]),
+        (403, ["POST /secret", "Host: localhost", "Origin: http://other.example", BROWSER]),
+    ],
+    ids=str,
+)
+async def test_which_requests_are_served(status, lines):
+    guard = Guard("a.example, laptop.example", lambda it: it.path == "/exempt", lambda it: it.path == "/secret")
+    async with running(guard) as site:
+        assert (await ask(site, *lines))[0] == status
+
+
+async def test_the_refusal_of_a_name_says_how_to_allow_it():
+    async with running(Guard()) as site, running(Guard("*")) as open_site:
+        request = "GET /", "Host: laptop:80", BROWSER
+        assert await ask(site, *request) == (
+            403,
+            "a browser may not reach this port as laptop: use localhost, or add the name to the setting allowed-hosts\n",
+        )
+        assert await ask(open_site, *request) == (200, "hello")
+
+
+async def test_malformed_http_is_answered_and_not_logged(caplog):
+    async with running(Guard()) as site:
+        with caplog.at_level(logging.INFO):
+            assert (await ask(site, "GET /", "Host: localhost", "no colon"))[0] == 400
+    assert caplog.text == ""
