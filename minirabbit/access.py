@@ -32,6 +32,7 @@ from collections.abc import Iterable, Mapping
 from random import Random
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from minirabbit.direct_replies import PSEUDO_QUEUE
 from minirabbit.erlang_terms import term
 from minirabbit.errors import AccessRefused, NotAllowed
 from minirabbit.patterns import compiled, is_found, matches
@@ -185,7 +186,7 @@ def check(user: User, vhost: str, method: Method, queue: str = "") -> None:
 
     queue   the queue that is meant if the method names none: the one that the channel declared last, or a new name
     """
-    if getattr(method, "passive", False):
+    if getattr(method, "passive", False) or needs_no_right(method):
         return
     for right, field in NEEDS.get(method.NAME, ()):
         kind = "queue" if field == "queue" else "exchange"
@@ -196,6 +197,13 @@ def check(user: User, vhost: str, method: Method, queue: str = "") -> None:
         if isinstance(target, str):
             check_right(user, "read", vhost, field, getattr(method, field) or queue)
             check_right(user, "write", vhost, "exchange", target)
+
+
+def needs_no_right(method: Any) -> bool:
+    """Return whether the method is about direct replies.  Their pseudo-queue holds only the channel's own answers."""
+    if method.NAME == "basic.consume":
+        return bool(method.queue == PSEUDO_QUEUE)
+    return method.NAME == "queue.declare" and bool(method.queue.startswith(PSEUDO_QUEUE))
 
 
 def check_right(user: User, right: str, vhost: str, kind: str, name: str) -> None:
@@ -275,11 +283,11 @@ class Users:
         return user if from_loopback or name not in self.loopback_only else None
 
 
-def check_limits(limits: Mapping[str, object]) -> None:
-    """Raise BadUser, with RabbitMQ's text, if these cannot be the limits of a user."""
-    unknown = [f"{{{term(name)},{term(value)}}}" for name, value in limits.items() if name not in LIMITS]
+def check_limits(limits: Mapping[str, object], known: tuple[str, ...] = LIMITS, what: str = "user-limits") -> None:
+    """Raise BadUser, with RabbitMQ's text, unless all limits are integers and have `known` names."""
+    unknown = [f"{{{term(name)},{term(value)}}}" for name, value in limits.items() if name not in known]
     if unknown:
-        raise BadUser(f"Unrecognised terms [{','.join(unknown)}] in user-limits")
+        raise BadUser(f"Unrecognised terms [{','.join(unknown)}] in {what}")
     for name, value in limits.items():
         if not isinstance(value, int) or isinstance(value, bool):
             raise BadUser(f"{name} should be a number, actually was {term(value)}")

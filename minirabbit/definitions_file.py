@@ -41,6 +41,17 @@ class Item(NamedTuple):
     value: dict[str, Any]
 
 
+class DefinitionFiles(NamedTuple):
+    """The documents that a server loads at its start.  They are imported together, as if they were one.
+
+    documents  by the name of their file in the folder; a single file has the empty name
+    digest     of the files, if they are to be skipped while they are unchanged; otherwise empty
+    """
+
+    documents: dict[str, Any]
+    digest: str = ""
+
+
 # -- the fields of an entry -----------------------------------------------------------------------------------------------
 # Each function checks a value from the document and returns it in the form that the broker needs.  It raises ValueError.
 
@@ -108,7 +119,7 @@ SECTIONS: dict[str, dict[str, tuple[Callable[[Any], Any], Any]]] = {
         "hashing_algorithm": (text, ""),
         "password": (text, None),
         "tags": (tags, REQUIRED),
-        "limits": (table, {}),
+        "limits": (table, None),  # without this field, a user keeps its limits
     },
     "vhosts": {
         "name": (text, REQUIRED),
@@ -211,6 +222,21 @@ def items_of(document: Any, vhost: str | None = None) -> list[Item]:
             if item.section == "users" and not item.value["hashing_algorithm"]:
                 item.value["hashing_algorithm"] = "rabbit_password_hashing_md5"
     return items
+
+
+def items_of_files(files: DefinitionFiles) -> list[Item]:
+    """All entries of several documents, section by section, so that a file may refer to a later one.
+
+    Raises BadDefinitions.
+    """
+    items = []
+    for name, document in files.documents.items():
+        file = f"{name}: " if name else ""
+        try:
+            items += [item._replace(where=file + item.where) for item in items_of(document)]
+        except BadDefinitions as error:
+            raise BadDefinitions(f"{file}{error}") from None
+    return sorted(items, key=lambda item: list(SECTIONS).index(item.section))
 
 
 def _read(where: str, entry: dict[str, Any], name: str, read: Callable[[Any], Any], default: Any) -> Any:

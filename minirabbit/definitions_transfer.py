@@ -15,10 +15,11 @@ from decimal import Decimal
 from typing import TYPE_CHECKING, Any
 
 from minirabbit.access import Permission, TopicPermission, check_hash, check_limits, check_patterns
-from minirabbit.definitions_file import BadDefinitions, Item, document_of, items_of
-from minirabbit.errors import AmqpError
+from minirabbit.definitions_file import BadDefinitions, DefinitionFiles, Item, document_of, items_of, items_of_files
+from minirabbit.errors import AmqpError, PreconditionFailed
+from minirabbit.parameters import COMPONENTS
 from minirabbit.policies import Policy
-from minirabbit.queues.arguments import check_declaration
+from minirabbit.queues.arguments import check_declaration, default_type_of
 from minirabbit.routing.exchanges import PREDECLARED, Exchange
 from minirabbit.routing.routes import KINDS
 
@@ -29,6 +30,11 @@ if TYPE_CHECKING:
 
 Value = dict[str, Any]
 
+DIGEST = "imported_definition_hash_value"
+"""The global parameter that remembers which files were loaded last.  It is never shown: the files may hold passwords."""
+NO_PLUGINS = ".  There are no plugins here: remove the entry, or choose another type"
+NO_DEFAULTS = ".  With load_definitions the default user and virtual host are not created: declare them in the file"
+
 
 # -- into the broker ------------------------------------------------------------------------------------------------------
 
@@ -36,10 +42,25 @@ Value = dict[str, Any]
 def import_definitions(broker: Broker, document: Any, vhost: str | None = None) -> list[str]:
     """Apply a document, whole or into one virtual host.  Raises BadDefinitions.
 
-    Returns what was left out, and why, one line for each: entries that RabbitMQ leaves out too, and what is not supported.
+    document   parsed JSON, or the `DefinitionFiles` of a start
+
+    Returns one line for each entry that was left out or has no effect here, with the reason.
     """
-    items = items_of(document, vhost)
-    _check(broker, items)
+    if not isinstance(document, DefinitionFiles):
+        return _import(broker, items_of(document, vhost))
+    if document.digest and broker.global_parameters.get(DIGEST) == document.digest:
+        return []
+    left_out = _import(broker, items_of_files(document), NO_DEFAULTS)
+    if document.digest:
+        broker.put_global_parameter(DIGEST, document.digest)
+    elif DIGEST in broker.global_parameters:
+        broker.delete_global_parameter(DIGEST)
+    return left_out
+
+
+def _import(broker: Broker, items: list[Item], hint: str = "") -> list[str]:
+    """Check all entries, and then apply them.  `hint` ends the error about a missing user or virtual host."""
+    _check(broker, items, hint)
     left_out = []
     for item in items:
         try:
@@ -51,27 +72,29 @@ def import_definitions(broker: Broker, document: Any, vhost: str | None = None) 
     return left_out
 
 
-def _check(broker: Broker, items: list[Item]) -> None:
+def _check(broker: Broker, items: list[Item], hint: str) -> None:
     """Raise BadDefinitions for an invalid entry, before anything is applied."""
     vhosts = {*broker.virtual_hosts, *(item.value["name"] for item in items if item.section == "vhosts")}
     users = {*broker.users.by_name, *(item.value["name"] for item in items if item.section == "users")}
     for section, where, value in items:
         if value.get("vhost", "") not in vhosts and "vhost" in value:
-            raise BadDefinitions(f"{where}: there is no virtual host '{value['vhost']}'")
+            raise BadDefinitions(f"{where}: there is no virtual host '{value['vhost']}'{hint}")
         if value.get("user", "") not in users and "user" in value:
-            raise BadDefinitions(f"{where}: there is no user '{value['user']}'")
+            raise BadDefinitions(f"{where}: there is no user '{value['user']}'{hint}")
         try:
             if section == "users":
                 check_hash(value["name"], value["password_hash"], value["hashing_algorithm"])
-                check_limits(value["limits"])
+                check_limits(value["limits"] or {})
             elif section == "permissions":
                 check_patterns(_permission(value))
             elif section == "topic_permissions":
                 check_patterns(TopicPermission(value["write"], value["read"]))
             elif section == "policies":
                 _policy(value).check()
+            elif section == "parameters" and value["component"] in COMPONENTS:
+                COMPONENTS[value["component"]](value["vhost"], value["name"], value["value"] or {})
             elif section == "exchanges" and value["type"] not in KINDS:
-                raise BadDefinitions(f"unknown exchange type '{value['type']}'")
+                raise BadDefinitions(f"unknown exchange type '{value['type']}'{NO_PLUGINS}")
             elif section == "queues":
                 lasting = {"durable": value["durable"], "auto_delete": value["auto_delete"]}
                 check_declaration(value["name"], value["vhost"], value["arguments"], **lasting)
@@ -111,9 +134,23 @@ def _put_user(broker: Broker, value: Value) -> None:
     )
 
 
-def _put_vhost(broker: Broker, value: Value) -> None:
+def _put_vhost(broker: Broker, value: Value) -> str:
     given = {name: value[name] for name in ("description", "tags", "default_queue_type") if value[name]}
-    broker.add_virtual_host(value["name"], {**value["metadata"], **given})
+    metadata, reason = {**value["metadata"], **given}, ""
+    try:
+        default_type_of(metadata)
+    except PreconditionFailed:
+        reason = f"default_queue_type '{metadata.pop('default_queue_type')}' is left out: it must be classic or quorum"
+    broker.add_virtual_host(value["name"], metadata)
+    return reason
+
+
+def _put_parameter(broker: Broker, value: Value) -> str:
+    component, vhost, name = value["component"], value["vhost"], value["name"]
+    has_effect = component in COMPONENTS
+    # `rabbitmqctl` writes an empty table as an empty list.
+    broker.put_parameter(component, vhost, name, (value["value"] or {}) if has_effect else value["value"])
+    return "" if has_effect else f"kept without effect: there is no plugin for '{component}' here"
 
 
 def _put_permission(broker: Broker, value: Value) -> None:
@@ -169,13 +206,11 @@ APPLY: dict[str, Callable[[Broker, Value], str | None]] = {
     "exchanges": _declare_exchange,
     "global_parameters": lambda broker, value: broker.put_global_parameter(value["name"], value["value"]),
     "policies": _put_policy,
-    "parameters": lambda broker, value: broker.put_parameter(
-        value["component"], value["vhost"], value["name"], value["value"]
-    ),
+    "parameters": _put_parameter,
     "queues": _declare_queue,
     "bindings": _bind,
 }
-"""The function that applies an entry of each section.  If it skips the entry, it returns the reason."""
+"""The function that applies an entry of each section.  If the entry has no full effect, it returns the reason."""
 
 
 # -- out of the broker ----------------------------------------------------------------------------------------------------
@@ -207,7 +242,7 @@ def export_definitions(broker: Broker, vhost: str | None = None) -> dict[str, An
                 {"value": value, "vhost": name, "component": component, "name": parameter}
                 for (component, name, parameter), value in broker.parameters.items()
             ),
-            "global_parameters": ({"name": name, "value": value} for name, value in broker.global_parameters.items()),
+            "global_parameters": global_parameter_entries(broker),
             "policies": (_policy_entry(policy) for host in hosts for policy in broker.policies.of(host.name)),
             "queues": (entry for host in hosts for entry in _queues(host)),
             "exchanges": (entry for host in hosts for entry in _exchanges(host)),
@@ -215,6 +250,11 @@ def export_definitions(broker: Broker, vhost: str | None = None) -> dict[str, An
         },
         vhost,
     )
+
+
+def global_parameter_entries(broker: Broker) -> list[Value]:
+    """Return the global parameters as documents and the API show them."""
+    return [{"name": name, "value": value} for name, value in broker.global_parameters.items() if name != DIGEST]
 
 
 def _user(user: User) -> Value:

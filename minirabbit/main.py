@@ -6,11 +6,13 @@ import gc
 import os
 import sys
 from collections.abc import Sequence
-from random import Random, SystemRandom
+from functools import partial
+from random import SystemRandom
 
 from durable.real_disk import RealDisk
 from minirabbit import PRODUCT, RABBIT_VERSION
 from minirabbit.alarms import Alarms
+from minirabbit.environment import config_files, with_variables
 from minirabbit.machine import SteadyClock, allow_many_files, free_octets_at, total_memory
 from minirabbit.options import OPTIONS, disk_limit, log_file, log_level, memory_limit
 from minirabbit.server import Server
@@ -31,6 +33,10 @@ keeps durable queues and their persistent messages in ./data/rabbit; --dir ""
 keeps everything in memory.  Other users of this machine can see the arguments
 of a program: write a password into a file.
 
+RABBITMQ_DEFAULT_USER, RABBITMQ_DEFAULT_PASS, RABBITMQ_DEFAULT_VHOST and
+RABBITMQ_CONFIG_FILE(S) work as in RabbitMQ, and so does $(VARIABLE) in a file.
+A folder such as conf.d may stand in place of rabbitmq.conf.
+
 """
 
 
@@ -44,7 +50,7 @@ def build(process: Process) -> Server:
     server = Server(
         settings,
         clock=SteadyClock(),
-        random=Random(SystemRandom().getrandbits(128)),
+        random=SystemRandom(),  # a client that sees some names must not be able to compute other names, or salts
         disk=RealDisk(),
         background=process.background,
         alarms=Alarms(
@@ -70,6 +76,8 @@ PROGRAM = Program(
     table=OPTIONS,
     read_file=read_rabbitmq_conf,
     environment="MINI_RABBIT_",
+    config_files=partial(config_files, RealDisk()),
+    complete=partial(with_variables, RealDisk()),
     build=build,
     log_level=log_level,
     log_file=log_file,

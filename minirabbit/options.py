@@ -27,9 +27,9 @@ from minirabbit.option_kinds import (
     or_infinity,
     regular_expression,
 )
-from minirabbit.security_options import SECURITY_OPTIONS, fixed, not_encrypted
+from minirabbit.security_options import SECURITY_OPTIONS, TLS_GROUPS, fixed, not_encrypted, tls_options
 from minirabbit.silent_options import SILENT_OPTIONS
-from serving.config import Family, Option, Settings, Table
+from serving.config import Family, Option, SettingError, Settings, Table
 from serving.kinds import Boolean, Choice, Integer, Milliseconds, Real, Seconds, Text
 from serving.logs import LEVELS as LOG_LEVELS
 from serving.our_options import OUR_OPTIONS
@@ -49,8 +49,9 @@ PLACE = [
            mutable=False, ours=True),
     fixed("cluster_name", Text, "", "The cluster name reported to clients; the node's name if empty."),
     fixed("load_definitions", Text, "",
-          "A file of users, queues and so on (JSON, as RabbitMQ exports it) that is applied at each start.",
+          "A file of users, queues and so on (JSON, as RabbitMQ exports it), or a folder of them; applied at each start.",
           aliases=("definitions", "definitions.local.path", "management.load_definitions")),
+    fixed("definitions.skip_if_unchanged", Boolean, False, "Whether definitions are applied only when they have changed."),
     fixed("definitions.import_backend", Choice, "local_filesystem", "Where definitions come from.",
           choices=("local_filesystem", "local", "rabbit_definitions_import_local_filesystem")),
     Option("definitions.https.url", Text, "", mutable=False,
@@ -108,14 +109,7 @@ SITES = [
     fixed("management.tcp.ip", Text, "127.0.0.1", "Address of the management API.", aliases=("management.listener.ip",)),
     fixed("management.ssl.port", Port, None, "Port of the management API over TLS.", minimum=0, maximum=65535),
     fixed("management.ssl.ip", Text, "127.0.0.1", "Address of the management API over TLS."),
-    fixed("management.ssl.certfile", Text, "", "Certificate, as PEM."),
-    fixed("management.ssl.keyfile", Text, "", "The certificate's key, as PEM."),
-    fixed("management.ssl.cacertfile", Text, "", "Trusted authorities for client certificates, as PEM."),
-    Option("management.ssl.password", Text, "", "The password of the key.", mutable=False, secret=True,
-           check=not_encrypted),
-    fixed("management.ssl.verify", Choice, "verify_none", "Whether clients' certificates are checked.",
-          choices=("verify_none", "verify_peer")),
-    fixed("management.ssl.fail_if_no_peer_cert", Boolean, False, "Whether clients without a certificate are refused."),
+    *tls_options("management.ssl"),
     fixed("management.path_prefix", Text, "", "Prefix of all paths of the site.", effect=False),
     fixed("management.http.max_body_size", Integer, 2**25, "Maximum body in bytes; 16 MiB in base64 fit.", minimum=0),
     Family("management.cors.allow_origins.$name", Text, {}, "Other sites whose pages may call the API.",
@@ -131,6 +125,12 @@ SITES = [
     fixed("prometheus.tcp.port", Port, PROMETHEUS_PORT,
           "Port of the metrics for Prometheus; 20 above the management port if that one is given.", minimum=0, maximum=65535),
     fixed("prometheus.tcp.ip", Text, "127.0.0.1", "Address of the metrics."),
+    fixed("prometheus.tcp.listener", Choice, "default", "With `none`, the metrics have no port without TLS.",
+          choices=("default", "none")),
+    fixed("prometheus.ssl.port", Port, None, "Port of the metrics over TLS.", minimum=0, maximum=65535),
+    fixed("prometheus.ssl.ip", Text, "127.0.0.1", "Address of the metrics over TLS."),
+    *tls_options("prometheus.ssl"),
+    fixed("prometheus.authentication.enabled", Boolean, False, "Whether the metrics need a user with the tag monitoring."),
     fixed("prometheus.path", Text, "/metrics", "Path of the metrics.", effect=False),
     fixed("prometheus.return_per_object_metrics", Boolean, False, "Whether to report each queue and connection.",
           effect=False),
@@ -157,6 +157,20 @@ def settle(settings: Settings) -> None:
     if "management.tcp.port" in settings.where and "prometheus.tcp.port" not in settings.where:
         port = settings.management_tcp_port  # so that a second server on this machine needs no third option
         settings.prometheus_tcp_port = port + PROMETHEUS_PORT - MANAGEMENT_PORT if port else port
+    if settings.prometheus_tcp_listener == "none":
+        settings.prometheus_tcp_port = None
+    for group in TLS_GROUPS:
+        attribute = group.replace(".", "_")
+        if (
+            getattr(settings, f"{attribute}_verify") == "verify_peer"
+            and f"{group}.fail_if_no_peer_cert" not in settings.where
+        ):
+            setattr(settings, f"{attribute}_fail_if_no_peer_cert", True)  # as in Erlang 26, which RabbitMQ 3.13 needs
+    if settings.trust_store and settings.listeners_ssl:
+        remedy = "trust these certificates by ssl_options.cacertfile and ssl_options.verify = verify_peer"
+        raise SettingError(
+            "trust_store", "", settings.where["trust_store.$setting"], f"there is no trust store here: {remedy}"
+        )
     if settings.log_file == "false":
         settings.log_file = ""
     if settings.log_file and "log.console" not in settings.where:

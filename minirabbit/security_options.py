@@ -11,7 +11,7 @@ from __future__ import annotations
 from minirabbit.access import HASHINGS
 from minirabbit.option_kinds import INFINITY, OneOf, or_infinity
 from serving.config import Family, Option
-from serving.kinds import Boolean, Choice, Kind, Text
+from serving.kinds import Boolean, Choice, Integer, Kind, Text
 
 OWN_USERS_ONLY = (
     "only this server's own users can log in here ('internal'): leave the setting out, and declare the users in a file of "
@@ -53,12 +53,38 @@ def fixed(name: str, kind: Kind | type[Kind], default: object, doc: str, **more:
     return Option(name, kind, default, doc, mutable=False, **more)  # type: ignore[arg-type]
 
 
-OPERATOR_POLICIES = "operator policies are not supported: set the limits by a policy in a file of definitions"
+OPERATOR_POLICIES = "default operator policies are not supported: declare operator policies in a file of definitions"
 VHOST_LIMITS = (
     "default limits are not supported: set max-queues and max-connections as vhost-limits in a file of definitions"
 )
 
+TLS_GROUPS = ("ssl_options", "management.ssl", "prometheus.ssl")
+"""AMQP, the management API and the metrics each have their own settings of TLS, under these names."""
+DEPTH_MAX = 100
+"""How many intermediate authorities OpenSSL allows by itself."""
+
+
 # fmt: off
+def tls_options(group: str) -> list[Option]:
+    """Return the settings that each of the TLS_GROUPS has."""
+    return [
+        fixed(f"{group}.certfile", Text, "", "The server's certificate and its chain, as PEM."),
+        fixed(f"{group}.keyfile", Text, "", "The key of that certificate, as PEM."),
+        fixed(f"{group}.password", Text, "", "The password of the key.", secret=True, check=not_encrypted),
+        fixed(f"{group}.cacertfile", Text, "", "Trusted authorities for client certificates, as PEM."),
+        fixed(f"{group}.verify", Choice, "verify_none", "Whether clients' certificates are checked.",
+              choices=("verify_none", "verify_peer")),
+        fixed(f"{group}.fail_if_no_peer_cert", Boolean, False,
+              "Whether clients without a certificate are refused.  With verify_peer the default is true."),
+        fixed(f"{group}.depth", Integer, DEPTH_MAX, "How many intermediate authorities a client's chain may have.",
+              minimum=0),
+        fixed(f"{group}.honor_cipher_order", Boolean, False, "Whether the server's order of ciphers counts."),
+        Family(f"{group}.versions.$version", Text, {}, "Versions of TLS: tlsv1.2, tlsv1.3; both by default.",
+               mutable=False),
+        Family(f"{group}.ciphers.$cipher", Text, {}, "Ciphers up to TLS 1.2, as OpenSSL calls them.", mutable=False),
+    ]
+
+
 SECURITY_OPTIONS = [
     # Who may log in, and how.
     Family("auth_mechanisms.$name", OneOf(PASSWORDS_ONLY), {"1": "PLAIN", "2": "AMQPLAIN"},
@@ -79,17 +105,8 @@ SECURITY_OPTIONS = [
     lacking_family("default_limits.$id", VHOST_LIMITS),
 
     # TLS.
-    fixed("ssl_options.certfile", Text, "", "The server's certificate and its chain, as PEM."),
-    fixed("ssl_options.keyfile", Text, "", "The key of that certificate, as PEM."),
-    Option("ssl_options.password", Text, "", "The password of the key.", mutable=False, secret=True, check=not_encrypted),
-    fixed("ssl_options.cacertfile", Text, "", "Trusted authorities for client certificates, as PEM."),
-    fixed("ssl_options.verify", Choice, "verify_none", "Whether clients' certificates are checked.",
-          choices=("verify_none", "verify_peer")),
-    fixed("ssl_options.fail_if_no_peer_cert", Boolean, False, "Whether clients without a certificate are refused."),
-    fixed("ssl_options.honor_cipher_order", Boolean, False, "Whether the server's order of ciphers counts."),
+    *tls_options("ssl_options"),
     fixed("ssl_options.dhfile", Text, "", "Parameters for Diffie-Hellman, as PEM."),
-    Family("ssl_options.versions.$version", Text, {}, "Versions of TLS: tlsv1.2, tlsv1.3; both by default.", mutable=False),
-    Family("ssl_options.ciphers.$cipher", Text, {}, "Ciphers up to TLS 1.2, as OpenSSL calls them.", mutable=False),
     lacking("ssl_options.crl_check", "false",
             "lists of revoked certificates are not read here: trust an authority that issues short-lived ones"),
     lacking("ssl_options.cert", "", AS_FILES),
@@ -116,6 +133,7 @@ SECURITY_OPTIONS = [
     lacking_family("management.listener.ssl_opts.$setting", OLDER_NAMES),
     lacking("management.oauth_enabled", "false", OWN_USERS_ONLY),
     lacking("management.enable_uaa", "false", OWN_USERS_ONLY),
-    lacking("management.restrictions.operator_policy_changes.disabled", "false", OPERATOR_POLICIES),
+    fixed("management.restrictions.operator_policy_changes.disabled", Boolean, False,
+          "Whether the management API refuses to change operator policies."),
 ]
 # fmt: on

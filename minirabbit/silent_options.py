@@ -57,7 +57,6 @@ TLS = {
     "ssl_handshake_timeout": "5000",
     "ssl_options.bypass_pem_cache": "false",
     "ssl_options.client_renegotiation": "true",
-    "ssl_options.depth": "",
     "ssl_options.honor_ecc_order": "",
     "ssl_options.log_alert": "true",
     "ssl_options.log_level": "notice",
@@ -82,8 +81,13 @@ QUEUES = {
     "classic_queue.default_version": "",
     "quorum_queue.compute_checksums": "true",
     "definitions.hashing.algorithm": "sha256",
-    "definitions.skip_if_unchanged": "false",
 }
+
+OAUTH = (
+    "client_id", "client_secret", "disable_basic_auth", "initiated_logon_type", "metadata_url", "provider_url",
+    "response_type", "scopes",
+)  # fmt: skip
+"""Settings that count only with `management.oauth_enabled`, which refuses the start."""
 
 MANAGEMENT = {
     "management.db_cache_multiplier": "5",
@@ -91,7 +95,9 @@ MANAGEMENT = {
     "management.enable_queue_totals": "false",
     "management.http_log_dir": "",
     "management.login_session_timeout": "480",
+    **{f"management.oauth_{name}": "" for name in OAUTH},
     "management.rates_mode": "basic",
+    "management.restrictions.quorum_queue_replica_operations.disabled": "false",
     "management.uaa_client_id": "",
     "management.uaa_location": "",
 }
@@ -99,13 +105,15 @@ MANAGEMENT = {
 FAMILIES = (
     "amqp1_0", "amqp_client", "auth_cache", "auth_http", "auth_ldap", "auth_oauth2", "aws", "channel_interceptor",
     "cluster_formation", "cluster_partition_handling.pause_if_all_down", "cluster_tags", "definitions.tls",
-    "deprecated_features", "distribution", "erlang", "event_exchange", "http_dispatch", "log",
-    "management.listener.server", "management.sample_retention_policies", "management.ssl", "management.tcp",
-    "management_agent", "message_interceptors", "metadata_store", "mqtt", "node_tags", "osiris", "prometheus",
-    "quorum_queue", "raft", "runtime_parameters", "stomp", "stream", "sysmon_handler", "tcp_listen_options",
-    "trust_store", "web_mqtt", "web_stomp",
+    "deprecated_features", "distribution", "environment", "erlang", "event_exchange", "http_dispatch", "log",
+    "management.listener.server", "management.oauth_resource_servers", "management.sample_retention_policies",
+    "management.ssl", "management.tcp", "management_agent", "message_interceptors", "metadata_store", "mqtt",
+    "node_tags", "osiris", "prometheus", "quorum_queue", "raft", "runtime_parameters", "stomp", "stream",
+    "sysmon_handler", "tcp_listen_options", "tracing", "trust_store", "web_mqtt", "web_stomp",
 )  # fmt: skip
-"""Whole groups of settings.  If another table declares a member of a group, that declaration wins."""
+"""Whole groups of settings.  If another table declares a member of a group, that declaration wins.
+
+The members of `environment` are the RABBITMQ_* variables without effect (environment.py)."""
 
 
 def silent(name: str, default: str) -> Option:

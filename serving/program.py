@@ -32,6 +32,7 @@ import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import chain
 from pathlib import Path
 from typing import Any, Protocol, runtime_checkable
 
@@ -114,6 +115,8 @@ class Program:
     syslog          how the log goes to the system's own log as well, or None
     pid_file        a path, or "": a file that holds the process id from when clients can connect until the end
     notifies        whether systemd is told when clients can connect, which it waits for with Type=notify
+    config_files    returns the files to read, given the path in the arguments (or None) and the environment
+    complete        returns the settings of those files as the real server's own environment variables change them
     """
 
     name: str
@@ -129,6 +132,8 @@ class Program:
     syslog: Callable[[Settings], Syslog | None] = lambda settings: None
     pid_file: Callable[[Settings], str] = lambda settings: ""
     notifies: Callable[[Settings], bool] = lambda settings: False
+    config_files: Callable[[str | None, Mapping[str, str]], list[str]] = lambda path, _: [path] if path else []
+    complete: Callable[[Iterable[Given], Mapping[str, str]], Iterable[Given]] = lambda given, _: given
 
 
 def main(program: Program, arguments: Sequence[str], environment: Mapping[str, str] | None = None) -> int:
@@ -160,18 +165,18 @@ def load(program: Program, arguments: Arguments, environment: Mapping[str, str])
     """Load settings from the file, standard input, environment and arguments, in order.  Raises SettingError, OSError."""
     sources: list[Iterable[Given]] = []
     include = partial(include_files, decode=program.decode)
-    if arguments.config_file:
+    for path in program.config_files(arguments.config_file, environment):
         try:
-            text = _read(arguments.config_file, program.decode)
+            text = _read(path, program.decode)
         except OSError as error:
-            raise SettingError(arguments.config_file, "", "configuration file", str(error.strerror)) from None
-        sources.append(program.read_file(text, os.path.basename(arguments.config_file), include))
+            raise SettingError(path, "", "configuration file", str(error.strerror)) from None
+        sources.append(program.read_file(text, os.path.basename(path), include))
     if arguments.standard_input:
         text = _decoded(sys.stdin.buffer.read(), "standard input", program.decode)
         sources.append(program.read_file(text, "standard input", include))
-    sources.append(read_environment(environment, program.environment, program.table))
-    sources.append(arguments.given)
-    return program.table.load(*sources)
+    from_files = program.complete(chain(*sources), environment)
+    variables = read_environment(environment, program.environment, program.table)
+    return program.table.load(from_files, variables, arguments.given)
 
 
 def include_files(pattern: str, decode: Callable[[bytes], str] = decode_bytes) -> list[tuple[str, str]]:

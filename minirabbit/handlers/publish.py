@@ -223,10 +223,12 @@ def examine(
 
 
 def check_properties(properties: Properties, user: User | None) -> None:
-    """Raise PreconditionFailed for an invalid expiration, or for a user-id that is not the publisher's."""
+    """Raise PreconditionFailed for an invalid expiration, or for a user-id that is not the publisher's.
+
+    A user with the tag `impersonator` may give any user-id.
+    """
     if properties.expiration is not None:
         parse_expiration(properties.expiration)
-    if properties.user_id is not None and user is not None and properties.user_id != user.name:
-        raise PreconditionFailed(
-            f"user_id property set to '{properties.user_id}' but authenticated user was '{user.name}'"
-        )
+    claimed = properties.user_id
+    if claimed is not None and user is not None and claimed != user.name and "impersonator" not in user.tags:
+        raise PreconditionFailed(f"user_id property set to '{claimed}' but authenticated user was '{user.name}'")

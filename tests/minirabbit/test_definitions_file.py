@@ -73,7 +73,7 @@ def test_fields_that_are_absent_have_their_defaults():
             "hashing_algorithm": "",
             "password": None,
             "tags": ["management", "policymaker"],
-            "limits": {},
+            "limits": None,
         },
         {"name": "p", "vhost": "/", "pattern": "a", "apply-to": "all", "definition": {"expires": 1}, "priority": 0},
         {"name": "jobs", "vhost": "/", "durable": True, "auto_delete": False, "arguments": {}},

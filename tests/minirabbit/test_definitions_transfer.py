@@ -17,6 +17,11 @@ def entries(document: dict[str, object], section: str) -> set[str]:
     return {entry for entry in written if "amq.gen-" not in entry}
 
 
+def parameter(component, name, value):
+    """A document with one runtime parameter."""
+    return {"parameters": [{"component": component, "vhost": "/", "name": name, "value": value}]}
+
+
 @pytest.mark.parametrize(
     "section",
     ["users", "permissions", "topic_permissions", "policies", "queues", "exchanges", "bindings", "parameters"],
@@ -53,6 +58,39 @@ def test_an_import_says_what_it_left_out():
     ]
 
 
+def test_an_operator_policy_limits_the_queues_of_its_document():
+    broker = make_broker()
+    value = [["pattern", "^q"], ["definition", [["max-length", 2]]]]  # as rabbitmqctl writes it
+    document = {**parameter("operator_policy", "short", value), "queues": [{"name": "q", "vhost": "/"}]}
+    assert import_definitions(broker, document) == []
+    for _ in range(5):
+        publish(broker.virtual_hosts["/"], "q")
+    assert broker.virtual_hosts["/"].queues["q"].ready == 2
+
+
+def test_the_parameter_of_a_plugin_is_kept_and_named():
+    broker, document = make_broker(), parameter("shovel", "move", {"src-queue": "a"})
+    assert import_definitions(broker, document) == [
+        "parameters[0] 'move': kept without effect: there is no plugin for 'shovel' here"
+    ]
+    assert export_definitions(broker)["parameters"] == document["parameters"]
+
+
+@pytest.mark.parametrize(("kind", "warnings"), [("undefined", 0), ("stream", 1)])
+def test_a_default_queue_type_that_names_no_type_here_gives_classic_queues(kind, warnings):
+    broker = make_broker()
+    vhost = {"name": "shop", "metadata": {"default_queue_type": kind}}
+    assert len(import_definitions(broker, {"vhosts": [vhost], "queues": [{"name": "q", "vhost": "shop"}]})) == warnings
+    assert broker.virtual_hosts["shop"].queues["q"].kind == "classic"
+
+
+def test_a_user_keeps_its_limits_if_the_document_names_none():
+    broker = make_broker()
+    broker.put_user("ann", "secret", limits={"max-channels": 1})
+    import_definitions(broker, {"users": [{"name": "ann", "password": "other", "tags": []}]})
+    assert broker.users.by_name["ann"].limits == {"max-channels": 1}
+
+
 def test_what_exists_stays_as_it_is():
     broker = make_broker()
     host = broker.virtual_hosts["/"]
@@ -73,7 +111,27 @@ def test_what_exists_stays_as_it_is():
             {"queues": [{"name": "q", "vhost": "/", "arguments": {"x-max-length": "a"}}]},
             "queues[0] 'q': invalid arg 'x-max-length' for queue 'q' in vhost '/': \"expected integer, got longstr\"",
         ),
-        ({"exchanges": [{"name": "x", "vhost": "/", "type": "no"}]}, "exchanges[0] 'x': unknown exchange type 'no'"),
+        (
+            {"exchanges": [{"name": "x", "vhost": "/", "type": "x-delayed-message"}]},
+            "exchanges[0] 'x': unknown exchange type 'x-delayed-message'.  There are no plugins here: remove the entry, "
+            "or choose another type",
+        ),
+        (
+            parameter("vhost-limits", "limits", {"max-queues": "5"}),
+            """parameters[0] 'limits': max-queues should be a number, actually was <<"5">>""",
+        ),
+        (
+            parameter("vhost-limits", "limits", {"max-queue": 5}),
+            """parameters[0] 'limits': Unrecognised terms [{<<"max-queue">>,5}] in limits""",
+        ),
+        (
+            parameter("vhost-limits", "mine", {"max-queues": 5}),
+            "parameters[0] 'mine': the parameter of vhost-limits must have the name 'limits'",
+        ),
+        (
+            parameter("operator_policy", "short", {"pattern": ".", "definition": {"max-length": -1}}),
+            "parameters[0] 'short': -1 is not a valid maximum length",
+        ),
         (
             {"policies": [{"name": "p", "vhost": "/", "pattern": "a", "definition": {}}]},
             "policies[0] 'p': no policy provided",

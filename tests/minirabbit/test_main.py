@@ -1,12 +1,16 @@
 """The program: how it starts and ends, and what it leaves when it is killed."""
 
 import socket
+from random import SystemRandom
 
 import pika
 import pytest
 
 from lab.child import Child, ChildError, free_port, our_program
 from lab.rabbit_peers import mini_rabbit, rabbit_answers
+from minirabbit.main import build
+from serving.program import Process
+from tests.minirabbit.brokers import make_settings
 
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated:DeprecationWarning")
 
@@ -31,6 +35,30 @@ def test_confirmed_messages_survive_a_kill_and_say_that_they_may_come_twice():
         assert [body for _, _, body in got] == [b"%d" % number for number in range(100)] + [None]
         assert {method.redelivered for method, _, _ in got[:-1]} == {True}
         channel.connection.close()
+
+
+def test_rabbitmqs_variables_replace_the_user_guest(tmp_path):
+    port = free_port()
+    words = ("--port", str(port), "--management-port", "none", "--dir", "")
+    variables = {"RABBITMQ_DEFAULT_USER": "ann", "RABBITMQ_DEFAULT_PASS": "s3", "RABBITMQ_ERLANG_COOKIE": "crumbs"}
+    command = ["env", *map("=".join, variables.items()), *our_program("cli.main", "rabbit", "start", *words)]
+    child = Child("rabbit", command, tmp_path / "log")
+    child.start()
+    try:
+        child.wait_ready(lambda: rabbit_answers(port))
+        pika.BlockingConnection(pika.URLParameters(f"amqp://ann:s3@127.0.0.1:{port}")).close()
+        with pytest.raises(pika.exceptions.ProbableAuthenticationError):
+            channel_to(port)
+    finally:
+        child.stop()
+    log = child.last_lines()
+    assert "Without effect here: environment.RABBITMQ_ERLANG_COOKIE" in log and "crumbs" not in log
+
+
+async def test_names_and_salts_come_from_the_random_source_of_the_system():
+    """A client that has seen enough output of a Mersenne Twister can compute all that follows."""
+    settings = make_settings(dir="")
+    assert isinstance(build(Process(settings)).broker.random, SystemRandom)
 
 
 def run(tmp_path, *words):

@@ -101,6 +101,7 @@ def test_infinity_is_no_limit():
         ("management.disable_basic_auth = true", "the management API knows no other login here"),
         ("definitions.https.url = https://example.com/d.json", "definitions are read from files here"),
         ("default_pass = encrypted:uL+A4nxX", "values that RabbitMQ has encrypted cannot be read here"),
+        ("trust_store.directory = /certs\nlisteners.ssl.default = 5671", "there is no trust store here"),
         ("cluster_exchange_limit = 100", "exchanges are not limited here"),
         ("no.such.thing = 1", "there is no setting with that name"),
         ("listeners.tcp.default = x", "expected a port, or an address and a port such as 127.0.0.1:5672"),
@@ -114,6 +115,10 @@ def test_a_line_that_cannot_be_meant_refuses_the_start_and_says_why(line, reason
         load(f"\n{line}")
     assert str(error.value).startswith("rabbitmq.conf, line 2: ")
     assert reason in str(error.value)
+
+
+def test_the_metrics_may_have_no_plain_port():
+    assert load("prometheus.tcp.listener = none").prometheus_tcp_port is None
 
 
 def test_other_protocols_are_named_as_without_effect():

@@ -2,6 +2,7 @@
 
 import pytest
 
+from minirabbit.access import Permission
 from minirabbit.wire.methods import (
     BasicAck,
     BasicCancel,
@@ -114,6 +115,20 @@ def test_an_empty_name_means_the_last_queue_that_was_declared(client):
     client.call(QueueBind(exchange="amq.direct"))  # with both names empty the key becomes the queue's name
     client.publish(b"1", declared.queue, "amq.direct")
     assert client.call(BasicGet())[0][1] == b"1"
+
+
+def test_direct_replies_need_no_right_to_read(client):
+    client.broker.put_permission("guest", "/", Permission("", "", ""))
+    name = "amq.rabbitmq.reply-to"
+    assert client.call(QueueDeclare(queue=name)) == [QueueDeclareOk(name, 0, 1)]
+    assert client.call(BasicConsume(queue=name, consumer_tag="c", no_ack=True)) == [BasicConsumeOk("c")]
+    assert client.call(BasicConsume(queue=f"{name}.other", no_ack=True))[0].reply_code == 403
+
+
+def test_an_impersonator_may_publish_with_the_name_of_another_user(client):
+    client.broker.put_user("guest", "guest", tags=["impersonator"])
+    assert client.publish(b"hello", "q", user_id="ann") == []
+    assert client.broker.virtual_hosts["/"].queues["q"].ready == 1
 
 
 def test_direct_replies_need_no_queue(client):
