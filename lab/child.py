@@ -24,6 +24,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import IO
 
+from mini_infra import REAL_SERVERS_VARIABLES
+
 PORT_TAKEN = 2  # the exit code of our servers if their port is in use
 POLL_S = 0.02
 PR_SET_PDEATHSIG = 1
@@ -41,7 +43,8 @@ class Child:
 
     def __init__(self, name: str, command: Sequence[str], log: Path, env: Mapping[str, str] | None = None) -> None:
         self.name, self.command, self.log = name, list(command), log
-        self._env = {**os.environ, "PYTHONPATH": python_path(), "PYTHONUNBUFFERED": "1", **(env or {})}
+        inherited = {name: value for name, value in os.environ.items() if not name.startswith(REAL_SERVERS_VARIABLES)}
+        self._env = {**inherited, "PYTHONPATH": python_path(), "PYTHONUNBUFFERED": "1", **(env or {})}
         self._process: subprocess.Popen[bytes] | None = None
         self._paused = False
         self._log_start = 0  # where this run's lines begin

@@ -8,8 +8,8 @@
     ...                   mini_infra/parts/ratelimit/ ...
                           zz_mini_infra.pth               puts `parts` on the path, behind everything else
 
-Names like `cli`, `serving` and `ratelimit` are common.  Since `parts` is the last place where Python looks, a project's own
-`cli`, or PyPI's `ratelimit`, is found first and keeps working, and `import miniredis` works where nobody else has that name.
+Names like `cli`, `serving` and `ratelimit` are common.  A project's own `cli`, or PyPI's `ratelimit`, wins over ours and
+keeps working, and `import miniredis` works where nobody else has that name.  bare_names.py sees to that.
 The command `mini` does it the other way round: it puts `parts` first, so that it always runs its own modules.
 
 Whoever needs our `ratelimit` beside another package of that name says `from mini_infra.ratelimit import Limiter`.
@@ -26,6 +26,10 @@ if not PARTS.is_dir():
     PARTS = PARTS.parent.parent
 
 __path__.append(str(PARTS))  # `mini_infra.ratelimit` is the folder `ratelimit` there
+
+REAL_SERVERS_VARIABLES = ("RABBITMQ_",)
+"""How the names of a real server's environment variables begin, if ours reads them too.  In a developer's shell they are
+meant for the real server, so the fixtures and `mini up` do not pass them on."""
 
 
 def main() -> None:

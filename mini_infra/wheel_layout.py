@@ -26,3 +26,6 @@ class WheelLayout(BuildHookInterface[Any]):
         for package in self.config["parts"]:
             build_data["force_include"][str(root / package)] = f"mini_infra/parts/{package}"
         build_data["force_include"][str(root / "mini_infra" / PATH_LINE)] = PATH_LINE
+        build_data["force_include"][str(root / "mini_infra/bare_names.py")] = (
+            "mini_infra/parts/mini_infra_bare_names.py"
+        )

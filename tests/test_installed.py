@@ -102,6 +102,42 @@ def test_a_projects_own_packages_are_found_before_ours(environment, project):
     assert ran.stdout.endswith("the project the project\n"), ran.stderr
 
 
+def test_a_projects_folders_without_an_init_file_are_found_before_ours(from_git, tmp_path):
+    for module in ("serving/model", "cli/main", "lab/deep/down"):
+        (tmp_path / module).parent.mkdir(parents=True)
+        (tmp_path / f"{module}.py").write_text("print(__name__, 'of the project')")
+    ran = run(from_git, tmp_path, "import serving.model, cli.main, lab.deep.down")
+    assert ran.stdout.count("of the project") == 3, ran.stderr
+    assert succeed(from_git / "bin/mini", "redis", "start", "--version", cwd=tmp_path).startswith("miniredis")
+
+
+def test_a_project_that_is_installed_as_editable_is_found_before_ours(environment, tmp_path):
+    """For a flat layout, setuptools installs a finder that Python asks after the whole path."""
+    (tmp_path / "flat/simulation").mkdir(parents=True)
+    (tmp_path / "flat/simulation/__init__.py").write_text("whose = 'the project'")
+    (tmp_path / "flat/pyproject.toml").write_text("[project]\nname = 'flat'\nversion = '1'\n")
+    pip = [sys.executable, "-m", "pip", "--python", environment / "bin/python"]
+    succeed(*pip, "install", "--editable", tmp_path / "flat")
+    try:
+        ran = run(environment, tmp_path, "import simulation; print(simulation.whose)")
+    finally:
+        succeed(*pip, "uninstall", "--yes", "flat")
+    assert ran.stdout == "the project\n", ran.stderr
+
+
+def test_a_folder_of_data_does_not_hide_our_package(from_git, tmp_path):
+    (tmp_path / "ratelimit/old").mkdir(parents=True)
+    (tmp_path / "ratelimit/old/rules.toml").touch()
+    ran = run(from_git, tmp_path, "import importlib; importlib.invalidate_caches(); from ratelimit import Limiter")
+    assert (ran.returncode, ran.stderr) == (0, "")
+
+
+def test_a_type_checker_knows_our_bare_names(from_git, tmp_path):
+    (tmp_path / "user.py").write_text("from hashring import position_of\nreveal_type(position_of(b'key'))\n")
+    mypy = [sys.executable, "-m", "mypy", "--strict", "--python-executable", from_git / "bin/python", "user.py"]
+    assert re.search(r'Revealed type is "(builtins\.)?int"', succeed(*mypy, cwd=tmp_path))
+
+
 def test_our_ratelimit_works_beside_another_package_of_that_name(environment, project):
     program = """
 import ratelimit

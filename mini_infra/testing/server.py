@@ -17,7 +17,7 @@ from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import Any, ClassVar, Self
 
-from mini_infra import PARTS
+from mini_infra import PARTS, REAL_SERVERS_VARIABLES
 
 Settings = Mapping[str, object]
 """Options by the names that `mini SERVER start --help` lists, without the leading dashes."""
@@ -172,7 +172,8 @@ class Server(ABC):
 
     def _start_launcher(self) -> subprocess.Popen[bytes]:
         # A developer's MINI_REDIS_REQUIREPASS is meant for another server.  Our packages must win over the project's.
-        environment = {name: value for name, value in os.environ.items() if not name.startswith("MINI_")}
+        foreign = ("MINI_", *REAL_SERVERS_VARIABLES)
+        environment = {name: value for name, value in os.environ.items() if not name.startswith(foreign)}
         environment["PYTHONPATH"] = os.pathsep.join(filter(None, [str(PARTS), os.environ.get("PYTHONPATH")]))
         program = str(Path(__file__).with_name("launcher.py"))
         return subprocess.Popen(

@@ -23,7 +23,7 @@ from pathlib import Path
 from mini_infra import PARTS
 from mini_infra.moved import MOVED
 
-NOT_IN_THE_WHEEL = {"mini_infra.package_page", "mini_infra.wheel_layout"}
+NOT_IN_THE_WHEEL = {"mini_infra.bare_names", "mini_infra.package_page", "mini_infra.wheel_layout"}
 POSITIONAL = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
 VARIADIC = (Parameter.VAR_POSITIONAL, Parameter.VAR_KEYWORD)
 
