@@ -12,7 +12,7 @@ around it, by `carry_out`, in RabbitMQ's order:
 3. The handler runs.  It raises one of errors.py if something is wrong.
 4. The answer is sent, unless the client asked for none (`no_wait`).  It comes before everything that the handler caused
    to be sent on this connection: Basic.ConsumeOk before the first delivery, Queue.DeleteOk before the Basic.Cancel of
-   its consumers.
+   its consumers.  A durable change is answered only when it is written (written.py).
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
 from minirabbit.access import check, check_binding
 from minirabbit.errors import CommandInvalid, PreconditionFailed
+from minirabbit.handlers.written import check_written
 from minirabbit.wire.declaring import Method
 from minirabbit.wire.reader import announced_size
 
@@ -80,6 +81,7 @@ def carry_out(channel: Channel, payload: bytes, too_large: bytes = b"") -> None:
     before = len(session.out)
     answer = handler.run(channel, asked)
     if answer is not None and not getattr(asked, "no_wait", False):
+        check_written(channel, asked)
         channel.send(answer)
         # Move the answer in front of the frames that the handler queued.
         if len(session.out) > before + 1:

@@ -79,6 +79,10 @@ class Definitions:
         name = (kind, *key)
         self.waiting.append((name, False, encode_table({"k": list(name)})))
 
+    def is_waiting(self, start: Key) -> bool:
+        """Return whether a change is not written yet whose kind and key begin with the names in `start`."""
+        return any(name[: len(start)] == start for name, _, _ in self.waiting)
+
     def everything(self) -> Iterator[tuple[str, Key, Value]]:
         """All that is declared: kind, key and value."""
         for (kind, *key), (_, record) in self._records.items():

@@ -97,6 +97,7 @@ class MessageLog:
         self.refusing: OSError | None = None
         self.batch = 1
         self.doubtful_below = 0
+        self.lost_at_close: OSError | None = None  # why `close` could not write everything
         # What the files hold.
         self._ledger = Ledger()
         self.segments = self._ledger.segments
@@ -392,17 +393,23 @@ class MessageLog:
         self._look_timer = self._later(self.look_every_s, self._look_later)
 
     def close(self) -> None:
-        """Write what was gathered, make everything durable, and say that the stop was clean."""
+        """Write what was gathered, make everything durable, and say that the stop was clean.
+
+        If the disk refuses some of the changes, `lost_at_close` is the error.
+        """
+        try:
+            self.flush_or_raise()
+        except OSError as error:
+            self.lost_at_close = error
+        with suppress(OSError):  # the next start will see that this stop was not clean; `on_broken` tells of an fsync
+            if not self._is_broken:
+                self._end.sync_now()
+                if self.lost_at_close is None:
+                    self._write_mark(CLEAN)
+                    self._end.sync_now()
+        self._housekeeping.stop()
         for timer in (self._sync_timer, self._look_timer, self._try_timer):
             if timer is not None:
                 timer.cancel()
-        self._housekeeping.stop()
-        with suppress(OSError):  # the next start will see that this stop was not clean
-            if not self._is_broken:
-                self._write()
-                self._end.sync_now()
-                if not self._gathered:
-                    self._write_mark(CLEAN)
-                    self._end.sync_now()
         self._end.close()
         self.reader.forget()

@@ -5,6 +5,18 @@ from random import Random
 
 import pytest
 
+from minirabbit.wire.methods import (
+    BasicGet,
+    ExchangeBind,
+    ExchangeDeclare,
+    ExchangeDelete,
+    ExchangeUnbind,
+    QueueBind,
+    QueueDeclare,
+    QueueDelete,
+    QueuePurge,
+    QueueUnbind,
+)
 from simulation.disk import DiskOptions, SimulatedDisk
 from tests.minirabbit.live_server import live_server
 
@@ -56,3 +68,65 @@ async def test_a_server_without_a_folder_has_nothing_to_wait_for():
         live.broker.put_user("ann", "secret")
         await live.server.make_durable()
         assert "ann" in live.broker.users.by_name
+
+
+BEFORE = [
+    QueueDeclare(queue="jobs", durable=True),
+    ExchangeDeclare(exchange="news", type="fanout", durable=True),
+    QueueBind(queue="jobs", exchange="news"),
+    ExchangeBind(destination="news", source="amq.direct"),
+]
+CHANGES = [
+    QueueDeclare(queue="new", durable=True),
+    QueueDeclare(queue="", durable=True),
+    QueueDelete(queue="jobs"),
+    QueueBind(queue="jobs", exchange="amq.fanout"),
+    QueueUnbind(queue="jobs", exchange="news"),
+    QueuePurge(queue="jobs"),
+    ExchangeDeclare(exchange="new", type="topic", durable=True),
+    ExchangeDelete(exchange="news"),
+    ExchangeBind(destination="news", source="amq.fanout"),
+    ExchangeUnbind(destination="news", source="amq.direct"),
+]
+
+
+async def fill(live, disk):
+    """Declare some things and publish a message.  Then the disk takes nothing more."""
+    client = await live.client()
+    for method in BEFORE:
+        await client.call(method)
+    client.publish("jobs", b"work", delivery_mode=2)
+    await client.call(BEFORE[0])
+    disk.options.capacity = 0
+
+
+@pytest.mark.parametrize("change", CHANGES, ids=lambda method: type(method).__name__)
+async def test_a_change_over_amqp_is_refused_until_the_disk_takes_it(disk, change):
+    async with live_server(disk=disk, dir="data", drain_seconds=0) as live:
+        await fill(live, disk)
+        for _ in range(2):  # the second time the change is in memory already
+            answer = await (await live.client()).call(change)
+            assert answer.reply_code == 541
+            assert "the disk refuses this change" in answer.reply_text
+        disk.options.capacity = None
+        answer = await (await live.client()).call(change)
+        assert type(answer).__name__ == type(change).__name__ + "Ok"
+        assert not live.broker.definitions.waiting
+        hang_up(live)
+
+
+async def test_a_consumer_declares_and_drains_while_the_disk_refuses_the_change_of_another(disk):
+    async with live_server(disk=disk, dir="data") as live:
+        await fill(live, disk)
+        await (await live.client()).call(QueueBind(queue="jobs", exchange="amq.fanout"))
+        client = await live.client()
+        for method in [*BEFORE, QueueDeclare(queue="replies", exclusive=True)]:
+            assert type(await client.call(method)).__name__ == type(method).__name__ + "Ok"
+        assert (await client.call(BasicGet(queue="jobs")))[1] == b"work"
+        hang_up(live)
+
+
+def hang_up(live):
+    """Close all connections, so that the stop does not wait for their clients."""
+    for client in list(live.server.clients.values()):
+        client.abort("the test is over")

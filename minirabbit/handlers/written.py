@@ -1,0 +1,77 @@
+"""A change is answered only when it is written.
+
+A change takes effect in memory before its record is written.  If the disk refuses the record, the change could be lost at
+the next start.  So the client gets INTERNAL_ERROR instead of its answer.  The change still holds in memory, and is written
+as soon as the disk takes it.
+
+Only the record that a method is about counts.  On a full disk a consumer can still declare a queue that was written long ago,
+and then drain it.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from minirabbit.errors import InternalError
+from minirabbit.refusals import without_line_ends
+from minirabbit.wire.methods import (
+    ExchangeBind,
+    ExchangeDeclare,
+    ExchangeDelete,
+    ExchangeUnbind,
+    QueueBind,
+    QueueDeclare,
+    QueueDelete,
+    QueuePurge,
+    QueueUnbind,
+)
+
+if TYPE_CHECKING:
+    from minirabbit.broker import Broker
+    from minirabbit.channel import Channel
+
+
+def check_written(channel: Channel, asked: Any) -> None:
+    """Write what the method `asked` has changed.  Raises InternalError if the disk refuses that."""
+    broker = channel.session.broker
+    definitions = broker.definitions
+    if definitions is None:
+        return
+    error = None
+    if isinstance(asked, QueuePurge):
+        if channel.vhost.queue(channel.session, asked.queue).durable:
+            error = _write(broker)
+    elif definitions.waiting and (record := _record_of(channel, asked)) and definitions.is_waiting(record):
+        error = _write(broker)
+        if not definitions.is_waiting(record):
+            return  # the disk may have refused messages, but it took the declarations
+    if error is not None:
+        raise InternalError(f"the disk refuses this change, so a restart may undo it: {error.strerror}")
+
+
+def _record_of(channel: Channel, asked: Any) -> tuple[str, ...]:
+    """Return how the key of the record begins that a method is about.  The result is empty if it is about none."""
+    match asked:
+        case QueueDeclare(passive=False):
+            kind, *names = "queue", channel.last_queue  # the server may have chosen the name
+        case QueueDelete():
+            kind, *names = "queue", asked.queue
+        case ExchangeDeclare(passive=False) | ExchangeDelete():
+            kind, *names = "exchange", asked.exchange
+        case QueueBind() | QueueUnbind():
+            kind, *names = "binding", asked.exchange, "queue", asked.queue
+        case ExchangeBind() | ExchangeUnbind():
+            kind, *names = "binding", asked.source, "exchange", asked.destination
+        case _:
+            return ()
+    return kind, channel.vhost.name, *map(without_line_ends, names)
+
+
+def _write(broker: Broker) -> OSError | None:
+    """End the current batch of the log and write it.  Return the error if the disk refuses."""
+    broker.end_turn()
+    try:
+        broker.store.flush_or_raise()
+    except OSError as error:
+        return error
+    return None
