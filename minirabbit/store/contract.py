@@ -29,12 +29,14 @@ Read = tuple[Message, int, int]
 class Recovered:
     """What one queue held when the server stopped.
 
-    numbers  for each priority the numbers of its messages, in the order in which the queue got them
-    bytes    the sum of the sizes of their bodies
+    numbers            for each priority the numbers of its messages, in the order in which the queue got them
+    bytes              the sum of the sizes of their bodies
+    bytes_by_priority  the same sum for each priority
     """
 
     numbers: dict[int, array[int]] = field(default_factory=dict)
     bytes: int = 0
+    bytes_by_priority: dict[int, int] = field(default_factory=dict)
 
 
 class Store(Protocol):

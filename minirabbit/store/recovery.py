@@ -235,6 +235,7 @@ class Recovery:
         self.deliveries.clear()
         for recovered in self.recovered.values():
             recovered.bytes = 0
+            recovered.bytes_by_priority.clear()
 
     # -- one segment --------------------------------------------------------------------------------------------------
 
@@ -282,7 +283,9 @@ class Recovery:
                 numbers, sizes = array("Q", compress(numbers, alive)), array("Q", compress(sizes, alive))
             if numbers:
                 segment.hold(queue, len(numbers))
-                recovered.bytes += sum(sizes)
+                octets = sum(sizes)
+                recovered.bytes += octets
+                recovered.bytes_by_priority[priority] = recovered.bytes_by_priority.get(priority, 0) + octets
                 self._chunks.setdefault((queue, priority), []).append(numbers)
                 for number in set(shared).intersection(numbers) if shared else ():
                     segment.add_letter(number, queue, shared[number])

@@ -107,6 +107,9 @@ class Life:
         for priority, numbers in recovered.numbers.items():
             line += self.read(queue, numbers, priority)
         assert recovered.bytes == sum(len(held.body) for held in line)
+        assert recovered.bytes_by_priority == {
+            priority: sum(len(held.body) for held in part) for priority, part in by_priority(line).items()
+        }
         return tuple(line)
 
     def read(self, queue: int, numbers, priority: int) -> list[Held]:
