@@ -208,6 +208,22 @@ def start(rounds: int) -> None:
         click.echo(line)
 
 
+@bench.command(context_settings={"show_default": True})
+@click.option("--seconds", default=4.0, type=click.FloatRange(0.1, 30), help="The length of one measurement.")
+@click.option("--servers", default="", help="Only these, separated by commas: miniredis,minirabbit,RabbitMQ,lb ...")
+def fairness(seconds: float, servers: str) -> None:
+    """Measure how long other clients wait beside one that floods a server."""
+    from lab.benchmarks import fairness as benchmark
+    from lab.child import ChildError
+    from mini_infra.testing import ServerError
+
+    try:
+        for line in benchmark.run(named(servers, {name: name for name in benchmark.FLOODED}, "--servers"), seconds):
+            click.echo(line)
+    except (ChildError, ServerError, OSError) as error:
+        raise click.ClickException(str(error)) from None
+
+
 Named = TypeVar("Named")
 
 
