@@ -1,12 +1,12 @@
 """The program: from a command line to a running node, and to an exit code.  The real disk and clock are chosen here."""
 
-import gc
 from collections.abc import Sequence
 from random import Random
 
 from durable.real_disk import RealDisk
 from serving.clock import SystemClock
 from serving.encodings import decode_utf8
+from serving.garbage import collect_seldom
 from serving.logs import LEVELS
 from serving.open_files import allow_many_files
 from serving.program import Process, Program
@@ -44,7 +44,7 @@ def normalised(argv: Sequence[str]) -> list[str]:
 
 def main(argv: Sequence[str]) -> int:
     """Run a node as `argv` says, and return its exit code."""
-    gc.set_threshold(50_000, 20, 100)  # a request makes many short-lived objects, and hardly any cycle
+    collect_seldom()
     return run(PROGRAM, normalised(argv))
 
 

@@ -23,6 +23,7 @@ from minikafka.settings.options import OPTIONS
 from serving.clock import SystemClock
 from serving.config import Given, SettingError
 from serving.encodings import decode_properties
+from serving.garbage import collect_seldom
 from serving.logs import LEVELS
 from serving.program import Process, Program, StartError
 from serving.program import main as run
@@ -147,8 +148,7 @@ def arguments_of(argv: Sequence[str]) -> list[str]:
 
 def main(argv: Sequence[str]) -> int:
     """Run a node as `argv` says, until it ends."""
-    # Requests and records have no reference cycles, so the garbage collector can run less often.
-    gc.set_threshold(70_000, 20, 100)
+    collect_seldom()
     gc.disable()  # until the node is up: the start creates long-lived objects, and scanning them blocks the loop
     try:
         words = arguments_of(argv)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import gc
 import os
 import sys
 from collections.abc import Sequence
@@ -16,6 +15,7 @@ from minirabbit.environment import config_files, with_variables
 from minirabbit.machine import SteadyClock, allow_many_files, free_octets_at, total_memory
 from minirabbit.options import OPTIONS, disk_limit, log_file, log_level, memory_limit
 from minirabbit.server import Server
+from serving.garbage import collect_seldom
 from serving.logs import Syslog
 from serving.program import Process, Program
 from serving.program import main as run
@@ -64,8 +64,7 @@ def build(process: Process) -> Server:
 
 def main(arguments: Sequence[str]) -> int:
     """Run a server as `arguments` say, until it ends."""
-    # Messages and deliveries hold no reference cycles, so the garbage collector can run less often.
-    gc.set_threshold(70_000, 20, 100)
+    collect_seldom()
     return run(PROGRAM, arguments)
 
 

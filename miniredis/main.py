@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import gc
 import logging
 from collections.abc import Sequence
 from random import Random
@@ -23,6 +22,7 @@ from miniredis.options import OPTIONS
 from miniredis.persistence.fork_snapshotter import ForkSnapshotter
 from miniredis.server import Server
 from serving.clock import SystemClock
+from serving.garbage import collect_seldom
 from serving.logs import LEVELS, Syslog
 from serving.program import Process, Program, StartError
 from serving.program import main as run
@@ -97,9 +97,7 @@ def follow_settings(process: Process, server: Server) -> None:
 
 def main(arguments: Sequence[str]) -> int:
     """Run a server as `arguments` say, until it ends."""
-    # The garbage collector looks for cycles whenever the number of objects has grown by the threshold.  A pipeline
-    # creates thousands of objects without cycles.  Looking a hundred times less often serves a tenth more requests.
-    gc.set_threshold(70_000, 20, 100)
+    collect_seldom()
     return run(PROGRAM, arguments)
 
 
