@@ -85,6 +85,7 @@ class Broker:
         self.to_flush: dict[Session, None] = {}
         self.waiting_for_disk: dict[Channel, None] = {}
         self.dead_letters: deque[tuple[VirtualHost, Queue, Message, str]] = deque()
+        self.consumer_woken_ms = 0  # when a consumer last got room for more deliveries
         self.timers = Timers()
         self.counts = Counts()
         if alarms is None:  # not `or`: alarms are false as long as none is on

@@ -52,6 +52,9 @@ from serving.program import StartError
 logger = logging.getLogger("minirabbit")
 
 ALARM, STARTING = "alarm", "starting"
+PUBLISHES_A_TURN, LATELY_MS = 50, 20
+"""A consumer with a prefetch limit gets at most that many messages in a turn, so long turns of a publisher would starve it.
+If such a consumer was served lately, a publisher gives way as soon as one read has brought more than this many messages."""
 CROWDED_BYTES = 1024 * 1024
 SLOW_READER_BYTES = 16 * 1024 * 1024
 FORCED = "broker forced connection closure with reason 'shutdown'"
@@ -106,9 +109,16 @@ class Client(Connection):
         size = len(data)
         self.octets_in += size
         server.octets += size
+        broker = server.broker
+        received = broker.counts.received
         self.session.receive(data)
         if self.session.blocked:
             self.hold(ALARM, deaf=True)
+        elif (
+            broker.counts.received - received > PUBLISHES_A_TURN
+            and broker.now_ms - broker.consumer_woken_ms < LATELY_MS
+        ):
+            self.give_way()
 
     def flush_session(self) -> None:
         """Write the session's output, and close the connection if the session has ended."""

@@ -254,6 +254,7 @@ class Session:
         """Deliver to consumers that may have room again: once for all acks that came together."""
         wake(self.to_wake)
         self.to_wake.clear()
+        self.broker.consumer_woken_ms = self.broker.now_ms
 
     def _send_confirms(self) -> None:
         """Answer the publishes of this read that are safe already."""

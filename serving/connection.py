@@ -188,7 +188,7 @@ class Link(asyncio.BaseProtocol):
             self._keep_for_later(input_left_in(self.transport))
             if self.backlog or self._holds:
                 self.transport = BrokenTransport(self.transport, error)
-                self._give_way()
+                self.give_way()
                 return
         self._end(error)
 
@@ -308,10 +308,10 @@ class Link(asyncio.BaseProtocol):
         now = self.loop.time()
         self._worked += now - since
         if self._worked >= TURN_SECONDS and not self.held:
-            self._give_way()
+            self.give_way()
         return now
 
-    def _give_way(self) -> None:
+    def give_way(self) -> None:
         """Hold the connection, and stop reading, until the next turn of the loop."""
         self._worked, self._has_given_way = 0.0, True
         if TURN not in self._holds:

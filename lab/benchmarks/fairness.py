@@ -7,6 +7,7 @@
 A real server that is not installed is left out.
 """
 
+import itertools
 import socket
 import struct
 import time
@@ -73,7 +74,7 @@ def http(path: str) -> Protocol:
 
 
 API_VERSIONS = struct.pack(">ihhih", 10, 18, 0, 7, -1)
-RESP = Protocol(b"*3\r\n$3\r\nSET\r\n$3\r\nkey\r\n$5\r\nvalue\r\n", b"*2\r\n$3\r\nGET\r\n$5\r\nprobe\r\n")
+RESP = Protocol(b"*3\r\n$3\r\nSET\r\n$11\r\nROUNDNUMBER\r\n$5\r\nvalue\r\n", b"*2\r\n$3\r\nGET\r\n$5\r\nprobe\r\n")
 KAFKA = Protocol(API_VERSIONS, API_VERSIONS)
 AMQP = Protocol(
     frame(1, 1, method("basic.publish", 0, "", "q0", False, False)) + content(bytes(100), {}),
@@ -97,10 +98,12 @@ CONSUMERS = {"prefetch 100": ("--ack", "--prefetch=100"), "no acks": ()}
 
 
 def send_forever(connection: socket.socket, request: bytes) -> None:
-    many = request * (FLOOD_BYTES // len(request))
+    """Repeat `request`.  If it has a place for a key, each request gets a new one, so that the server's data grows."""
+    count = FLOOD_BYTES // len(request)
+    many = b"".join(request.replace(b"NUMBER", b"%06d" % number) for number in range(count))
     with suppress(BrokenPipeError):  # the end of the measurement
-        while True:
-            connection.sendall(many)
+        for turn in itertools.count():
+            connection.sendall(many.replace(b"ROUND", b"%05d" % turn))
 
 
 def read_forever(connection: socket.socket) -> None:

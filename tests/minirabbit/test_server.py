@@ -35,6 +35,7 @@ from minirabbit.wire.methods import (
 )
 from minirabbit.wire.reader import PROTOCOL_HEADER
 from serving.clock import SystemClock
+from serving.fairness import SLICE_BYTES
 from serving.listener import Tcp, Unix
 from serving.program import StartError
 from tests.minirabbit.brokers import make_settings
@@ -322,3 +323,15 @@ async def test_clients_may_come_over_a_unix_socket(tmp_path):
         assert await client.call(QueueDeclare(queue="q")) == QueueDeclareOk("q", 0, 0)
         assert next(iter(live.server.clients)).is_local
         writer.transport.abort()
+
+
+async def test_a_publisher_gives_way_after_one_slice_while_a_consumer_waits_for_its_next_messages():
+    async with live_server() as live:
+        publisher = await live.client()
+        await publisher.call(QueueDeclare(queue="q"))
+        (connection,) = live.server.clients.values()
+        live.broker.consumer_woken_ms = live.broker.now_ms + 60_000
+        one = publishing("q", bytes(100))
+        connection.data_received(one * 1000)
+        assert live.broker.counts.received == SLICE_BYTES // len(one)
+        await live.until(lambda: live.broker.counts.received == 1000)
