@@ -18,9 +18,9 @@ from importlib import import_module
 from ssl import SSLContext
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from minirabbit.listening import whose_certificates
+from minirabbit.listening import tls_of
 from serving.background import Background
-from serving.listener import listen_error, shown, tls_context
+from serving.listener import listen_error, shown
 
 if TYPE_CHECKING:
     from minirabbit.server import Server
@@ -49,18 +49,14 @@ def places_of(settings: Any) -> list[Place]:
     if settings.management_tcp_port is not None:
         places.append(Place(*management, settings.management_tcp_ip, settings.management_tcp_port))
     if settings.management_ssl_port is not None:
-        tls = tls_context(
-            certificate=settings.management_ssl_certfile,
-            key=settings.management_ssl_keyfile,
-            key_password=settings.management_ssl_password,
-            authorities=settings.management_ssl_cacertfile,
-            clients=whose_certificates(settings.management_ssl_verify, settings.management_ssl_fail_if_no_peer_cert),
-        )
+        tls = tls_of(settings, "management.ssl")
         places.append(Place(*management, settings.management_ssl_ip, settings.management_ssl_port, tls))
+    metrics = "Metrics", "minirabbit.management.metrics"
     if settings.prometheus_tcp_port is not None:
-        places.append(
-            Place("Metrics", "minirabbit.management.metrics", settings.prometheus_tcp_ip, settings.prometheus_tcp_port)
-        )
+        places.append(Place(*metrics, settings.prometheus_tcp_ip, settings.prometheus_tcp_port))
+    if settings.prometheus_ssl_port is not None:
+        tls = tls_of(settings, "prometheus.ssl")
+        places.append(Place(*metrics, settings.prometheus_ssl_ip, settings.prometheus_ssl_port, tls))
     return places
 
 

@@ -4,10 +4,10 @@ The API differs from AMQP in what a user needs.  A tag decides what a user may a
 
     management      what belongs to the virtual hosts that the user may open
     policymaker     the same, and set policies and parameters there
-    monitoring      read about all virtual hosts, connections and nodes
+    monitoring      see the names of all virtual hosts, all connections, and the nodes; this gives no right to change
     administrator   everything
 
-Beside that, the permissions of the user count as they do for AMQP, for example to declare a queue.
+Beside that, the permissions of the user count as they do for AMQP, for example to declare a queue (direct_session.py).
 
 Source: https://www.rabbitmq.com/docs/management, "Access and Permissions".
 """
@@ -22,8 +22,12 @@ from typing import TYPE_CHECKING, Any
 
 from aiohttp import web
 
+from minirabbit import definitions_file
 from minirabbit.errors import AccessRefused
+from minirabbit.management.direct_session import DirectSession, Reply
 from minirabbit.options import OPTIONS
+from minirabbit.parameters import COMPONENTS
+from minirabbit.policies import OPERATOR_POLICY
 
 if TYPE_CHECKING:
     from minirabbit.access import User
@@ -31,6 +35,8 @@ if TYPE_CHECKING:
     from minirabbit.management.rates import Rates
     from minirabbit.server import Server
     from minirabbit.virtual_host import VirtualHost
+    from minirabbit.wire.declaring import Method
+
 BODY_MAX = OPTIONS.load().management_http_max_body_size
 """The largest body of a request, unless the settings say otherwise."""
 
@@ -42,6 +48,15 @@ class Needs(IntEnum):
     POLICYMAKER = 2
     MONITORING = 3
     ADMINISTRATOR = 4
+
+
+NOT_AUTHORISED = {
+    Needs.MANAGEMENT: "Not management user",
+    Needs.POLICYMAKER: "User not authorised to access object",
+    Needs.MONITORING: "Not monitor user",
+    Needs.ADMINISTRATOR: "Not administrator user",
+}
+"""What RabbitMQ tells a user who lacks a level."""
 
 
 class Refused(Exception):
@@ -62,6 +77,11 @@ def bad_request(reason: object) -> Refused:
     return Refused(400, "bad_request", reason)
 
 
+def not_authorised(reason: str) -> Refused:
+    """Return the error for a request that this user may not make."""
+    return Refused(401, "not_authorised", reason)
+
+
 def level_of(user: User) -> int:
     """The highest level that the tags of a user give, or 0: the user may not use this API."""
     return max((int(level) for level in Needs if level.name.lower() in user.tags), default=0)
@@ -72,6 +92,12 @@ def has_access(user: User, needs: Needs) -> bool:
     if needs is Needs.MANAGEMENT:
         return level_of(user) > 0
     return needs.name.lower() in user.tags or "administrator" in user.tags
+
+
+def check_access(user: User, needs: Needs) -> None:
+    """Raise Refused unless the user's tags give this level."""
+    if not has_access(user, needs):
+        raise not_authorised(NOT_AUTHORISED[needs if level_of(user) else Needs.MANAGEMENT])
 
 
 class Call:
@@ -94,6 +120,20 @@ class Call:
         """A part of the path, such as `name` in /api/queues/{vhost}/{name}."""
         return self.request.match_info[part]
 
+    def check_may_change(self, component: str) -> None:
+        """Raise Refused unless the user may change the runtime parameters of this component."""
+        if component in COMPONENTS:  # these are limits, and a policymaker must not lift those that were set for it
+            check_access(self.user, Needs.ADMINISTRATOR)
+        if (
+            component == OPERATOR_POLICY
+            and self.broker.settings.management_restrictions_operator_policy_changes_disabled
+        ):
+            raise Refused(405, "method_not_allowed", "Broker settings disallow editing of operator policies.")
+
+    def may_watch(self, user: User | None) -> bool:
+        """Return whether this request may see the connections, consumers and limits of `user`."""
+        return user is self.user or has_access(self.user, Needs.MONITORING)
+
     # -- virtual hosts --------------------------------------------------------------------------------------------
 
     @property
@@ -103,20 +143,41 @@ class Call:
         if host is None:
             raise not_found()
         if not self.may_open(host):
-            raise Refused(401, "not_authorised", "User not authorised to access virtual host")
+            raise not_authorised("User not authorised to access virtual host")
         return host
 
     def hosts(self) -> Iterator[VirtualHost]:
-        """The virtual hosts that this request is about: the one of the path, or all that the user may see."""
+        """The virtual hosts that this request is about: the one of the path, or all that the user may open."""
         if "vhost" in self.request.match_info:
             yield self.host
         else:
             yield from (host for host in self.broker.virtual_hosts.values() if self.may_open(host))
 
+    def watched_hosts(self) -> list[VirtualHost]:
+        """Return the virtual hosts that this request is about, including those that a monitoring user may only watch."""
+        return self.all_hosts() if has_access(self.user, Needs.MONITORING) else list(self.hosts())
+
+    def all_hosts(self) -> list[VirtualHost]:
+        """Return the virtual host of the path, or all of them, whatever the user's rights are.  Raises Refused."""
+        wanted = self.request.match_info.get("vhost")
+        if wanted is not None and wanted not in self.broker.virtual_hosts:
+            raise not_found()
+        return [host for host in self.broker.virtual_hosts.values() if wanted in (None, host.name)]
+
     def may_open(self, host: VirtualHost) -> bool:
-        """Return whether this request may use a virtual host.  A monitoring user may only read those of others."""
-        for_every_host = Needs.MONITORING if self.request.method == "GET" else Needs.ADMINISTRATOR
-        return self.level >= for_every_host or host.name in self.user.permissions
+        """Return whether this request may use the queues, exchanges and policies of a virtual host."""
+        return self.level == Needs.ADMINISTRATOR or host.name in self.user.permissions
+
+    def session(self) -> DirectSession:
+        """Return a session of this user in the virtual host of the path.  An administrator needs permissions too."""
+        if self.host.name not in self.user.permissions:
+            raise not_authorised("Access refused.")
+        return DirectSession(self.user, self.host)
+
+    def carry_out(self, method: Method) -> list[Reply]:
+        """Carry out one AMQP method as this user, and return the replies.  Raises AmqpError."""
+        with self.session() as session:
+            return session.call(method)
 
     def check(self, right: str, host: VirtualHost, name: str) -> None:
         """Raise AccessRefused if the user's permissions do not give this right on a queue or exchange."""
@@ -151,6 +212,13 @@ class Call:
             raise bad_request(f"{name} should be a number")
         return value
 
+    def tags(self) -> list[str]:
+        """Return the tags of the body, which are a list or one string with commas."""
+        try:
+            return definitions_file.tags(self.body.get("tags") or [])
+        except ValueError as error:
+            raise bad_request(f"tags {error}") from None
+
     def table(self, name: str) -> dict[str, Any]:
         """A key of the body that is an object; empty if it is missing."""
         value = self.body.get(name) or {}
@@ -165,7 +233,7 @@ async def body_of(request: web.Request) -> dict[str, Any]:
     if not text.strip():
         return {}
     try:
-        value = json.loads(text)
+        value = json.loads(text, parse_constant=int)  # `int` refuses NaN and Infinity, which are not JSON
     except (ValueError, RecursionError):
         raise bad_request("not_json") from None
     if not isinstance(value, dict):

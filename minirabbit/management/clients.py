@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from minirabbit.errors import ConnectionForced
-from minirabbit.management.call import Call, Needs, not_found
+from minirabbit.management.call import Call, Needs, has_access, not_authorised, not_found
 from minirabbit.management.lists import View
 from minirabbit.management.objects import DONE
 from minirabbit.management.views import channel_name, channel_view, connection_view
@@ -17,6 +17,7 @@ if TYPE_CHECKING:
 
 REASON_HEADER = "X-Reason"
 REASON = "Closed via management plugin"
+NOT_YOURS = "User not authorised to access object"
 
 
 def visible(call: Call) -> Iterator[tuple[Session, Client]]:
@@ -25,16 +26,27 @@ def visible(call: Call) -> Iterator[tuple[Session, Client]]:
     for session, client in list(call.server.clients.items()):
         if vhost is not None and session.vhost is not vhost:
             continue
-        if call.level >= Needs.MONITORING or session.user is call.user:
+        if call.may_watch(session.user):
             yield session, client
 
 
 def connection_of(call: Call) -> tuple[Session, Client]:
     """The connection that the path names."""
-    for session, client in visible(call):
+    for session, client in call.server.clients.items():
         if session.name == call["name"]:
+            check_owner(call, session.user.name if session.user else None)
             return session, client
     raise not_found()
+
+
+def check_owner(call: Call, owner: str | None) -> None:
+    """Raise Refused unless the connections of this user may be seen or, for DELETE, be closed.
+
+    Everybody may do both with their own.  Those of others are seen by monitoring, and closed only by an administrator.
+    """
+    needs = Needs.ADMINISTRATOR if call.request.method == "DELETE" else Needs.MONITORING
+    if owner != call.user.name and not has_access(call.user, needs):
+        raise not_authorised(NOT_YOURS)
 
 
 def connections(call: Call) -> Iterator[View]:
@@ -51,8 +63,26 @@ def connection(call: Call) -> View:
 def close_connection(call: Call) -> int:
     """Close a connection; its client is told why, by the header X-Reason if there is one."""
     session, _ = connection_of(call)
-    reason = call.request.headers.get(REASON_HEADER, REASON)
-    session.close(ConnectionForced.code, f"{ConnectionForced.name} - {reason}")
+    return close(call, [session])
+
+
+def connections_of_user(call: Call) -> list[View]:
+    """GET /api/connections/username/{user}."""
+    check_owner(call, call["user"])
+    return [view for view in connections(call) if view["user"] == call["user"]]
+
+
+def close_connections_of_user(call: Call) -> int:
+    """Close all connections of a user."""
+    check_owner(call, call["user"])
+    return close(call, [each for each in call.server.clients if each.user and each.user.name == call["user"]])
+
+
+def close(call: Call, sessions: list[Session]) -> int:
+    """Close sessions with the reason of the request, cut to the length that Connection.Close can hold."""
+    error = ConnectionForced(call.request.headers.get(REASON_HEADER, REASON))
+    for session in sessions:
+        session.close(error.code, error.text)
     return DONE
 
 
@@ -71,8 +101,9 @@ def channels_of_connection(call: Call) -> list[View]:
 
 def channel(call: Call) -> View:
     """GET one channel."""
-    for session, client in visible(call):
+    for session, client in call.server.clients.items():
         for found in session.channels.values():
             if channel_name(found) == call["name"]:
+                check_owner(call, session.user.name if session.user else None)
                 return channel_view(call.broker, found, client)
     raise not_found()

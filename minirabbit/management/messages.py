@@ -1,27 +1,22 @@
 """Messages over HTTP: publish one, and look at what a queue holds.
 
-This is for people and for tests.  Applications should use AMQP: over HTTP there are neither confirms nor
-deliveries, and Get takes messages out and puts them back, which changes their `redelivered`.
+This is for people and for tests.  Applications should use AMQP: over HTTP there are no deliveries, each publish waits for
+its own confirm, and Get takes messages out and puts them back, which changes their `redelivered`.
 """
 
 from __future__ import annotations
 
 from base64 import b64decode, b64encode
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-from minirabbit.access import check_keys
 from minirabbit.errors import AmqpError
-from minirabbit.handlers.publish import check_properties
-from minirabbit.management.call import Call, bad_request
+from minirabbit.management.call import Call, Refused, bad_request
 from minirabbit.management.lists import View
-from minirabbit.management.objects import DEFAULT_EXCHANGE, queue_of
+from minirabbit.management.objects import exchange_name, queue_of
 from minirabbit.message import Message, address_of
-from minirabbit.routing.routes import extra_keys
+from minirabbit.wire.methods import BasicAck, BasicGet, BasicGetOk, BasicNack, BasicPublish, BasicReturn, ConfirmSelect
 from minirabbit.wire.properties import PROPERTIES, make_header, properties_of
-
-if TYPE_CHECKING:
-    from minirabbit.queues.entry import Entry
 
 ACK_MODES = ("ack_requeue_true", "ack_requeue_false", "reject_requeue_true", "reject_requeue_false")
 """What becomes of the messages that Get has shown.  The first and the third put them back, the second forgets them, and the
@@ -31,21 +26,23 @@ AS_TEXT, AS_BASE64 = "auto", "base64"
 
 def publish(call: Call) -> View:
     """POST a message to an exchange; answers whether it reached a queue."""
+    if exchange_name(call) not in call.host.routing.exchanges:
+        raise Refused(404, "not_found", "exchange_not_found")
     key, properties, payload, encoding = call.need(("routing_key", "properties", "payload", "payload_encoding"))
     body = octets_of(payload, encoding)
-    host, name = call.host, call["name"]
-    name = "" if name == DEFAULT_EXCHANGE else name
-    call.check("write", host, name)
-    try:
-        exchange = host.exchange(name)
-        header = header_of(properties, len(body))
-        check_properties(properties_of(header), call.user)
-        check_keys(call.user, "write", host, name, str(key), *extra_keys(properties_of(header).headers))
-        message = Message(address_of(name, str(key)), header, body, properties_of(header).persistent)
-        queues, _ = host.publish(message, properties_of(header), exchange, str(key))
-    except AmqpError as error:
-        raise bad_request(f"{error.code} {error.text}") from None
-    return {"routed": bool(queues)}
+    header = header_of(properties, len(body))
+    method = BasicPublish(exchange=exchange_name(call), routing_key=str(key), mandatory=True)
+    with call.session() as session:
+        try:
+            session.call(ConfirmSelect())
+            replies = {type(reply.method) for reply in session.call(method, header, body)}
+        except AmqpError as error:
+            raise bad_request(f"{error.code} {error.text}") from None
+        if session.blocked:
+            raise Refused(503, "service_unavailable", f"Not published: low on {' & '.join(call.broker.alarms)}")
+    if BasicNack in replies:
+        raise bad_request("rejected Unable to publish message. Check queue limits.")
+    return {"routed": BasicReturn not in replies}  # site.py sends this when the message is durable
 
 
 def octets_of(payload: object, encoding: object) -> bytes:
@@ -75,28 +72,25 @@ def header_of(properties: object, body_size: int) -> bytes:
 
 def get(call: Call) -> list[View]:
     """POST: show up to `count` messages of a queue, oldest first."""
+    take = BasicGet(queue=queue_of(call).name)
     ack_mode, encoding = call.need(("ackmode", "encoding"))
     count, truncate = call.count("count"), call.count("truncate")
     count = 1 if count is None else count
     if ack_mode not in ACK_MODES:
         raise bad_request(f"ackmode should be one of {', '.join(ACK_MODES)}")
-    queue = queue_of(call)
-    call.check("read", call.host, queue.name)
-    call.host.queue(None, queue.name)  # refuses a queue that is exclusive to a connection
-
     shown: list[View] = []
-    entries: list[Entry] = []
-    while len(entries) < count and (entry := queue.get(no_ack=False)) is not None:
-        entries.append(entry)
-        shown.append(message_view(entry.message, entry.redelivered, queue.ready, encoding, truncate))
-    if ack_mode == "ack_requeue_false":
-        for entry in entries:
-            queue.acknowledge(entry)
-    elif ack_mode == "reject_requeue_false":
-        for entry in entries:
-            queue.reject(entry)
-    else:
-        queue.requeue(entries)
+    with call.session() as session:
+        while len(shown) < count:
+            ((got, header, body),) = session.call(take)
+            if not isinstance(got, BasicGetOk) or header is None:
+                break
+            message = Message(address_of(got.exchange, got.routing_key), header, body)
+            shown.append(message_view(message, got.redelivered, got.message_count, encoding, truncate))
+        # The delivery tag 0 with `multiple` means all deliveries of the channel.
+        if ack_mode == "ack_requeue_false":
+            session.call(BasicAck(delivery_tag=0, multiple=True))
+        else:
+            session.call(BasicNack(delivery_tag=0, multiple=True, requeue=ack_mode != "reject_requeue_false"))
     return shown
 
 

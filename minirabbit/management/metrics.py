@@ -12,16 +12,20 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING
 
 from aiohttp import web
+from aiohttp.typedefs import Handler, Middleware
 from prometheus_client import CollectorRegistry
 from prometheus_client.exposition import choose_encoder
 from prometheus_client.metrics_core import Metric as Family
 
 from minirabbit import PRODUCT, RABBIT_VERSION
 from minirabbit.machine import open_files_max, resident_octets
+from minirabbit.management.call import Needs, Refused
+from minirabbit.management.site import authorised_user
 from serving.admin import Figure, Labels, Metric
 from serving.site import Guard, Site
 
@@ -172,11 +176,26 @@ class Table:
 def make_application(server: Server) -> web.Application:
     """The site that Prometheus asks."""
     application = web.Application()
+    if server.settings.prometheus_authentication_enabled:
+        application.middlewares.append(login_check(server))
     for path, each_queue in (("/metrics", False), ("/metrics/per-object", True), ("/metrics/detailed", True)):
         registry = CollectorRegistry()
         registry.register(Table(server, each_queue))
         application.router.add_get(path, partial(answer, registry))
     return application
+
+
+def login_check(server: Server) -> Middleware:
+    """Return a middleware that admits only users with the tag monitoring or administrator."""
+
+    @web.middleware
+    async def check(request: web.Request, handler: Handler) -> web.StreamResponse:
+        with suppress(Refused):
+            if authorised_user(server, request, Needs.MONITORING) is not None:
+                return await handler(request)
+        return web.Response(status=401, headers={"WWW-Authenticate": 'Basic realm="RabbitMQ Prometheus"'})
+
+    return check
 
 
 async def answer(registry: CollectorRegistry, request: web.Request) -> web.Response:

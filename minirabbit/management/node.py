@@ -2,22 +2,26 @@
 
 from __future__ import annotations
 
+import logging
 import os
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 
 from minirabbit import PRODUCT, RABBIT_VERSION
-from minirabbit.definitions_file import BadDefinitions
-from minirabbit.definitions_transfer import export_definitions, import_definitions
-from minirabbit.management.call import Call, Refused, bad_request
+from minirabbit.definitions_file import BadDefinitions, items_of
+from minirabbit.definitions_transfer import export_definitions, global_parameter_entries, import_definitions
+from minirabbit.management.call import Call, Needs, Refused, bad_request, has_access
 from minirabbit.management.lists import View
 from minirabbit.management.objects import DONE
 from minirabbit.management.rates import Counters
-from minirabbit.management.views import DEPTHS, message_stats, with_rates
+from minirabbit.management.views import DEPTHS, QUEUE_STATS, message_stats, queue_counters, with_rates
 from minirabbit.routing.routes import KINDS
 
 if TYPE_CHECKING:
     from minirabbit.broker import Broker
+    from minirabbit.queues.queue import Queue
+
+logger = logging.getLogger("minirabbit")
 
 EXCHANGE_DESCRIPTIONS = {
     "direct": "a queue gets what has its binding's routing key",
@@ -53,6 +57,10 @@ CHURN = {
 }
 
 
+SITES = {"Management": ("RabbitMQ Management", ""), "Metrics": ("RabbitMQ Prometheus", "/prometheus")}
+"""For each HTTP site: RabbitMQ's description of it, and what follows `http` or `https` in the name of its protocol."""
+
+
 def broker_counters(broker: Broker) -> Counters:
     """What `Rates` looks at for the broker: TOTALS, CHURN and DEPTHS, in this order."""
     queues = list(broker.all_queues())
@@ -64,11 +72,10 @@ def broker_counters(broker: Broker) -> Counters:
 def overview(call: Call) -> View:
     """GET /api/overview: what the first page of every monitoring tool shows."""
     broker = call.broker
-    counters = broker_counters(broker)
-    grown = call.rates.of(broker, len(counters))
-    messages, churn = len(TOTALS), len(TOTALS) + len(CHURN)
-    sessions = list(broker.sessions)
-    return {
+    hosts = call.watched_hosts()
+    queues = [queue for host in hosts for queue in host.queues.values()]
+    sessions = [session for session in broker.sessions if call.may_watch(session.user)]
+    view = {
         "management_version": RABBIT_VERSION,
         "rabbitmq_version": RABBIT_VERSION,
         "product_version": RABBIT_VERSION,
@@ -76,21 +83,45 @@ def overview(call: Call) -> View:
         "erlang_version": "none",
         "erlang_full_version": "none: this broker is written in Python",
         "cluster_name": broker.cluster_name,
-        "node": broker.settings.node_name,
         "rates_mode": "basic",
+        "disable_stats": False,
+        "enable_queue_totals": False,
+        "is_op_policy_updating_enabled": not broker.settings.management_restrictions_operator_policy_changes_disabled,
         "exchange_types": exchange_types(),
-        "message_stats": message_stats(tuple(TOTALS), counters[:messages], grown[:messages]),
-        "churn_rates": with_rates(tuple(CHURN), counters[messages:churn], grown[messages:churn]),
-        "queue_totals": with_rates(DEPTHS, counters[churn:], grown[churn:]),
         "object_totals": {
             "channels": sum(len(session.channels) for session in sessions),
             "connections": len(sessions),
-            "consumers": sum(len(queue.consumers) for queue in broker.all_queues()),
-            "exchanges": sum(len(host.routing.exchanges) for host in broker.virtual_hosts.values()),
-            "queues": sum(len(host.queues) for host in broker.virtual_hosts.values()),
+            "consumers": sum(len(queue.consumers) for queue in queues),
+            "exchanges": sum(len(host.routing.exchanges) for host in hosts),
+            "queues": len(queues),
         },
+    }
+    return view | (figures_of_node(call) if has_access(call.user, Needs.MONITORING) else figures_of(call, queues))
+
+
+def figures_of_node(call: Call) -> View:
+    """Return the part of the overview that is about all virtual hosts and the node, for a monitoring user."""
+    counters = broker_counters(call.broker)
+    grown = call.rates.of(call.broker, len(counters))
+    messages, churn = len(TOTALS), len(TOTALS) + len(CHURN)
+    return {
+        "node": call.broker.settings.node_name,
+        "message_stats": message_stats(tuple(TOTALS), counters[:messages], grown[:messages]),
+        "churn_rates": with_rates(tuple(CHURN), counters[messages:churn], grown[messages:churn]),
+        "queue_totals": with_rates(DEPTHS, counters[churn:], grown[churn:]),
         "listeners": listeners(call),
-        "contexts": [],
+        "contexts": contexts(call),
+    }
+
+
+def figures_of(call: Call, queues: list[Queue]) -> View:
+    """Return the counters and rates of the overview as sums over some queues, for a user who may see only those."""
+    messages, size = len(QUEUE_STATS), len(QUEUE_STATS) + len(DEPTHS)
+    counters = tuple(map(sum, zip((0,) * size, *map(queue_counters, queues), strict=True)))
+    grown = tuple(map(sum, zip((0.0,) * size, *(call.rates.of(queue, size) for queue in queues), strict=True)))
+    return {
+        "message_stats": message_stats(tuple(QUEUE_STATS), counters[:messages], grown[:messages]),
+        "queue_totals": with_rates(DEPTHS, counters[messages:], grown[messages:]),
     }
 
 
@@ -101,11 +132,22 @@ def exchange_types() -> list[View]:
 
 def listeners(call: Call) -> list[View]:
     """The ports that are open, each with its protocol."""
-    addresses = [("amqp", address) for address in call.server.addresses() if isinstance(address, tuple)]
-    names = {"site": "http", "metrics": "http/prometheus"}
-    addresses += [(names[site.place.module.rpartition(".")[2]], site.address) for site in call.server.sites]
+    secure = {address.port for address in call.broker.settings.listeners_ssl.values()}
+    of_amqp = [address for address in call.server.addresses() if isinstance(address, tuple)]
+    addresses = [("amqp/ssl" if address[1] in secure else "amqp", address) for address in of_amqp]
+    for site in call.server.sites:
+        addresses.append((("https" if site.place.tls else "http") + SITES[site.place.name][1], site.address))
     node = call.broker.settings.node_name
     return [{"node": node, "protocol": name, "ip_address": host, "port": port} for name, (host, port) in addresses]
+
+
+def contexts(call: Call) -> list[View]:
+    """The HTTP sites.  Tools look here for the port of the management API."""
+    node = call.broker.settings.node_name
+    return [
+        {"node": node, "description": SITES[site.place.name][0], "path": "/", "port": str(site.address[1])}
+        for site in call.server.sites
+    ]
 
 
 def nodes(call: Call) -> list[View]:
@@ -128,6 +170,7 @@ def nodes(call: Call) -> list[View]:
             "disk_free_alarm": "disk" in alarms,
             "sockets_used": connections,
             "partitions": [],
+            "contexts": contexts(call),
             "being_drained": False,
             "exchange_types": exchange_types(),
             "auth_mechanisms": [{"name": name, "description": "", "enabled": True} for name in ("PLAIN", "AMQPLAIN")],
@@ -163,6 +206,12 @@ def put_cluster_name(call: Call) -> int:
 def health(call: Call) -> View:
     """Answer the checks that always pass here: virtual hosts, quorum, certificates, the old `healthchecks`."""
     return {"status": "ok"}
+
+
+def health_of_node(call: Call) -> View:
+    """Answer the old check of one node: 404 for every node but this one."""
+    node(call)
+    return health(call)
 
 
 def health_of_alarms(call: Call) -> View:
@@ -213,8 +262,13 @@ def definitions(call: Call) -> View:
 
 def put_definitions(call: Call) -> int:
     """POST definitions that another broker has exported.  Existing queues and exchanges stay as they are."""
+    vhost = call.host.name if "vhost" in call.request.match_info else None
     try:
-        import_definitions(call.broker, call.body, call.host.name if "vhost" in call.request.match_info else None)
+        for item in items_of(call.body, vhost):
+            if item.section == "parameters":
+                call.check_may_change(item.value["component"])
+        for line in import_definitions(call.broker, call.body, vhost):
+            logger.warning("Definitions from user '%s': %s", call.user.name, line)
     except BadDefinitions as error:
         raise bad_request(str(error)) from None
     return DONE
@@ -231,16 +285,22 @@ def parameters(call: Call) -> Iterator[View]:
 
 def global_parameters(call: Call) -> list[View]:
     """GET /api/global-parameters."""
-    return [{"name": name, "value": value} for name, value in call.broker.global_parameters.items()]
+    return global_parameter_entries(call.broker)
 
 
 def vhost_limits(call: Call) -> Iterator[View]:
     """GET /api/vhost-limits."""
-    for host in call.hosts():
+    for host in call.watched_hosts():
         if host.limits:
             yield {"vhost": host.name, "value": dict(host.limits)}
 
 
 def nothing(call: Call) -> list[View]:
-    """GET what this broker has none of: operator policies, feature flags, extensions."""
+    """GET what this broker has none of: feature flags, deprecated features, extensions."""
     return []
+
+
+def nothing_to_do(call: Call) -> int:
+    """Answer a request that is fulfilled on a single node already: to balance the queues, or to start a virtual host."""
+    call.all_hosts()  # raises if the path names one that does not exist
+    return DONE

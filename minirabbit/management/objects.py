@@ -6,7 +6,7 @@ Every route takes a `Call` and returns the answer: a list of views (JSON objects
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 from urllib.parse import quote
 
 from aiohttp import web
@@ -24,11 +24,24 @@ from minirabbit.management.views import (
     queue_view,
 )
 from minirabbit.policies import Policy
+from minirabbit.wire.declaring import Method
+from minirabbit.wire.methods import (
+    ExchangeBind,
+    ExchangeDeclare,
+    ExchangeDelete,
+    ExchangeUnbind,
+    QueueBind,
+    QueueDeclare,
+    QueueDelete,
+    QueuePurge,
+    QueueUnbind,
+)
 
 if TYPE_CHECKING:
     from minirabbit.queues.queue import Queue
     from minirabbit.routing.bindings import Binding
     from minirabbit.routing.exchanges import Exchange
+    from minirabbit.subscription import Subscription
     from minirabbit.virtual_host import VirtualHost
 
 CREATED = web.HTTPCreated.status_code
@@ -80,51 +93,45 @@ def queue(call: Call) -> View:
 
 def put_queue(call: Call) -> int:
     """Declare a queue.  It is durable only if the body says `"durable": true`."""
-    host, name = call.host, call["name"]
-    call.check("configure", host, name)
-    was_there = name in host.queues
-    host.declare_queue(
-        None,
-        name,
-        durable=call.flag("durable"),
-        auto_delete=call.flag("auto_delete"),
-        arguments=call.table("arguments"),
-    )
+    was_there = call["name"] in call.host.queues
+    flags = {name: call.flag(name) for name in ("durable", "auto_delete")}
+    call.carry_out(QueueDeclare(queue=call["name"], arguments=call.table("arguments"), **flags))
     return answer_created(was_there)
 
 
 def delete_queue(call: Call) -> int:
     """Delete a queue, if `if-unused` and `if-empty` allow it."""
-    found = queue_of(call)
-    call.check("configure", call.host, found.name)
     unused, empty = (call.query.get(flag) == "true" for flag in ("if-unused", "if-empty"))
-    call.host.delete_queue(None, found.name, if_unused=unused, if_empty=empty)
+    call.carry_out(QueueDelete(queue=queue_of(call).name, if_unused=unused, if_empty=empty))
     return DONE
 
 
 def purge(call: Call) -> int:
     """Drop all ready messages of a queue."""
-    found = queue_of(call)
-    call.check("read", call.host, found.name)
-    call.host.purge(None, found.name)
+    call.carry_out(QueuePurge(queue=queue_of(call).name))
     return DONE
 
 
 def consumers(call: Call) -> Iterator[View]:
-    """GET /api/consumers: who consumes what."""
-    for host in call.hosts():
+    """GET /api/consumers: who consumes what.  Without the tag monitoring, a user sees only its own."""
+    for host in call.all_hosts():
         for found in list(host.queues.values()):
             for consumer in found.consumers:
-                yield consumer_view(call.broker, host, found, consumer)
+                if call.may_watch(cast("Subscription", consumer).channel.session.user):
+                    yield consumer_view(call.broker, host, found, consumer)
 
 
 # -- exchanges ------------------------------------------------------------------------------------------------------------
 
 
+def exchange_name(call: Call, part: str = "name") -> str:
+    """Return the name of the exchange in the path, as AMQP writes it."""
+    return "" if call[part] == DEFAULT_EXCHANGE else call[part]
+
+
 def exchange_of(call: Call, part: str = "name") -> Exchange:
     """The exchange that the path names."""
-    name = call[part]
-    exchange = call.host.routing.exchanges.get("" if name == DEFAULT_EXCHANGE else name)
+    exchange = call.host.routing.exchanges.get(exchange_name(call, part))
     if exchange is None:
         raise not_found()
     return exchange
@@ -144,25 +151,16 @@ def exchange(call: Call) -> View:
 
 def put_exchange(call: Call) -> int:
     """Declare an exchange; `direct` if the body names no type."""
-    host, name = call.host, call["name"]
-    call.check("configure", host, name)
-    was_there = name in host.routing.exchanges
-    host.declare_exchange(
-        name,
-        str(call.body.get("type", "direct")),
-        durable=call.flag("durable"),
-        auto_delete=call.flag("auto_delete"),
-        internal=call.flag("internal"),
-        arguments=call.table("arguments"),
-    )
+    name, kind = call["name"], str(call.body.get("type", "direct"))
+    was_there = name in call.host.routing.exchanges
+    flags = {name: call.flag(name) for name in ("durable", "auto_delete", "internal")}
+    call.carry_out(ExchangeDeclare(exchange=name, type=kind, arguments=call.table("arguments"), **flags))
     return answer_created(was_there)
 
 
 def delete_exchange(call: Call) -> int:
     """Delete an exchange, if `if-unused` allows it."""
-    found = exchange_of(call)
-    call.check("configure", call.host, found.name)
-    call.host.delete_exchange(found.name, if_unused=call.query.get("if-unused") == "true")
+    call.carry_out(ExchangeDelete(exchange=exchange_of(call).name, if_unused=call.query.get("if-unused") == "true"))
     return DONE
 
 
@@ -219,19 +217,27 @@ def bindings_between(call: Call) -> list[View]:
 
 def bind(call: Call) -> web.Response:
     """POST a binding; the answer says where the new one is found."""
-    host, source, destination = call.host, call["source"], call["destination"]
+    destination = call["destination"]
     key, arguments = str(call.body.get("routing_key", "")), call.table("arguments")
     try:
-        check_rights_to_bind(call, key)
-        if call["kind"] == "e":
-            host.bind_exchange(source, destination, key, arguments)
-        else:
-            host.bind_queue(None, destination, source, key, arguments)
+        call.carry_out(binding_method(call, QueueBind, ExchangeBind, key, arguments))
     except NotFound as error:
         raise Refused(404, "not_found", error.explanation) from None
     made = next(each for each in between(call) if each.key == key and dict(each.arguments) == arguments)
     location = f"{quote(destination, safe='')}/{quote(properties_key(made), safe='')}"
     return web.Response(status=CREATED, headers={"Location": location})
+
+
+def binding_method(
+    call: Call, for_queue: type[Method], for_exchange: type[Method], key: str, arguments: dict[str, Any]
+) -> Method:
+    """Return the method that binds or unbinds the two ends in the path.  Its class depends on the destination."""
+    source = exchange_name(call, "source")
+    if call["kind"] == "q":
+        return for_queue(exchange=source, queue=call["destination"], routing_key=key, arguments=arguments)
+    return for_exchange(
+        source=source, destination=exchange_name(call, "destination"), routing_key=key, arguments=arguments
+    )
 
 
 def check_rights_to_bind(call: Call, key: str) -> None:
@@ -257,11 +263,7 @@ def binding(call: Call) -> View:
 def unbind(call: Call) -> int:
     """DELETE one binding."""
     found = binding_of(call)
-    check_rights_to_bind(call, found.key)
-    if call["kind"] == "e":
-        call.host.unbind_exchange(found.source.name, found.destination.name, found.key, found.arguments)
-    else:
-        call.host.unbind_queue(None, found.destination.name, found.source.name, found.key, found.arguments)
+    call.carry_out(binding_method(call, QueueUnbind, ExchangeUnbind, found.key, dict(found.arguments)))
     return DONE
 
 
@@ -322,7 +324,7 @@ def vhost_view(call: Call, host: VirtualHost) -> View:
 
 def vhosts(call: Call) -> Iterator[View]:
     """GET /api/vhosts: those that the user may see."""
-    for host in call.hosts():
+    for host in call.watched_hosts():
         yield vhost_view(call, host)
 
 
@@ -341,11 +343,9 @@ def put_vhost(call: Call) -> int:
     """
     name = call["vhost"]
     was_there = name in call.broker.virtual_hosts
-    metadata: dict[str, Any] = {
-        key: call.body[key] for key in ("description", "tags", "default_queue_type") if key in call.body
-    }
-    if isinstance(metadata.get("tags"), str):
-        metadata["tags"] = [tag.strip() for tag in metadata["tags"].split(",") if tag.strip()]
+    metadata: dict[str, Any] = {key: call.body[key] for key in METADATA if key in call.body}
+    if "tags" in metadata:
+        metadata["tags"] = call.tags()
     call.broker.add_virtual_host(name, metadata or None)
     if not was_there:
         call.broker.put_permission(call.user.name, name, Permission(".*", ".*", ".*"))

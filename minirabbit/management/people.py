@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from minirabbit.access import Permission, TopicPermission
+from minirabbit.access import Permission, TopicPermission, Users, check_limits
 from minirabbit.management.call import Call, bad_request, not_found
 from minirabbit.management.lists import View
 from minirabbit.management.objects import DONE, answer_created, missing
@@ -49,18 +49,18 @@ def put_user(call: Call) -> int:
     """Create or change a user.  The body has `tags`, and `password` or `password_hash`; without either nobody can log in."""
     if "tags" not in call.body:
         raise bad_request("tags_not_present")
-    tags = call.body["tags"]
-    if isinstance(tags, str):
-        tags = [tag.strip() for tag in tags.split(",") if tag.strip()]
+    limits = call.table("limits") if "limits" in call.body else None
+    check_limits(limits or {})
     name = call["user"]
     was_there = name in call.broker.users.by_name
     password = call.body.get("password")
     call.broker.put_user(
         name,
         password=None if password is None else str(password),
-        tags=tags,
+        tags=call.tags(),
         password_hash=str(call.body.get("password_hash", "")),
         hashing=str(call.body.get("hashing_algorithm", "")),
+        limits=limits,
     )
     return answer_created(was_there)
 
@@ -69,6 +69,23 @@ def delete_user(call: Call) -> int:
     """Delete a user; the connections of the user are closed."""
     call.broker.delete_user(user_of(call).name)
     return DONE
+
+
+def delete_users(call: Call) -> int:
+    """POST /api/users/bulk-delete.  A name that no user has is no error."""
+    (names,) = call.need(("users",))
+    if not isinstance(names, list) or not all(isinstance(name, str) for name in names):
+        raise bad_request("users should be a list of strings")
+    for name in names:
+        if name in call.broker.users.by_name:
+            call.broker.delete_user(name)
+    return DONE
+
+
+def hash_password(call: Call) -> View:
+    """GET the `password_hash` of a password, for a file of definitions."""
+    hashing = call.broker.settings.password_hashing_module
+    return {"ok": Users(call.broker.random).put("", call["password"], hashing=hashing).password_hash}
 
 
 # -- permissions ----------------------------------------------------------------------------------------------------------

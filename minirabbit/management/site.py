@@ -1,7 +1,7 @@
 """The management API on port 15672, and the page for people at its root.
 
-    request ── who asks? ── may they ask this? ── a function of this package ── JSON
-                  401             401                     404, 400, 503
+    request ── who asks? ── may they ask this? ── a function of this package ── the change is durable ── JSON
+                  401             401                     404, 400, 503                  503
 
 ROUTES is the whole API: the path, who may ask, and what answers.  `rabbitmqadmin`, Flower, kombu and monitoring programs
 call it and find the answers of RabbitMQ, down to the texts of refusals.
@@ -24,13 +24,14 @@ from typing import TYPE_CHECKING, Any, cast
 
 from aiohttp import web
 
-from minirabbit.access import BadUser, is_loopback
-from minirabbit.errors import AccessRefused, AmqpError
-from minirabbit.management import clients, messages, node, objects, people
-from minirabbit.management.call import Call, Needs, Refused, body_of, has_access, level_of, login_of
+from minirabbit.access import BadUser, User, is_loopback
+from minirabbit.errors import AccessRefused, AmqpError, InternalError
+from minirabbit.management import clients, limits, messages, node, objects, people
+from minirabbit.management.call import Call, Needs, Refused, body_of, check_access, login_of
 from minirabbit.management.lists import answer_list, as_json
 from minirabbit.management.rates import Counters, Rates
 from minirabbit.management.views import client_counters, queue_counters
+from minirabbit.parameters import BadParameter
 from minirabbit.policies import BadPolicy
 from serving.site import Guard, Site, is_from_another_site
 
@@ -53,20 +54,40 @@ ROUTES: tuple[tuple[str, str, Needs, Answer], ...] = (
     ("GET", "/nodes/{name}", MONITOR, node.node),
     ("GET", "/extensions", ANY, node.nothing),
     ("GET", "/feature-flags", ANY, node.nothing),
+    ("GET", "/deprecated-features", ANY, node.nothing),
+    ("GET", "/deprecated-features/used", ANY, node.nothing),
+    ("POST", "/rebalance/queues", ADMIN, node.nothing_to_do),
+    ("GET", "/all-configuration", ADMIN, node.definitions),
+    ("POST", "/all-configuration", ADMIN, node.put_definitions),
     ("GET", "/definitions", ADMIN, node.definitions),
     ("POST", "/definitions", ADMIN, node.put_definitions),
     ("GET", "/definitions/{vhost}", ADMIN, node.definitions),
     ("POST", "/definitions/{vhost}", ADMIN, node.put_definitions),
+    # Parameters and limits.
     ("GET", "/parameters", POLICY, node.parameters),
     ("GET", "/parameters/{component}", POLICY, node.parameters),
     ("GET", "/parameters/{component}/{vhost}", POLICY, node.parameters),
+    ("GET", "/parameters/{component}/{vhost}/{name}", POLICY, limits.parameter),
+    ("PUT", "/parameters/{component}/{vhost}/{name}", POLICY, limits.put_parameter),
+    ("DELETE", "/parameters/{component}/{vhost}/{name}", POLICY, limits.delete_parameter),
     ("GET", "/global-parameters", POLICY, node.global_parameters),
+    ("GET", "/global-parameters/{name}", POLICY, limits.global_parameter),
+    ("PUT", "/global-parameters/{name}", POLICY, limits.put_global_parameter),
+    ("DELETE", "/global-parameters/{name}", POLICY, limits.delete_global_parameter),
     ("GET", "/vhost-limits", ANY, node.vhost_limits),
     ("GET", "/vhost-limits/{vhost}", ANY, node.vhost_limits),
+    ("PUT", "/vhost-limits/{vhost}/{name}", ADMIN, limits.put_vhost_limit),
+    ("DELETE", "/vhost-limits/{vhost}/{name}", ADMIN, limits.delete_vhost_limit),
+    ("GET", "/user-limits", ANY, limits.user_limits),
+    ("GET", "/user-limits/{user}", ANY, limits.user_limits),
+    ("PUT", "/user-limits/{user}/{name}", ADMIN, limits.put_user_limit),
+    ("DELETE", "/user-limits/{user}/{name}", ADMIN, limits.delete_user_limit),
     # Connections.
     ("GET", "/connections", ANY, clients.connections),
     ("GET", "/connections/{name}", ANY, clients.connection),
     ("DELETE", "/connections/{name}", ANY, clients.close_connection),
+    ("GET", "/connections/username/{user}", ANY, clients.connections_of_user),
+    ("DELETE", "/connections/username/{user}", ANY, clients.close_connections_of_user),
     ("GET", "/connections/{name}/channels", ANY, clients.channels_of_connection),
     ("GET", "/vhosts/{vhost}/connections", ANY, clients.connections),
     ("GET", "/channels", ANY, clients.channels),
@@ -84,6 +105,7 @@ ROUTES: tuple[tuple[str, str, Needs, Answer], ...] = (
     ("GET", "/exchanges/{vhost}/{name}/bindings/destination", ANY, objects.bindings_to),
     ("POST", "/exchanges/{vhost}/{name}/publish", ANY, messages.publish),
     ("GET", "/queues", ANY, objects.queues),
+    ("GET", "/queues/detailed", ANY, objects.queues),
     ("GET", "/queues/{vhost}", ANY, objects.queues),
     ("GET", "/queues/", ANY, objects.queues_for_flower),
     ("GET", "/queues/{vhost}/{name}", ANY, objects.queue),
@@ -100,20 +122,26 @@ ROUTES: tuple[tuple[str, str, Needs, Answer], ...] = (
     ("DELETE", BETWEEN + "/{properties}", ANY, objects.unbind),
     # Virtual hosts and policies.
     ("GET", "/vhosts", ANY, objects.vhosts),
-    ("GET", "/vhosts/{vhost}", ANY, objects.vhost),
+    ("GET", "/vhosts/{vhost}", ADMIN, objects.vhost),
     ("PUT", "/vhosts/{vhost}", ADMIN, objects.put_vhost),
     ("DELETE", "/vhosts/{vhost}", ADMIN, objects.delete_vhost),
+    ("POST", "/vhosts/{vhost}/start/{node}", ADMIN, node.nothing_to_do),
     ("GET", "/policies", ANY, objects.policies),
     ("GET", "/policies/{vhost}", ANY, objects.policies),
-    ("GET", "/policies/{vhost}/{name}", ANY, objects.policy),
+    ("GET", "/policies/{vhost}/{name}", POLICY, objects.policy),
     ("PUT", "/policies/{vhost}/{name}", POLICY, objects.put_policy),
     ("DELETE", "/policies/{vhost}/{name}", POLICY, objects.delete_policy),
-    ("GET", "/operator-policies", ANY, node.nothing),
-    ("GET", "/operator-policies/{vhost}", ANY, node.nothing),
+    ("GET", "/operator-policies", ANY, limits.operator_policies),
+    ("GET", "/operator-policies/{vhost}", ANY, limits.operator_policies),
+    ("GET", "/operator-policies/{vhost}/{name}", ADMIN, limits.operator_policy),
+    ("PUT", "/operator-policies/{vhost}/{name}", ADMIN, limits.put_operator_policy),
+    ("DELETE", "/operator-policies/{vhost}/{name}", ADMIN, limits.delete_operator_policy),
     # Users.
     ("GET", "/whoami", ANY, people.whoami),
     ("GET", "/users", ADMIN, people.users),
     ("GET", "/users/without-permissions", ADMIN, people.users_without_permissions),
+    ("POST", "/users/bulk-delete", ADMIN, people.delete_users),
+    ("GET", "/auth/hash_password/{password}", ADMIN, people.hash_password),
     ("GET", "/users/{user}", ADMIN, people.user),
     ("PUT", "/users/{user}", ADMIN, people.put_user),
     ("DELETE", "/users/{user}", ADMIN, people.delete_user),
@@ -131,19 +159,23 @@ ROUTES: tuple[tuple[str, str, Needs, Answer], ...] = (
     ("DELETE", "/topic-permissions/{vhost}/{user}", ADMIN, people.delete_topic_permissions),
     ("DELETE", "/topic-permissions/{vhost}/{user}/{exchange}", ADMIN, people.delete_topic_permissions),
     # Health.
-    ("GET", "/health/checks/alarms", MONITOR, node.health_of_alarms),
-    ("GET", "/health/checks/local-alarms", MONITOR, node.health_of_alarms),
-    ("GET", "/health/checks/port-listener/{port}", MONITOR, node.health_of_port),
-    ("GET", "/health/checks/protocol-listener/{protocol}", MONITOR, node.health_of_protocol),
-    ("GET", "/health/checks/certificate-expiration/{within}/{unit}", MONITOR, node.health),
-    ("GET", "/health/checks/virtual-hosts", MONITOR, node.health),
-    ("GET", "/health/checks/node-is-quorum-critical", MONITOR, node.health),
-    ("GET", "/healthchecks/node", MONITOR, node.health),
+    ("GET", "/health/checks/alarms", ANY, node.health_of_alarms),
+    ("GET", "/health/checks/local-alarms", ANY, node.health_of_alarms),
+    ("GET", "/health/checks/port-listener/{port}", ANY, node.health_of_port),
+    ("GET", "/health/checks/protocol-listener/{protocol}", ANY, node.health_of_protocol),
+    ("GET", "/health/checks/certificate-expiration/{within}/{unit}", ANY, node.health),
+    ("GET", "/health/checks/virtual-hosts", ANY, node.health),
+    ("GET", "/health/checks/node-is-quorum-critical", ANY, node.health),
+    ("GET", "/health/checks/node-is-mirror-sync-critical", ANY, node.health),
+    ("GET", "/healthchecks/node", ANY, node.health),
+    ("GET", "/healthchecks/node/{name}", ANY, node.health_of_node),
     ("GET", "/aliveness-test/{vhost}", ANY, node.aliveness),
 )
 """Method, path after /api, required access level, and the function that answers."""
 
 CHANGING = {"PUT", "POST", "DELETE"}
+NOT_WRITTEN = {clients.close_connection, clients.close_connections_of_user, messages.get}
+"""The changing routes that do not wait for the disk.  A failure after Get would hide messages that it has removed."""
 UNKNOWN = {"error": "Object Not Found", "reason": "Not Found"}
 PROTECTIVE_HEADERS = {
     "Content-Security-Policy": "management_csp_policy",
@@ -204,31 +236,55 @@ def handler(
 
     async def handle(request: web.Request) -> web.StreamResponse:
         try:
-            login = login_of(request)
-            local = is_local(request)
-            user = server.broker.users.log_in(*login, from_loopback=local) if login is not None else None
+            user = authorised_user(server, request, needs)
+            changes = request.method in CHANGING
+            body = {}
+            if user is not None and changes:
+                body = await body_of(request)
+                user = authorised_user(server, request, needs)  # it may have lost its rights while the body arrived
             if user is None:
                 return login_wanted(request)
-            if not has_access(user, needs):
-                reason = "Not management user" if not level_of(user) else f"Not {needs.name.lower()} user"
-                return refusal(401, "not_authorised", reason)
-            body = await body_of(request) if request.method in CHANGING else {}
             server.begin_turn()
-            return await answered(request, answer(Call(server, rates, user, request, body)))
+            try:
+                value = answer(Call(server, rates, user, request, body))
+            finally:  # a refusal waits too: the 404 for a repeated DELETE must not say that the first one is durable
+                if changes and answer not in NOT_WRITTEN:
+                    await make_durable(server)
+            return await answered(request, value)
         except node.Unhealthy as error:
             return shown({"status": "failed", "reason": error.reason, **error.more}, error.status)
         except Refused as error:
             return refusal(error.status, error.error, error.reason)
-        except AccessRefused:
-            return refusal(401, "not_authorised", "Access refused.")
+        except AccessRefused as error:
+            return refusal(401, "not_authorised", error.text if answer is messages.get else "Access refused.")
+        except InternalError as error:
+            return refusal(500, "internal_server_error", error.text)
         except AmqpError as error:
             return refusal(400, "bad_request", error.explanation)
-        except BadPolicy as error:
+        except (BadPolicy, BadParameter) as error:
             return refusal(400, "bad_request", f"Validation failed\n\n{error}\n")
         except BadUser as error:
             return refusal(400, "bad_request", str(error))
 
     return handle
+
+
+def authorised_user(server: Server, request: web.Request, needs: Needs) -> User | None:
+    """Return the user of a request, or None if its login is missing or wrong.  Raises Refused if it lacks the level."""
+    login = login_of(request)
+    user = server.broker.users.log_in(*login, from_loopback=is_local(request)) if login is not None else None
+    if user is not None:
+        check_access(user, needs)
+    return user
+
+
+async def make_durable(server: Server) -> None:
+    """Wait until all changes are durable.  Raises Refused if the disk does not take them."""
+    try:
+        await server.make_durable()
+    except OSError as error:
+        reason = f"Changes cannot be written: {error.strerror}.  They hold in memory, but a restart would lose them"
+        raise Refused(503, "service_unavailable", reason) from None
 
 
 async def answered(request: web.Request, value: Any) -> web.StreamResponse:

@@ -96,6 +96,7 @@ def queue_view(broker: Broker, host: VirtualHost, queue: Queue, rates: Rates) ->
     counters = queue_counters(queue)
     grown = rates.of(queue, len(counters))
     policy = broker.policies.for_queue(host.name, queue.name, queue.kind)
+    operator_policy = broker.operator_policies.for_queue(host.name, queue.name, queue.kind)
     exclusive = next((consumer.tag for consumer in queue.consumers if consumer.exclusive), None)
     moved_ms = rates.moved_ms(queue)
     view: View = {
@@ -109,8 +110,8 @@ def queue_view(broker: Broker, host: VirtualHost, queue: Queue, rates: Rates) ->
         "node": broker.settings.node_name,
         "state": "running",
         "policy": policy.name if policy else None,
-        "operator_policy": None,
-        "effective_policy_definition": dict(policy.definition) if policy else {},
+        "operator_policy": operator_policy.name if operator_policy else None,
+        "effective_policy_definition": host.policy_definition(queue),
         "consumers": len(queue.consumers),
         "consumer_capacity": consumer_capacity(queue),
         "consumer_utilisation": consumer_capacity(queue),

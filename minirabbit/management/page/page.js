@@ -125,10 +125,10 @@ async function showOverview() {
     { title: "ready", color: "var(--accent)", values: history.ready, show: number },
     { title: "unacknowledged", color: "var(--second)", values: history.unacked, show: number },
   ]);
-  const listeners = overview.listeners.map((each) => `${each.protocol} ${each.ip_address}:${each.port}`);
+  const listeners = (overview.listeners ?? []).map((each) => `${each.protocol} ${each.ip_address}:${each.port}`);
   const facts = { Cluster: overview.cluster_name, Node: overview.node, Speaks: `as ${overview.product_name} ${overview.rabbitmq_version}`,
     Listens: listeners.join(", ") };
-  $("node").replaceChildren(...Object.entries(facts).flatMap(([name, value]) => [make("dt", {}, name), make("dd", {}, value)]));
+  $("node").replaceChildren(...Object.entries(facts).filter(([, value]) => value).flatMap(([name, value]) => [make("dt", {}, name), make("dd", {}, value)]));
 }
 
 // -- queues --------------------------------------------------------------------------------------------------------------
@@ -318,7 +318,8 @@ async function refresh() {
     await VIEWS[name]();
     complain(null);
   } catch (error) {
-    if (error.status === 401) return logOut(error);
+    // A 401 may also mean that only this virtual host is closed to the user.
+    if (error.status === 401 && error.message === "Login failed") return logOut(error);
     complain(error);
   }
   clearTimeout(timer);

@@ -1,4 +1,4 @@
-"""What a client of the management API asks, one request after the other, and what the real RabbitMQ 3.10.8 answered.
+"""What a client of the management API asks, one request after the other, and what the real RabbitMQ 3.13.7 answered.
 
     python -m tests.minirabbit.management.story http://guest:guest@127.0.0.1:15672     ask a real one again
 
@@ -79,6 +79,59 @@ STEPS = [
     ("POST", f"{Q}/jobs/get", {"count": 1}),
     ("DELETE", f"{Q}/jobs/contents", None),
     ("POST", f"{Q}/jobs/get", GET),
+    # The rules of AMQP hold here too.
+    ("PUT", f"{X}/inner", {"type": "fanout", "internal": True}),
+    ("POST", f"{X}/inner/publish", MESSAGE),
+    ("PUT", f"{Q}/full", {"durable": True, "arguments": {"x-max-length": 1, "x-overflow": "reject-publish"}}),
+    *[("POST", f"{X}/amq.default/publish", {**MESSAGE, "routing_key": "full"})] * 2,
+    ("POST", f"{X}/news/publish", {**MESSAGE, "properties": {"reply_to": "amq.rabbitmq.reply-to"}}),
+    ("POST", "/bindings/judged/e/amq.default/q/jobs", {"routing_key": "a"}),
+    ("PUT", "/permissions/judged/guest", dict.fromkeys(ALL, "^ann")),
+    ("PUT", f"{X}/ann.x", {"arguments": {"alternate-exchange": "news"}}),
+    ("PUT", f"{Q}/ann.q", {"arguments": {"x-dead-letter-exchange": "news"}}),
+    ("POST", f"{X}/news/publish", MESSAGE),
+    ("POST", f"{Q}/full/get", GET),
+    ("DELETE", "/permissions/judged/guest", None),
+    ("PUT", f"{Q}/ann.q", {}),
+    ("POST", f"{X}/news/publish", MESSAGE),
+    ("PUT", "/permissions/judged/guest", ALL),
+    # Limits, operator policies and parameters.
+    ("PUT", "/vhost-limits/judged/max-queues", {"value": 3}),
+    ("PUT", "/vhost-limits/judged/max-connections", {"value": 9}),
+    ("PUT", "/vhost-limits/judged/max-queues", {"value": "3"}),
+    ("PUT", "/vhost-limits/judged/max-other", {"value": 3}),
+    ("PUT", f"{Q}/fourth", {}),
+    ("DELETE", "/vhost-limits/judged/max-queues", None),
+    ("GET", "/vhost-limits/judged", None),
+    ("GET", "/parameters/vhost-limits/judged/limits", None),
+    ("DELETE", "/parameters/vhost-limits/judged/limits", None),
+    ("GET", "/vhost-limits/judged", None),
+    ("PUT", "/parameters/shovel/judged/move", {"value": {"src-queue": "a"}}),
+    ("PUT", "/operator-policies/judged/cap", {"pattern": "^a", "definition": {"max-length": -1}}),
+    ("PUT", "/operator-policies/judged/cap", {"pattern": "^a", "definition": {"dead-letter-exchange": "x"}}),
+    *[
+        (
+            "PUT",
+            "/operator-policies/judged/cap",
+            {"pattern": "^a", "definition": {"max-length": 2}, "apply-to": "queues"},
+        )
+    ]
+    * 2,
+    ("GET", "/operator-policies/judged/cap", None),
+    ("GET", "/operator-policies/judged", None),
+    *[("DELETE", "/operator-policies/judged/cap", None)] * 2,
+    *[("PUT", "/global-parameters/judged", {"value": {"a": 1}})] * 2,
+    ("GET", "/global-parameters/judged", None),
+    *[("DELETE", "/global-parameters/judged", None)] * 2,
+    ("PUT", "/users/judge-3", {"password": "x", "tags": "", "limits": {"max-channels": 1}}),
+    ("PUT", "/user-limits/judge-3/max-connections", {"value": 2}),
+    ("GET", "/user-limits/judge-3", None),
+    ("DELETE", "/user-limits/judge-3/max-channels", None),
+    ("GET", "/user-limits", None),
+    ("GET", "/connections/username/judge-3", None),
+    ("DELETE", "/connections/username/judge-3", None),
+    ("POST", "/users/bulk-delete", {"users": ["judge-3"]}),
+    ("GET", "/user-limits/judge-3", None),
     # Policies.
     ("PUT", "/policies/judged/short", {"pattern": "^a", "definition": {"max-length": -1}}),
     ("PUT", "/policies/judged/short", {"pattern": "^a"}),

@@ -1,6 +1,7 @@
 """The management API: beside the answers of a real RabbitMQ, and what no recording shows."""
 
 import json
+import re
 from base64 import b64encode
 from contextlib import asynccontextmanager
 
@@ -9,12 +10,15 @@ from aiohttp import ClientSession
 
 from minirabbit.wire.methods import BasicConsume, BasicConsumeOk, ChannelClose, ConnectionClose, QueueDeclare
 from tests.minirabbit.live_server import live_server
+from tests.minirabbit.management import levels
 from tests.minirabbit.management.story import ALL, RECORDED, STEPS
 
 CHANGING = {
     "memory", "idle_since", "node", "user_who_performed_action", "message_stats", "consumer_capacity", "consumer_utilisation",
 }  # fmt: skip
 """Fields whose values differ from run to run, or belong to Erlang."""
+RIGHT = re.compile(r"(configure|write|read) (?=access to)")
+"""RabbitMQ 3.13 names the missing right in a refusal; ours has the text of earlier versions."""
 
 
 @asynccontextmanager
@@ -37,7 +41,7 @@ def without_changing(value):
     """An answer without what differs from run to run."""
     if isinstance(value, dict):
         return {
-            name: "".join(inner.split()) if name == "reason" else without_changing(inner)
+            name: "".join(RIGHT.sub("", inner).split()) if name == "reason" else without_changing(inner)
             for name, inner in value.items()
             if name not in CHANGING and not name.endswith("_details")
         }
@@ -140,10 +144,15 @@ async def test_tags_decide_what_a_user_may_ask():
             ]
 
         assert await statuses("boss:x") == [200, 200, 200, 200]
-        assert await statuses("eye:x") == [200, 200, 200, 401]
+        assert await statuses("eye:x") == [200, 401, 200, 401]
         assert await statuses("clerk:x") == [200, 401, 401, 401]
         assert await statuses("nobody:x") == [401, 401, 401, 401]
         assert await statuses("boss:wrong") == [401, 401, 401, 401]
+
+
+async def test_each_route_admits_the_tags_that_the_real_broker_admits():
+    async with site() as (_, _, base):
+        assert await levels.levels(base) == levels.RECORDED.read_text().splitlines()
 
 
 async def test_a_page_of_another_site_may_change_nothing():
