@@ -299,7 +299,7 @@ def check_hash(name: str, password_hash: str, hashing: str) -> None:
         raise BadUser(f"unknown hashing algorithm '{hashing}' for user '{name}'")
     try:
         b64decode(password_hash, validate=True)
-    except binascii.Error:
+    except ValueError:
         raise BadUser(f"password_hash of user '{name}' is not base64") from None
 
 

@@ -265,6 +265,8 @@ def handler(
             return refusal(400, "bad_request", f"Validation failed\n\n{error}\n")
         except BadUser as error:
             return refusal(400, "bad_request", str(error))
+        except UnicodeEncodeError:  # JSON can write half of a surrogate pair, and UTF-8 cannot
+            return refusal(400, "bad_request", "a string is not valid Unicode")
 
     return handle
 

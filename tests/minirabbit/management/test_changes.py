@@ -88,6 +88,8 @@ async def test_a_change_that_the_disk_refuses_is_not_reported_as_done(disk):
         ("PUT", "/vhosts/shop", {"default_queue_type": "qourum"}),
         ("PUT", "/vhosts/shop", {"tags": 5}),
         ("PUT", "/users/ann", {"tags": 5}),
+        ("PUT", "/users/ann", {"tags": "", "password": "\ud800"}),
+        ("PUT", "/users/ann", {"tags": "", "password_hash": "é"}),
         ("PUT", "/users/ann", {"tags": "", "limits": {"max-channels": "1"}}),
         ("PUT", "/user-limits/guest/max-queues", {"value": 1}),
         ("PUT", "/parameters/vhost-limits/%2F/limits", {"value": 5}),
