@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 
 from minirabbit.access import Permission, TopicPermission, check_hash, check_limits, check_patterns
 from minirabbit.definitions_file import BadDefinitions, DefinitionFiles, Item, document_of, items_of, items_of_files
-from minirabbit.errors import AmqpError, PreconditionFailed
+from minirabbit.errors import TEXT_MAX, AmqpError, PreconditionFailed
 from minirabbit.parameters import COMPONENTS
 from minirabbit.policies import Policy
 from minirabbit.queues.arguments import check_declaration, default_type_of
@@ -162,10 +162,22 @@ def _put_topic_permission(broker: Broker, value: Value) -> None:
     broker.put_topic_permission(value["user"], value["vhost"], value["exchange"], permission)
 
 
-def _declare_exchange(broker: Broker, value: Value) -> str:
-    host, name = broker.virtual_hosts[value["vhost"]], value["name"]
+def _fault_of_name(name: str) -> str:
+    """Return why no client could declare a queue or exchange of this name, or "" if one could."""
     if not name or name.startswith("amq."):
         return "the name is reserved"
+    return "" if fits_short_string(name) else f"AMQP allows no name of more than {TEXT_MAX} octets"
+
+
+def fits_short_string(text: str) -> bool:
+    """Return whether a method of AMQP can hold this name or routing key."""
+    return len(text.encode("utf-8", "surrogateescape")) <= TEXT_MAX
+
+
+def _declare_exchange(broker: Broker, value: Value) -> str:
+    host, name = broker.virtual_hosts[value["vhost"]], value["name"]
+    if reason := _fault_of_name(name):
+        return reason
     if name not in host.routing.exchanges:
         settings = {field: value[field] for field in ("durable", "auto_delete", "internal", "arguments")}
         host.declare_exchange(name, value["type"], **settings)
@@ -174,8 +186,8 @@ def _declare_exchange(broker: Broker, value: Value) -> str:
 
 def _declare_queue(broker: Broker, value: Value) -> str:
     host, name = broker.virtual_hosts[value["vhost"]], value["name"]
-    if not name or name.startswith("amq."):
-        return "the name is reserved"
+    if reason := _fault_of_name(name):
+        return reason
     if name not in host.queues:
         settings = {field: value[field] for field in ("durable", "auto_delete", "arguments")}
         host.declare_queue(None, name, **settings)
@@ -187,6 +199,8 @@ def _bind(broker: Broker, value: Value) -> str:
     to_queue = value["destination_type"] == "queue"
     if not source:
         return "the default exchange reaches each queue without a binding"
+    if not fits_short_string(value["routing_key"]):
+        return f"AMQP allows no routing key of more than {TEXT_MAX} octets"
     if source not in host.routing.exchanges:
         return f"there is no exchange '{source}'"
     if destination not in (host.queues if to_queue else host.routing.exchanges):

@@ -27,9 +27,9 @@ from minirabbit.option_kinds import (
     or_infinity,
     regular_expression,
 )
-from minirabbit.security_options import SECURITY_OPTIONS, TLS_GROUPS, fixed, not_encrypted, tls_options
+from minirabbit.security_options import SECURITY_OPTIONS, fixed, not_encrypted, settle_tls, tls_options
 from minirabbit.silent_options import SILENT_OPTIONS
-from serving.config import Family, Option, SettingError, Settings, Table
+from serving.config import Family, Option, Settings, Table
 from serving.kinds import Boolean, Choice, Integer, Milliseconds, Real, Seconds, Text
 from serving.logs import LEVELS as LOG_LEVELS
 from serving.our_options import OUR_OPTIONS
@@ -159,18 +159,7 @@ def settle(settings: Settings) -> None:
         settings.prometheus_tcp_port = port + PROMETHEUS_PORT - MANAGEMENT_PORT if port else port
     if settings.prometheus_tcp_listener == "none":
         settings.prometheus_tcp_port = None
-    for group in TLS_GROUPS:
-        attribute = group.replace(".", "_")
-        if (
-            getattr(settings, f"{attribute}_verify") == "verify_peer"
-            and f"{group}.fail_if_no_peer_cert" not in settings.where
-        ):
-            setattr(settings, f"{attribute}_fail_if_no_peer_cert", True)  # as in Erlang 26, which RabbitMQ 3.13 needs
-    if settings.trust_store and settings.listeners_ssl:
-        remedy = "trust these certificates by ssl_options.cacertfile and ssl_options.verify = verify_peer"
-        raise SettingError(
-            "trust_store", "", settings.where["trust_store.$setting"], f"there is no trust store here: {remedy}"
-        )
+    settle_tls(settings)
     if settings.log_file == "false":
         settings.log_file = ""
     if settings.log_file and "log.console" not in settings.where:

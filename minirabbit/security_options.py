@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from minirabbit.access import HASHINGS
 from minirabbit.option_kinds import INFINITY, OneOf, or_infinity
-from serving.config import Family, Option
+from serving.config import Family, Option, SettingError, Settings
 from serving.kinds import Boolean, Choice, Integer, Kind, Text
 
 OWN_USERS_ONLY = (
@@ -22,8 +22,7 @@ PASSWORDS_ONLY = (
     "demand certificates"
 )
 AS_FILES = "certificates and keys are read from files here: name them in ssl_options.certfile and ssl_options.keyfile"
-
-
+NO_TRUST_STORE = "there is no trust store here: trust these certificates by ssl_options.cacertfile and ssl_options.verify = verify_peer"
 ENCRYPTED = (
     "values that RabbitMQ has encrypted cannot be read here: write the value itself, into a file that only you can read"
 )
@@ -62,6 +61,17 @@ TLS_GROUPS = ("ssl_options", "management.ssl", "prometheus.ssl")
 """AMQP, the management API and the metrics each have their own settings of TLS, under these names."""
 DEPTH_MAX = 100
 """How many intermediate authorities OpenSSL allows by itself."""
+
+
+def settle_tls(settings: Settings) -> None:
+    """Decide what the settings of TLS mean together.  Raises SettingError."""
+    for group in TLS_GROUPS:
+        # RabbitMQ 3.13 runs on Erlang 26, where verify_peer demands a certificate unless the settings say otherwise.
+        demand = f"{group}.fail_if_no_peer_cert"
+        if settings.text(f"{group}.verify") == "verify_peer" and demand not in settings.where:
+            setattr(settings, demand.replace(".", "_"), True)
+    if settings.trust_store and settings.listeners_ssl:
+        raise SettingError("trust_store", "", settings.where["trust_store.$setting"], NO_TRUST_STORE)
 
 
 # fmt: off

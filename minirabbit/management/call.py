@@ -124,10 +124,8 @@ class Call:
         """Raise Refused unless the user may change the runtime parameters of this component."""
         if component in COMPONENTS:  # these are limits, and a policymaker must not lift those that were set for it
             check_access(self.user, Needs.ADMINISTRATOR)
-        if (
-            component == OPERATOR_POLICY
-            and self.broker.settings.management_restrictions_operator_policy_changes_disabled
-        ):
+        is_disabled = self.broker.settings.management_restrictions_operator_policy_changes_disabled
+        if is_disabled and component == OPERATOR_POLICY:
             raise Refused(405, "method_not_allowed", "Broker settings disallow editing of operator policies.")
 
     def may_watch(self, user: User | None) -> bool:

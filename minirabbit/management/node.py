@@ -264,9 +264,8 @@ def put_definitions(call: Call) -> int:
     """POST definitions that another broker has exported.  Existing queues and exchanges stay as they are."""
     vhost = call.host.name if "vhost" in call.request.match_info else None
     try:
-        for item in items_of(call.body, vhost):
-            if item.section == "parameters":
-                call.check_may_change(item.value["component"])
+        for parameter in items_of({"parameters": call.body.get("parameters")}, vhost):
+            call.check_may_change(parameter.value["component"])
         for line in import_definitions(call.broker, call.body, vhost):
             logger.warning("Definitions from user '%s': %s", call.user.name, line)
     except BadDefinitions as error:

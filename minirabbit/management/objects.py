@@ -12,6 +12,7 @@ from urllib.parse import quote
 from aiohttp import web
 
 from minirabbit.access import Permission, check_keys
+from minirabbit.definitions_transfer import fits_short_string
 from minirabbit.errors import NotFound
 from minirabbit.management.call import Call, Refused, not_found
 from minirabbit.management.lists import View
@@ -102,7 +103,12 @@ def put_queue(call: Call) -> int:
 def delete_queue(call: Call) -> int:
     """Delete a queue, if `if-unused` and `if-empty` allow it."""
     unused, empty = (call.query.get(flag) == "true" for flag in ("if-unused", "if-empty"))
-    call.carry_out(QueueDelete(queue=queue_of(call).name, if_unused=unused, if_empty=empty))
+    name = queue_of(call).name
+    if fits_short_string(name):
+        call.carry_out(QueueDelete(queue=name, if_unused=unused, if_empty=empty))
+    else:  # an old folder may hold such a queue, and no method of AMQP can name it
+        call.check("configure", call.host, name)
+        call.host.delete_queue(None, name, if_unused=unused, if_empty=empty)
     return DONE
 
 

@@ -91,6 +91,14 @@ def test_a_user_keeps_its_limits_if_the_document_names_none():
     assert broker.users.by_name["ann"].limits == {"max-channels": 1}
 
 
+def test_what_amqp_cannot_name_is_left_out():
+    broker, long = make_broker(), "é" * 128
+    binding = {"source": "amq.topic", "destination": "amq.direct", "destination_type": "exchange", "routing_key": long}
+    document = {"queues": [{"name": long}], "exchanges": [{"name": long, "type": "direct"}], "bindings": [binding]}
+    assert ["more than 255 octets" in line for line in import_definitions(broker, document, "/")] == [True] * 3
+    assert broker.virtual_hosts["/"].queues == {}
+
+
 def test_what_exists_stays_as_it_is():
     broker = make_broker()
     host = broker.virtual_hosts["/"]

@@ -106,6 +106,12 @@ async def test_a_request_that_breaks_a_rule_changes_nothing(method, path, body):
         assert await ask("POST", "/queues/%2F/jobs/get", GET) == (200, [])
 
 
+async def test_a_queue_whose_name_is_too_long_for_amqp_can_be_deleted():
+    async with site() as (live, ask, _):
+        live.broker.virtual_hosts["/"].declare_queue(None, LONG)
+        assert [(await ask("DELETE", f"/queues/%2F/{LONG}"))[0] for _ in range(2)] == [204, 404]
+
+
 async def test_an_alarm_stops_a_publish_over_http_too():
     alarms = Alarms(memory_limit=2**40, paging_ratio=0.5, disk_limit=10)
     async with site(alarms=alarms, disk_free=lambda: 1) as (live, ask, _):
