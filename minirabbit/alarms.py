@@ -42,10 +42,19 @@ class Alarms:
     def __contains__(self, resource: object) -> bool:
         return resource in self._low
 
+    @property
+    def paging_limit(self) -> float:
+        """The octets at which messages are kept out of memory."""
+        return self.memory_limit * self.paging_ratio
+
+    def look_at_paging(self, memory_used: int) -> None:
+        """Decide whether memory is short.  This neither begins nor ends an alarm."""
+        self.memory_is_short = memory_used >= self.paging_limit
+
     def look(self, memory_used: int, disk_free: int | None) -> bool:
         """Compare what is used with the limits; returns whether the alarms changed.  `disk_free` is None without a disk."""
         self.memory_used, self.disk_free = memory_used, disk_free
-        self.memory_is_short = memory_used >= self.memory_limit * self.paging_ratio
+        self.look_at_paging(memory_used)
         low = []
         if memory_used >= self.memory_limit:
             low.append(MEMORY)

@@ -16,17 +16,20 @@ from __future__ import annotations
 from base64 import urlsafe_b64encode
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping
+from itertools import chain
 from random import Random
 from typing import TYPE_CHECKING, Any
 
 from minirabbit.access import Permission, TopicPermission, User, Users, check_patterns
-from minirabbit.alarms import Alarms
+from minirabbit.alarms import DISK, Alarms
 from minirabbit.counters import Counts
 from minirabbit.definitions_transfer import import_definitions
 from minirabbit.errors import ConnectionForced, PreconditionFailed
+from minirabbit.paging import counted_twice, page_out
 from minirabbit.policies import OPERATOR_POLICY, Policies, Policy, operator_policy_of
 from minirabbit.queues.arguments import default_type_of
-from minirabbit.queues.timers import Timers
+from minirabbit.queues.held_letters import HeldLetters
+from minirabbit.queues.timers import TURN_WORK, WORK_FOR_CLIENTS, Timers
 from minirabbit.stored_definitions import check_storable, restore
 from minirabbit.subscription import stop_forbidden_consumers
 from minirabbit.virtual_host import VirtualHost
@@ -56,6 +59,7 @@ class Broker:
     to_flush          sessions with output that is not written yet
     waiting_for_disk  channels whose confirms wait until the log is durable
     dead_letters      messages on their way from the queue where they died to a dead-letter exchange
+    to_forward        held dead letters (at-least-once) that have new ones among them
     """
 
     def __init__(
@@ -86,7 +90,9 @@ class Broker:
         self.waiting_for_disk: dict[Channel, None] = {}
         self.dead_letters: deque[tuple[VirtualHost, Queue, Message, str]] = deque()
         self.consumer_woken_ms = 0  # when a consumer last got room for more deliveries
+        self.to_forward: dict[HeldLetters, None] = {}
         self.timers = Timers()
+        self.timers.work_left = TURN_WORK
         self.counts = Counts()
         if alarms is None:  # not `or`: alarms are false as long as none is on
             alarms = Alarms(memory_limit=2**62, paging_ratio=0.5, disk_limit=0)
@@ -101,9 +107,13 @@ class Broker:
 
     def end_turn(self) -> None:
         """Write one batch of the log for all that happened since `begin_turn`."""
-        if self.dead_letters:
+        if self.dead_letters or self.to_forward:
             self.bury()
         self.store.flush()
+        if self.timers.work_left <= WORK_FOR_CLIENTS:  # many messages have moved, although no client may have sent any
+            self.alarms.look_at_paging(self.memory_bytes())
+            self._page_out_soon()
+        self.timers.work_left = TURN_WORK
 
     def bury(self) -> None:
         """Hand the dead letters to their exchanges.
@@ -114,14 +124,20 @@ class Broker:
         If the next queue is full, the message is dead-lettered again.  A chain of hundreds of queues would block all
         clients, with a longer history at each step.  So after HOPS_A_TURN steps the rest waits for the next turn.  A
         crash between the two turns loses those messages.  RabbitMQ, too, may lose a dead letter on its way.
+        Letters that are held for at-least-once are never lost in this way, because they are in the log while they wait.
         """
         letters = self.dead_letters
         for _ in range(HOPS_A_TURN):
+            holders, self.to_forward = self.to_forward, {}
+            for held in holders:
+                held.forward()
             for _ in range(len(letters)):
                 host, queue, message, reason = letters.popleft()
                 host.publish_dead_letter(queue, message, reason)
-            if not letters:
+            if not letters and not self.to_forward:
                 return
+        for held in self.to_forward:  # the timer makes sure that there is a next turn
+            self.timers.at(self.now_ms, held, HeldLetters.forward_soon)
 
     def confirm(self, batch: int) -> None:
         """Confirm the waiting publishes, now that the log is durable up to this batch."""
@@ -189,6 +205,7 @@ class Broker:
             self.remember("vhost", (name,), host.metadata)
             self.virtual_hosts[name] = host
         elif metadata is not None:
+            metadata = {"description": "", "tags": [], **metadata}  # as in a new one, so that the record is the same
             self.remember("vhost", (name,), metadata)
             host.metadata = dict(metadata)
         return host
@@ -378,14 +395,41 @@ class Broker:
         """The queues of all virtual hosts."""
         return (queue for host in self.virtual_hosts.values() for queue in host.queues.values())
 
+    def _holders(self) -> list[Queue]:
+        """Return everything in which messages wait: the queues, and their held dead letters."""
+        queues = list(self.all_queues())
+        return queues + [queue.held_letters for queue in queues if queue.held_letters is not None]
+
     def memory_bytes(self) -> int:
-        """The octets that messages hold in memory: waiting in queues, and delivered but not acknowledged."""
-        return sum(queue.memory_bytes for queue in self.all_queues())
+        """The octets that messages hold in memory: waiting in queues, and delivered but not acknowledged.
+
+        Each queue counts a shared body.  Correcting that takes time, so it is done only if memory seems to be short.
+        """
+        queues = self._holders()
+        octets = sum(queue.memory_bytes for queue in queues)
+        if octets < self.alarms.paging_limit:
+            return octets
+        queues.sort(key=lambda queue: (queue.far_bytes - queue.ready_bytes) / (queue.ready or 1))  # large bodies first
+        waiting = (queue.in_memory() for queue in queues)
+        delivered = (channel.unacked.values() for session in self.sessions for channel in session.channels.values())
+        return octets - counted_twice(chain.from_iterable(chain(waiting, delivered)))
 
     def look_at_alarms(self, memory_used: int, disk_free: int | None) -> bool:
         """Update the alarms, and unblock publishers if the last one has ended.  Return whether the alarms changed."""
         changed = self.alarms.look(memory_used, disk_free)
+        self._page_out_soon()
         if changed and not self.alarms:
             for session in [session for session in self.sessions if session.blocked]:
                 session.unblock()
         return changed
+
+    def _page_out_soon(self) -> None:
+        """Set a timer that pages messages out in the next turn, if memory is short."""
+        if self.alarms.memory_is_short:
+            self.timers.at(self.now_ms, self, Broker._page_out)
+
+    def _page_out(self) -> None:
+        """Take some waiting messages out of memory, unless the disk is full.  Go on until memory is no longer short."""
+        if self.store.refusing is None and DISK not in self.alarms and page_out(self._holders()):
+            self.alarms.look_at_paging(self.memory_bytes())
+            self._page_out_soon()

@@ -25,8 +25,7 @@ class Message:
     number       its number in the message log; 0 as long as the log does not hold it
     body_of      the number of the logged message whose body this one shares, or 0; a dead letter has new headers and the old
                  body, which is not written a second time
-    dead_letter  whether this broker wrote the history of deaths in its headers; what a client publishes in `x-death` is not
-                 trusted
+    dead_letter  whether this broker made it from a message that died.  A queue accepts it even if the disk is full
     """
 
     __slots__ = ("address", "body", "body_of", "dead_letter", "header", "number", "persistent")

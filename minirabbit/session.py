@@ -130,8 +130,11 @@ class Session:
 
     @property
     def held_bytes(self) -> int:
-        """The octets of contents that are half received, and of what waits for the end of an alarm."""
-        return self.reader.held_bytes + sum(len(payload) + len(body) for _, payload, _, body in self.held)
+        """The octets of contents that are half received, which count for the memory alarm.
+
+        What a blocked connection holds does not count.  Only the end of the alarm can free it, so the alarm would never end.
+        """
+        return 0 if self.blocked else self.reader.held_bytes
 
     @property
     def state(self) -> str:

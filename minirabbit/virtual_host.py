@@ -19,7 +19,7 @@ from minirabbit.errors import AccessRefused, CommandInvalid, NotFound, Precondit
 from minirabbit.option_kinds import INFINITY
 from minirabbit.policies import merged
 from minirabbit.queues.arguments import check_declaration, default_type_of
-from minirabbit.queues.dead_letters import dead_letter_of, is_circle
+from minirabbit.queues.dead_letters import addressed, dead_letter_of, deaths_of, is_circle
 from minirabbit.queues.queue_types import new_queue
 from minirabbit.refusals import (
     check_same_queue,
@@ -38,6 +38,7 @@ if TYPE_CHECKING:
     from minirabbit.broker import Broker
     from minirabbit.channel import Channel
     from minirabbit.message import Message
+    from minirabbit.queues.held_letters import HeldLetters
     from minirabbit.queues.queue import Queue
     from minirabbit.queues.timers import Timers
     from minirabbit.session import Session
@@ -126,7 +127,7 @@ class VirtualHost:
 
     def queue(self, session: Session | None, name: str) -> Queue:
         """The queue of that name.  Raises NotFound, and ResourceLocked if it is exclusive to another session."""
-        if self.broker.dead_letters:
+        if self.broker.dead_letters or self.broker.to_forward:
             self.broker.bury()
         queue = self.queues.get(name)
         if queue is None:
@@ -347,13 +348,40 @@ class VirtualHost:
         exchange = self.routing.exchanges.get(queue.dead_letter_exchange or "")
         if queue.dead_letter_exchange is None or exchange is None:
             return
-        key = queue.dead_letter_routing_key
-        letter = dead_letter_of(message, queue.name, reason, self.now_ms, exchange.name, key)
+        letter = dead_letter_of(message, queue.name, reason, self.now_ms, exchange.name, queue.dead_letter_routing_key)
         properties = properties_of(letter.header)
-        extra = extra_keys(properties.headers) if key is None and b"CC" in properties.encoded_headers else ()
-        for target in self.routing.route(exchange, letter.routing_key, properties, extra).queues:
-            if not is_circle(letter, target.name, reason):
-                target.publish(letter, properties)
+        for target in self._targets_of(letter, properties, exchange, reason):
+            target.publish(letter, properties)
+
+    def forward_letter(self, queue: Queue, letter: Message, reached: set[int]) -> str:
+        """Publish a held dead letter to those of its targets whose numbers are not in `reached`, and add their numbers.
+
+        Returns "" if every target has the letter now, and otherwise the reason why not.
+        """
+        exchange = self.routing.exchanges.get(queue.dead_letter_exchange or "")
+        if queue.dead_letter_exchange is None or exchange is None:
+            return "its dead-letter exchange does not exist"
+        letter = addressed(letter, exchange.name, queue.dead_letter_routing_key)
+        properties = properties_of(letter.header)
+        targets = self._targets_of(letter, properties, exchange, deaths_of(letter)[0]["reason"])
+        if not targets and not reached:
+            return f"exchange '{exchange.name}' routes '{letter.routing_key}' to no queue, or only into a cycle"
+        obstacle = ""
+        for target in targets:
+            if target.number in reached:
+                continue
+            # Ask first: with "reject-publish-dlx", a full target would dead-letter the letter at every attempt.
+            if target.has_room_for(letter) and target.publish(letter, properties):
+                reached.add(target.number)
+            else:
+                obstacle = f"queue '{target.name}' is full"
+        return obstacle
+
+    def _targets_of(self, letter: Message, properties: Properties, exchange: Exchange, reason: str) -> list[Queue]:
+        """Return the queues that a dead letter is routed to, except those that would close a cycle."""
+        extra = extra_keys(properties.headers) if b"CC" in properties.encoded_headers else ()
+        queues = self.routing.route(exchange, letter.routing_key, properties, extra).queues
+        return [queue for queue in queues if not is_circle(letter, queue.name, reason)]
 
     # -- policies -------------------------------------------------------------------------------------------------
 
@@ -431,6 +459,10 @@ class VirtualHost:
     def dead_letter(self, queue: Queue, message: Message, reason: str) -> None:
         """Send a message that died in `queue` to the queue's dead-letter exchange, at the latest when this turn ends."""
         self.broker.dead_letters.append((self, queue, message, reason))
+
+    def forward_soon(self, letters: HeldLetters) -> None:
+        """Let a queue's held dead letters try to reach their targets, at the latest when this turn ends."""
+        self.broker.to_forward[letters] = None
 
     def remove_queue(self, queue: Queue, why: str) -> None:
         """Delete a queue because of a rule: "auto_delete", "expired", or "exclusive" when its connection ended."""

@@ -31,6 +31,7 @@ from scenarios.rabbit_wire import Client, Fault, Streams
 
 CRASHES = ("kill", "power_failure", "stop")
 DISK_FAULTS = ("disk_full", "append_error", "fsync_error")
+RETRY_S = 1.5  # a queue that holds dead letters tries again within this time
 
 
 class Server(Protocol):
@@ -213,7 +214,7 @@ class Arena:
                         break
                 if desk.held:
                     desk.settle_up_to(max(desk.held), "ack")
-                elif not await desk.ask() and not await desk.take(0):
+                elif not await desk.ask() and not await desk.take(RETRY_S if queue.late else 0):
                     return True
 
     def _owned(self) -> list[Owned]:

@@ -234,7 +234,8 @@ class History:
             if again and (direct or self.outlasts(again[-1].at, again[-1].reader.life, life)):
                 raise Violated("it was delivered before, and does not say `redelivered`")
             entered = message.life if direct else self._rejected_in(message, life)
-            if entered is not None and self.unclean(entered, life) and delivery.death in ("", "rejected"):
+            is_known = delivery.death in ("", "rejected") and not queue.late  # is the time of its arrival known?
+            if entered is not None and self.unclean(entered, life) and is_known:
                 raise Violated("it was recovered after a crash, and does not say `redelivered`")
             return
         known = [reader for reader in self.readers if reader.queue is queue and reader is not delivery.reader]

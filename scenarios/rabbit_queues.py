@@ -6,6 +6,7 @@
     delay             delay                 expired -> due             a retry loop: nobody consumes `delay`
     short             short                 too many -> graves         x-max-length, the oldest goes
     trials            trials                given back too often -> graves    a quorum queue with a delivery limit
+    claims            claims                expired, rejected -> gate  a quorum queue with at-least-once; `gate` is soon full
     strict            strict                                           x-max-length, the newest is refused
     ranks             ranks                                            priorities
     gifts             gifts                                            consumers without acknowledgements
@@ -35,6 +36,7 @@ class Queue:
     most      how many messages may wait in it
     refuses   whether the newest is refused when the queue is full; otherwise the oldest is dropped
     limit     how often a message may be given back before it is a dead letter; None outside of quorum queues
+    late      whether it gets dead letters that their queue has held until there was room, perhaps across a restart
     ranked    whether messages of a higher priority overtake
     ordered   whether its messages come in the order in which they were published; dead letters need not
     readers   "crowd": several consumers share it; "alone": one exclusive consumer; "gifts": consumers that do not
@@ -51,6 +53,7 @@ class Queue:
     ranked: bool = False
     ordered: bool = True
     arguments: Mapping[str, object] = field(default_factory=dict)
+    late: bool = False
 
     @property
     def quorum(self) -> bool:
@@ -60,7 +63,8 @@ class Queue:
 BURIED: dict[str, object] = {"x-dead-letter-exchange": GRAVES}
 HEIRS = ("dead", "archive")
 DELAY_S = 1.5
-SHORT, STRICT = 8, 5
+SHORT, STRICT, GATE = 8, 5, 2
+CLAIM_S = 0.2
 
 QUEUES = {
     queue.name: queue
@@ -83,6 +87,30 @@ QUEUES = {
         Queue("due", "alone"),
         Queue("short", heirs=HEIRS, most=SHORT, arguments={**BURIED, "x-max-length": SHORT}),
         Queue("trials", heirs=HEIRS, limit=2, arguments={**BURIED, "x-queue-type": "quorum", "x-delivery-limit": 2}),
+        Queue(
+            "claims",
+            heirs=("gate",),
+            ttl_s=CLAIM_S,
+            limit=2,
+            arguments={
+                "x-queue-type": "quorum",
+                "x-delivery-limit": 2,
+                "x-message-ttl": int(CLAIM_S * 1000),
+                "x-overflow": "reject-publish",
+                "x-dead-letter-strategy": "at-least-once",
+                "x-dead-letter-exchange": "",
+                "x-dead-letter-routing-key": "gate",
+            },
+        ),
+        Queue(
+            "gate",
+            "nobody",
+            most=GATE,
+            refuses=True,
+            ordered=False,
+            late=True,
+            arguments={"x-max-length": GATE, "x-overflow": "reject-publish"},
+        ),
         Queue("strict", most=STRICT, refuses=True, arguments={"x-max-length": STRICT, "x-overflow": "reject-publish"}),
         Queue("ranks", "alone", ranked=True, arguments={"x-max-priority": MAX_PRIORITY}),
         Queue("gifts", "gifts"),
@@ -103,7 +131,10 @@ class Route:
 
 ROUTES = {
     NEWS: Route(NEWS, "", ("jobs", "copy", "ledger")),
-    **{name: Route("", name, (name,)) for name in ("fresh", "delay", "short", "trials", "strict", "ranks", "gifts")},
+    **{
+        name: Route("", name, (name,))
+        for name in ("fresh", "delay", "short", "trials", "claims", "strict", "ranks", "gifts")
+    },
     "nowhere": Route("", "nowhere", ()),
 }
 

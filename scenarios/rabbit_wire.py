@@ -27,6 +27,7 @@ Connect = Callable[[], Awaitable[Streams]]
 METHOD, HEADER, BODY, HEARTBEAT = 1, 2, 3, 8
 END = b"\xce"
 FRAME_MAX = 131072
+DISK_REFUSES = "the disk refuses this change"  # this INTERNAL_ERROR is no bug: the outcome of the change is unknown
 FAULTS = (501, 502, 503, 504, 505, 540, 541)
 """Reply codes from FRAME_ERROR to UNEXPECTED_FRAME, NOT_IMPLEMENTED, INTERNAL_ERROR."""
 CHANNEL = 1
@@ -352,7 +353,7 @@ class Client:
             arguments = octets.values(METHODS[name][2])
             if name in ("channel.close", "connection.close"):
                 self.send(f"{name}-ok", channel=CHANNEL if name == "channel.close" else 0)
-                if arguments[0] in FAULTS:
+                if arguments[0] in FAULTS and DISK_REFUSES not in arguments[1]:
                     raise Fault(f"{name} {arguments}")
                 raise Refused(arguments[0], arguments[1])
             if name in ("connection.blocked", "connection.unblocked"):

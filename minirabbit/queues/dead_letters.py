@@ -8,9 +8,8 @@ too often.  If the queue has a dead-letter exchange, the body goes there with a 
     x-first-death-queue, -reason, -exchange     of the very first death
     x-last-death-queue, -reason, -exchange      of this one
 
-Applications read `count` to decide when they give up.  They also copy headers when they publish a message again, so a
-history that arrives with a publish proves nothing: it is not read, and the next death begins a new one.  The two are told
-apart by `Message.dead_letter`.  RabbitMQ does so from 4.0 on; 3.13 went on counting.
+Applications read `count` to decide when they give up.  Some publish a message again with its headers, and expect the
+count to go on.  So a history that arrives with a publish is continued, as in RabbitMQ 3.13.7; RabbitMQ 4 ignores it.
 
 Source: https://www.rabbitmq.com/docs/dlx, and `record_death` and `is_death_cycle` of RabbitMQ's mc.erl.
 """
@@ -24,6 +23,11 @@ from minirabbit.wire.properties import Properties, changed, properties_of
 from minirabbit.wire.types import Timestamp, with_entries
 
 REJECTED, EXPIRED, MAXLEN, DELIVERY_LIMIT = "rejected", "expired", "maxlen", "delivery_limit"
+
+FIELDS = {"count": int, "reason": str, "queue": str, "time": int, "exchange": str, "routing-keys": list}
+"""The fields of an entry of `x-death`, and their types.  An entry that lacks one of them is ignored."""
+COUNT_MAX = 2**63 - 1
+"""The largest count that a field table can hold.  A client may publish any count."""
 
 
 def dead_letter_of(
@@ -51,7 +55,7 @@ def dead_letter_of(
         if properties.expiration is not None:
             death["original-expiration"] = properties.expiration
     else:
-        death = here | {"count": here["count"] + 1}
+        death = here | {"count": min(here["count"] + 1, COUNT_MAX)}
 
     # Collect the changes to the headers; None removes a header.
     history = [death, *(other for other in deaths if other is not here)]
@@ -79,16 +83,32 @@ def dead_letter_of(
     return letter
 
 
+def addressed(letter: Message, exchange: str, routing_key: str | None) -> Message:
+    """Return a copy of a held dead letter for the dead-letter exchange.  Without a `routing_key` it keeps its own keys."""
+    header = letter.header
+    if routing_key is not None and _copies(properties := properties_of(header)):
+        header = changed(header, headers=with_entries(properties.encoded_headers, {"CC": None}))
+    address = address_of(exchange, letter.routing_key if routing_key is None else routing_key)
+    copy = Message(address, header, letter.body, letter.persistent)
+    copy.dead_letter = True
+    copy.body_of = letter.body_of or letter.number
+    return copy
+
+
 def deaths_of(message: Message) -> list[dict[str, Any]]:
-    """The deaths that this broker noted in a message, the latest first.  What a client wrote there does not count."""
-    if not message.dead_letter:
+    """Return the valid entries of a message's header `x-death`, the latest first."""
+    if b"\x07x-death" not in message.header:  # its key and the length before it; most messages need no decoding
         return []
     known = _histories.get(message.header)
     if known is None:
         deaths: Any = properties_of(message.header).headers.get("x-death")
-        known = deaths if isinstance(deaths, list) else []
+        known = [death for death in deaths if _is_valid(death)] if isinstance(deaths, list) else []
         _remember(message.header, known)
     return known
+
+
+def _is_valid(death: object) -> bool:
+    return isinstance(death, dict) and all(isinstance(death.get(name), kind) for name, kind in FIELDS.items())
 
 
 _histories: dict[bytes, list[dict[str, Any]]] = {}

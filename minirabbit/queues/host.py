@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 if TYPE_CHECKING:
     from minirabbit.message import Message
+    from minirabbit.queues.held_letters import HeldLetters
     from minirabbit.queues.queue import Queue
     from minirabbit.queues.timers import Timers
 
@@ -39,6 +40,15 @@ class QueueHost(Protocol):
         """Publish `message` to the queue's dead-letter exchange.  The queue calls this only if `dead_letter_exchange` is set.
 
         reason  "rejected", "expired", "maxlen" or "delivery_limit"
+        """
+
+    def forward_soon(self, letters: HeldLetters) -> None:
+        """Call `letters.forward()` when no queue is in the middle of an operation, at the latest when this turn ends."""
+
+    def forward_letter(self, queue: Queue, letter: Message, reached: set[int]) -> str:
+        """Publish a held dead letter to those of its targets whose numbers are not in `reached`, and add their numbers.
+
+        Returns "" if every target has the letter now, and otherwise the reason why not.
         """
 
     def remove_queue(self, queue: Queue, why: str) -> None:

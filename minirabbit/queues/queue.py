@@ -10,7 +10,8 @@
              └────────────────────┴──────── dead letter, or nothing ◀──────┘
 
 After each call one of two things is true: no message is ready, or no consumer has room.  So if a consumer has room for
-a new message, no older message is waiting, and the new one goes straight through.
+a new message, no older message is waiting, and the new one goes straight through.  The one exception is a queue
+with more expired messages than one turn may drop (timers.py): its consumers wait until those are gone.
 
 A queue gets the time and the log from its host, and calls only its consumers and its host.  A dead letter may be
 published to this same queue, so the queue updates its counts before it hands one to the host.
@@ -20,7 +21,7 @@ Source: RabbitMQ 3.13, `rabbit_amqqueue_process` and `rabbit_queue_consumers`.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any
 
 from minirabbit.errors import AccessRefused
@@ -30,14 +31,20 @@ from minirabbit.queues.consumers import Consumer, Subscribers
 from minirabbit.queues.entry import Entry
 from minirabbit.queues.host import QueueHost
 from minirabbit.queues.rules import DROP_HEAD, REJECT, REJECT_AND_DEAD_LETTER, Rules
+from minirabbit.queues.timers import WORK_FOR_CLIENTS
 from minirabbit.queues.waiting import Line, PriorityLines
 
 if TYPE_CHECKING:
+    from minirabbit.queues.held_letters import HeldLetters
     from minirabbit.store.contract import Recovered
     from minirabbit.wire.properties import Properties
 
 ENTRY_OCTETS = 400
 """What a message costs in memory beside its body: three Python objects, its header and its address."""
+DROP_WORK, DEAD_LETTER_WORK = 2048, 16384
+"""The work of dropping a message, and of dead-lettering one, beside the octets of its body.  See TURN_WORK in timers.py."""
+FULL_DISK_MS = 250
+"""How long a queue puts off dead-lettering if the disk refuses writes."""
 
 
 class Queue:
@@ -52,6 +59,8 @@ class Queue:
     ready         messages that wait;  ready_bytes: the octets of their bodies
     far_bytes     of these octets, those that only the log holds
     unacked       deliveries that are not acknowledged;  unacked_bytes: the octets of their bodies
+    persistent_count   the ready and unacknowledged messages that would survive a restart
+    held_letters  the dead letters that wait for their targets; None unless a quorum queue has had some
     published, delivered, delivered_no_ack, redelivered, acked, got, got_no_ack, get_empty   counted since the declaration
     """
 
@@ -62,10 +71,11 @@ class Queue:
     """The settings for which a policy replaces the queue's own argument."""
 
     __slots__ = (
-        "_expiry_at", "_lent", "_may_expire", "_places", "_store", "_subscribers", "_waiting",
+        "_expiry_at", "_lent", "_may_expire", "_places", "_store", "_subscribers", "_timers", "_waiting", "_warned",
         "acked", "arguments", "auto_delete", "deleted", "delivered", "delivered_no_ack", "durable",
-        "far_bytes", "get_empty", "got", "got_no_ack", "host", "max_priority", "name", "number", "owner", "published",
-        "ready", "ready_bytes", "redelivered", "rules", "survives", "unacked", "unacked_bytes", "used_at",
+        "far_bytes", "get_empty", "got", "got_no_ack", "held_letters", "host", "max_priority", "name", "number", "owner",
+        "persistent_count", "published", "ready", "ready_bytes", "redelivered", "rules", "survives", "unacked",
+        "unacked_bytes", "used_at",
     )  # fmt: skip
 
     def __init__(
@@ -81,6 +91,7 @@ class Queue:
     ) -> None:
         self.host = host
         self._store = host.store
+        self._timers = host.timers
         self.name = name
         self.durable = durable
         self.owner = owner
@@ -91,7 +102,8 @@ class Queue:
         self.deleted = False
         self.ready = self.ready_bytes = self.far_bytes = self.unacked = self.unacked_bytes = 0
         self.published = self.delivered = self.delivered_no_ack = self.redelivered = self.acked = 0
-        self.got = self.got_no_ack = self.get_empty = 0
+        self.got = self.got_no_ack = self.get_empty = self.persistent_count = 0
+        self.held_letters: HeldLetters | None = None
         self.max_priority = int(self.arguments.get("x-max-priority", 0))
         self.used_at = host.now_ms
         self._subscribers = Subscribers(bool(self.arguments.get("x-single-active-consumer")), self.kind == CLASSIC)
@@ -100,8 +112,9 @@ class Queue:
         self._places = 0  # how many places were given
         self._may_expire = False  # whether a waiting message may have a time to live
         self._expiry_at = 0  # the moment for which `drop_expired` is set
+        self._warned = False  # whether the log has said that dead letters are in danger
         self.rules = Rules({}, {})
-        self.use_policy({})
+        Queue.use_policy(self, {})  # a quorum queue warns about its rules only when it knows its policy
 
     # -- what others want to know ---------------------------------------------------------------------------------
 
@@ -132,6 +145,20 @@ class Queue:
         objects = self.ready - far + self.unacked
         return self.ready_bytes - self.far_bytes + self.unacked_bytes + objects * ENTRY_OCTETS + far * 8
 
+    @property
+    def head(self) -> Message | None:
+        """The ready message that leaves next, if it is in memory."""
+        entry = self._waiting.peek()
+        return None if entry is None else entry.message
+
+    def in_memory(self) -> Iterator[Entry]:
+        """Return the entries of the ready messages that are in memory."""
+        return self._waiting.in_memory()
+
+    def page_out(self) -> Message | None:
+        """Take one ready message out of memory, and return it.  Return None if there is none, or no log."""
+        return self._waiting.page_out()
+
     # -- messages come --------------------------------------------------------------------------------------------
 
     def publish(self, message: Message, properties: Properties) -> bool:
@@ -139,7 +166,9 @@ class Queue:
         self.published += 1
         expires_at_ms = priority = 0
         if self.rules.limits_messages or not properties.plain:
-            if self._is_full_for(message):
+            if not self.has_room_for(message):
+                if self.rules.overflow == REJECT_AND_DEAD_LETTER:
+                    self._bury(message, "maxlen")
                 return False
             expires_at_ms = self.rules.expiry_of(properties, self.host.now_ms)
             priority = min(properties.priority, self.max_priority)
@@ -154,22 +183,26 @@ class Queue:
             if self._store.refusing is not None and not message.dead_letter:
                 return False
             self.log(entry)
+            if entry.number:
+                self.persistent_count += 1
         if consumer is not None:
             self._lend(entry, consumer)
         else:
             self._append(entry)
             if expires_at_ms or self.rules.limits_messages:
+                # Each publish allows the work of dropping one such message, so publishers cannot outrun the limits.
+                self._timers.work_left += len(message.body) + DEAD_LETTER_WORK
                 self._tidy()
         return True
 
-    def _is_full_for(self, message: Message) -> bool:
-        """Whether the message is rejected because it would be one too many."""
-        rules = self.rules
-        if rules.overflow == DROP_HEAD or not rules.exceeded_by(self.ready + 1, self.ready_bytes + len(message.body)):
-            return False
-        if rules.overflow == REJECT_AND_DEAD_LETTER:
-            self._bury(message, "maxlen")
-        return True
+    def has_room_for(self, message: Message) -> bool:
+        """Whether the queue would accept the message.  Dead letters that it holds count against its limits."""
+        if self.rules.overflow == DROP_HEAD:
+            return True
+        messages, octets = self.ready + 1, self.ready_bytes + len(message.body)
+        if (held := self.held_letters) is not None:
+            messages, octets = messages + held.ready, octets + held.ready_bytes
+        return not self.rules.exceeded_by(messages, octets)
 
     def log(self, entry: Entry) -> None:
         """Let the message log hold a message for this queue."""
@@ -197,10 +230,8 @@ class Queue:
     def _run(self) -> None:
         """Deliver as long as messages are ready and a consumer has room."""
         while self.ready:
-            if self._may_expire:
-                self.drop_expired()
-                if not self.ready:
-                    return
+            if self._may_expire and not (self._drop_expired() and self.ready):
+                return
             consumer = self._subscribers.next()
             if consumer is None:
                 return
@@ -243,9 +274,7 @@ class Queue:
     def get(self, no_ack: bool) -> Entry | None:
         """Take the first message for Basic.Get, or None if no message is ready.  With `no_ack` it is settled already."""
         self.touch()
-        if self._may_expire:
-            self.drop_expired()
-        if not self.ready:
+        if (self._may_expire and not self._drop_expired()) or not self.ready:
             self.get_empty += 1
             return None
         entry = self._take()
@@ -256,7 +285,7 @@ class Queue:
             self.got += 1
             self._lend(entry, None)
         if self._may_expire:
-            self.drop_expired()
+            self._drop_expired()
         return entry
 
     # -- answers of clients ---------------------------------------------------------------------------------------
@@ -336,6 +365,8 @@ class Queue:
         """Record in the log that this queue no longer holds the message."""
         if entry.number and not self.deleted:
             self._store.settle(entry.number, self.number)
+            if self.persistent_count and entry.message.persistent:
+                self.persistent_count -= 1
 
     def _discard(self, entry: Entry, reason: str) -> None:
         """Drop a message, and hand it to the host as a dead letter if the queue has a dead-letter exchange."""
@@ -349,16 +380,19 @@ class Queue:
 
     # -- limits ---------------------------------------------------------------------------------------------------
 
-    def _tidy(self) -> None:
-        """Drop messages from the head while the queue is over its limits or they have expired."""
+    def _tidy(self, spare: int = 0) -> bool:
+        """Drop messages from the head while the queue is over its limits or they have expired.
+
+        Returns False if it had to stop early, because only `spare` was left of this turn's work.  A timer then continues.
+        """
         if self.rules.overflow == DROP_HEAD:
             while self.ready and self.rules.exceeded_by(self.ready, self.ready_bytes):
-                self._discard(self._take(), "maxlen")
-        if self._may_expire:
-            self.drop_expired()
+                if not self._drop_head("maxlen", spare):
+                    return False
+        return not self._may_expire or self._drop_expired(spare)
 
-    def drop_expired(self) -> None:
-        """Drop expired messages from the head, and come back when the next one is due.
+    def _drop_expired(self, spare: int = 0) -> bool:
+        """Drop expired messages from the head, and set a timer for the next one.  Returns False as `_tidy` does.
 
         Only the head counts: a message behind one that lives longer is dropped when it gets there.
         """
@@ -368,13 +402,45 @@ class Queue:
         while self.ready:
             expires_at_ms = self._waiting.first().expires_at_ms
             if not expires_at_ms:
-                return
+                break
             if expires_at_ms > now_ms:
                 if not self._expiry_at or expires_at_ms < self._expiry_at:
                     self._expiry_at = expires_at_ms
-                    self.host.timers.at(expires_at_ms, self, Queue.drop_expired)
-                return
-            self._discard(self._take(), "expired")
+                    self._timers.at(expires_at_ms, self, Queue.drop_expired)
+                break
+            if not self._drop_head("expired", spare):
+                return False
+        return True
+
+    def _drop_head(self, reason: str, spare: int) -> bool:
+        """Drop the first ready message.  If this turn has done enough work, set a timer instead and return False."""
+        timers = self._timers
+        if timers.work_left <= spare:
+            # The extra millisecond lets queues go first that had no share of this turn.
+            timers.at(self.host.now_ms + 1, self, Queue._catch_up)
+            return False
+        entry = self._take()
+        fixed_cost = DROP_WORK if self.rules.dead_letter_exchange is None else DEAD_LETTER_WORK
+        timers.work_left -= len(entry.message.body) + fixed_cost
+        self._discard(entry, reason)
+        return True
+
+    def drop_expired(self) -> None:
+        """Drop the messages that have expired.  A timer calls this when the time to live of the first one ends."""
+        self._catch_up()
+
+    def _catch_up(self) -> None:
+        """Apply the limits although no client asked, as far as this turn allows.  Then let deliveries go on."""
+        if not self.ready:
+            return
+        timers, far_bytes = self._timers, self.far_bytes
+        if self._store.refusing is not None and self.rules.dead_letter_exchange is not None:
+            timers.at(self.host.now_ms + FULL_DISK_MS, self, Queue._catch_up)  # dead letters would pile up in memory
+        elif timers.work_left <= WORK_FOR_CLIENTS:
+            timers.at(self.host.now_ms, self, Queue._catch_up)
+        elif self._tidy(WORK_FOR_CLIENTS):
+            timers.work_left -= far_bytes - self.far_bytes  # reading the new head from the log was work too
+            self._run()
 
     def touch(self) -> None:
         """Record that the queue was used: `x-expires` counts from now."""
@@ -388,7 +454,7 @@ class Queue:
         if due_at <= self.host.now_ms:
             self.host.remove_queue(self, "expired")
         else:
-            self.host.timers.at(due_at, self, Queue.expire)
+            self._timers.at(due_at, self, Queue.expire)
 
     # -- consumers ------------------------------------------------------------------------------------------------
 
@@ -440,6 +506,7 @@ class Queue:
         elif numbers:
             self._store.settle_many(numbers, self.number)
         self.ready = self.ready_bytes = 0
+        self.persistent_count = sum(self.survives and entry.message.persistent for entry in self._lent.values())
         self._may_expire = False
         return count
 
@@ -462,7 +529,7 @@ class Queue:
             self.rules.overflow = self.overflows[0]
         if self.rules.expires != before.expires:
             self.touch()
-        self._tidy()
+        self._catch_up()
         self.expire()
 
     def recover(self, recovered: Recovered) -> None:
@@ -471,8 +538,9 @@ class Queue:
             self._waiting.recover(numbers, min(priority, self.max_priority))
             self.ready += len(numbers)
         self.ready_bytes = self.far_bytes = recovered.bytes
+        self.persistent_count = self.ready
         self._may_expire = self.ready > 0
-        self._tidy()
+        self._catch_up()
 
     def delete(self) -> int:
         """The queue is gone: forget its messages and cancel its consumers.  Returns how many messages were ready."""
@@ -481,8 +549,10 @@ class Queue:
         self._waiting.clear()
         self.ready = self.ready_bytes = 0
         self._store.drop_queue(self.number)
-        self.host.timers.cancel(self, Queue.drop_expired)
-        self.host.timers.cancel(self, Queue.expire)
+        for callback in (Queue.drop_expired, Queue._catch_up, Queue.expire):
+            self._timers.cancel(self, callback)
+        if self.held_letters is not None:
+            self.held_letters.delete()
         consumers = self.consumers
         self._subscribers = Subscribers()
         for consumer in consumers:

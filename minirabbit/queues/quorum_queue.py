@@ -11,12 +11,16 @@ The order of returned messages differs from a classic queue.  With a limit they 
 return.  Without one they go to the end, so that a message that always fails does not hold up the rest; but what a lost
 channel held comes first in any case.
 
+With `x-dead-letter-strategy: at-least-once` the queue holds its dead letters until their targets have them (held_letters.py).
+
 Source: https://www.rabbitmq.com/docs/quorum-queues, and `return_one` of RabbitMQ 3.13's rabbit_fifo.erl.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+import logging
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any
 
 from minirabbit.errors import NotImplemented_
 from minirabbit.message import Message
@@ -24,13 +28,17 @@ from minirabbit.queues.arguments import QUORUM
 from minirabbit.queues.consumers import Consumer
 from minirabbit.queues.dead_letters import DELIVERY_LIMIT
 from minirabbit.queues.entry import Entry
+from minirabbit.queues.held_letters import HELD, HeldLetters
 from minirabbit.queues.queue import Queue
 from minirabbit.queues.rules import DROP_HEAD, REJECT
+from minirabbit.store.contract import Recovered
 from minirabbit.wire.properties import changed, properties_of
 from minirabbit.wire.types import with_entries
 
 if TYPE_CHECKING:
     from minirabbit.wire.properties import Properties
+
+logger = logging.getLogger("minirabbit")
 
 
 class QuorumQueue(Queue):
@@ -70,6 +78,37 @@ class QuorumQueue(Queue):
             self._note_return(entry)
             self._append(entry)
         entry.message = counted(entry.message, entry.deliveries)
+
+    def _bury(self, message: Message, reason: str) -> None:
+        """Hand a message that has died to the host, or hold it if the strategy is at-least-once."""
+        if not self.rules.at_least_once:
+            super()._bury(message, reason)
+            return
+        if self.held_letters is None:
+            self.held_letters = HeldLetters(self)
+        self.held_letters.hold(message, reason)
+
+    def use_policy(self, definition: Mapping[str, Any]) -> None:
+        """Apply a policy's definition, and warn if the queue cannot keep the promise of at-least-once."""
+        super().use_policy(definition)
+        if self.rules.wants_at_least_once and not self.rules.at_least_once and not self._warned:
+            self._warned = True
+            logger.warning(
+                "Queue '%s' in vhost '%s' may lose dead letters: the strategy at-least-once needs a dead-letter exchange "
+                "and the overflow reject-publish",
+                self.name,
+                self.host.name,
+            )
+
+    def recover(self, recovered: Recovered) -> None:
+        """Take over what the log held for this queue: its messages, and its held dead letters."""
+        if HELD in recovered.numbers:
+            others = dict(recovered.numbers)
+            held = Recovered({0: others.pop(HELD)}, recovered.bytes_by_priority[HELD])
+            self.held_letters = HeldLetters(self)
+            self.held_letters.recover(held)
+            recovered = Recovered(others, recovered.bytes - held.bytes)
+        super().recover(recovered)
 
     def read_back(self, message: Message, expires_at_ms: int, deliveries: int, priority: int) -> Entry:
         """Return the entry for a message that was read back from the log, with its delivery count in the header."""

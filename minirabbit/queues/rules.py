@@ -26,6 +26,7 @@ class Rules:
     overflow                 what happens beyond that: "drop-head", "reject-publish" or "reject-publish-dlx"
     dead_letter_exchange     where messages go that died here; the empty name is the default exchange
     dead_letter_routing_key  the key that they get, instead of their own
+    wants_at_least_once      whether the dead-letter strategy is "at-least-once"; see `at_least_once`
     delivery_limit           how often a message of a quorum queue may come back; a negative argument sets no limit
     consumer_timeout         milliseconds that a delivery may stay unacknowledged, instead of the broker's setting
     limits_messages          whether one of message_ttl, max_length and max_bytes is set
@@ -42,6 +43,7 @@ class Rules:
         "max_length",
         "message_ttl",
         "overflow",
+        "wants_at_least_once",
     )
 
     def __init__(
@@ -67,7 +69,16 @@ class Rules:
         self.overflow = text("overflow") or DROP_HEAD
         self.dead_letter_exchange = text("dead-letter-exchange")
         self.dead_letter_routing_key = text("dead-letter-routing-key")
+        self.wants_at_least_once = text("dead-letter-strategy") == "at-least-once"
         self.limits_messages = (self.message_ttl, self.max_length, self.max_bytes) != (None, None, None)
+
+    @property
+    def at_least_once(self) -> bool:
+        """Whether the queue holds its dead letters until their targets have them.
+
+        This needs the overflow "reject-publish".  With "drop-head", nothing would limit the number of held letters.
+        """
+        return self.wants_at_least_once and self.overflow == REJECT and self.dead_letter_exchange is not None
 
     def exceeded_by(self, messages: int, octets: int) -> bool:
         """Whether this number of ready messages, or this total size of their bodies, exceeds a limit."""

@@ -1,10 +1,14 @@
 """The broker's timers, for example to expire the next message or to delete an unused queue.
 
 Nothing here knows the clock.  The shell asks `next_at`, sleeps that long and calls `run_due` with the time.
+
+A queue may have to drop a million messages at once, for example after a policy has lowered its limit.  One turn may do only
+a part of such work, and a timer continues it.  So other clients are served meanwhile, and memory stays bounded.
 """
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable
 from heapq import heapify, heappop, heappush
 from typing import Any, TypeVar
@@ -12,18 +16,26 @@ from typing import Any, TypeVar
 Owner = TypeVar("Owner")
 Key = tuple[Any, Callable[[Any], None]]
 
+TURN_WORK = 8 * 1024 * 1024
+"""The work of dropping messages that one turn may do, in octets.  Each message counts with its body and a fixed cost."""
+WORK_FOR_CLIENTS = TURN_WORK // 2
+"""The part of a turn's work that timers leave over, so that a client's publish or get can drop what is in its way."""
+
 
 class Timers:
     """A heap of timers.  An owner has at most one timer for each callback (`deed`).
 
     A callback is a plain function that is called with its owner, such as `Queue.drop_expired`, so that no closure is
     needed.  A cancelled or moved timer stays in the heap until it reaches the top, or until most entries are stale.
+
+    work_left   what is left of TURN_WORK in this turn.  The broker sets it, and the queues reduce it
     """
 
     def __init__(self) -> None:
         self._heap: list[tuple[int, int, Key]] = []
         self._tickets: dict[Key, tuple[int, int]] = {}  # the valid time of each timer, and its sequence number
         self._last_ticket = 0
+        self.work_left = sys.maxsize
 
     def __len__(self) -> int:
         return len(self._tickets)

@@ -9,6 +9,9 @@ A message gets its place when it is delivered for the first time.  Messages leav
 before all that were never delivered.  A message that comes back therefore only has to find its place among the others that
 came back, and the long line behind them is never searched.
 
+When memory is short, `page_out` moves messages from the end of `near` to the beginning of `far`.  A returned message is
+paged out together with its place, into a second heap.
+
 RabbitMQ's classic queue has the same two parts (`rabbit_variable_queue`: a list of messages in memory before a queue index
 on disk), and sorts returned messages into them.
 """
@@ -17,12 +20,15 @@ from __future__ import annotations
 
 from array import array
 from collections import deque
+from collections.abc import Iterator, Sequence
 from heapq import heappop, heappush
+from itertools import chain
 from typing import TYPE_CHECKING
 
 from minirabbit.queues.entry import Entry
 
 if TYPE_CHECKING:
+    from minirabbit.message import Message
     from minirabbit.queues.queue import Queue
 
 NEAR_MAX = 4096
@@ -35,6 +41,8 @@ ASK_EVERY = 64
 READ_MIN, READ_MAX = 16, 512
 """Messages that are read back together: few at first, since a queue may only want to know when its first message expires, and
 twice as many each time.  They are neighbours in the log, so this is one or a few reads."""
+READ_OCTETS_EACH = 8192
+"""A read ends early if the bodies are larger than this on average."""
 
 BLOCK = 8192
 """Numbers in one array.  Memory is given back block by block."""
@@ -63,6 +71,17 @@ class FarNumbers:
             self._blocks.append(numbers[start : start + BLOCK])
         self.count += len(numbers)
 
+    def prepend(self, number: int) -> None:
+        """Put a number at the beginning."""
+        if self._start:
+            self._start -= 1
+            self._blocks[0][self._start] = number
+        elif self._blocks and len(self._blocks[0]) < BLOCK:
+            self._blocks[0].insert(0, number)
+        else:
+            self._blocks.appendleft(array("Q", (number,)))
+        self.count += 1
+
     def first(self, count: int) -> array[int]:
         """Return up to `count` numbers from the beginning, and at least one, without removing them."""
         return self._blocks[0][self._start : self._start + count]
@@ -86,13 +105,14 @@ class FarNumbers:
 class Line:
     """The waiting messages of a queue, or of one priority in it."""
 
-    __slots__ = ("_at_once", "_priority", "_queue", "far", "near", "returned")
+    __slots__ = ("_at_once", "_priority", "_queue", "far", "near", "returned", "returned_far")
 
     def __init__(self, queue: Queue, priority: int = 0) -> None:
         self._queue = queue
         self._priority = priority
         self._at_once = READ_MIN
         self.returned: list[Entry] = []
+        self.returned_far: list[tuple[int, int]] = []  # a heap of the places and numbers of those paged out
         self.near: deque[Entry] = deque()
         self.far = FarNumbers()
 
@@ -125,6 +145,8 @@ class Line:
 
     def first(self) -> Entry:
         """Return the message that leaves next.  The line must not be empty."""
+        if self.returned_far:
+            self._fetch_returned()
         if self.returned:
             return self.returned[0]
         if not self.near:
@@ -133,6 +155,8 @@ class Line:
 
     def take(self) -> Entry:
         """Remove the message that leaves next, and return it.  The line must not be empty."""
+        if self.returned_far:
+            self._fetch_returned()
         if self.returned:
             return heappop(self.returned)
         if not self.near:
@@ -141,25 +165,76 @@ class Line:
 
     def _fetch(self) -> None:
         """Read the next messages back from the log; fewer than we ask for if they are large."""
+        entries = self._read(self.far.first(self._at_once))
+        self.far.drop(len(entries))
+        self.near += entries
+
+    def _fetch_returned(self) -> None:
+        """Read returned messages back from the log, if one of them leaves next."""
+        paged = self.returned_far
+        if self.returned and self.returned[0].place < paged[0][0]:
+            return
+        wanted = [heappop(paged) for _ in range(min(self._at_once, len(paged)))]
+        entries = self._read([number for _, number in wanted])
+        for entry, (place, _) in zip(entries, wanted, strict=False):
+            entry.place = place
+            heappush(self.returned, entry)
+        for unread in wanted[len(entries) :]:
+            heappush(paged, unread)
+
+    def _read(self, numbers: Sequence[int]) -> list[Entry]:
+        """Return entries for the first of these numbers: at least one, and all of them if the bodies are small."""
         queue = self._queue
-        read = queue.host.store.read(self.far.first(self._at_once), queue.number)
+        read = queue.host.store.read(numbers, queue.number, self._at_once * READ_OCTETS_EACH)
         self._at_once = min(2 * self._at_once, READ_MAX)
-        self.far.drop(len(read))
-        for message, expires_at_ms, deliveries in read:
-            queue.far_bytes -= len(message.body)
-            self.near.append(queue.read_back(message, expires_at_ms, deliveries, self._priority))
+        queue.far_bytes -= sum(len(message.body) for message, _, _ in read)
+        return [queue.read_back(message, expiry, deliveries, self._priority) for message, expiry, deliveries in read]
+
+    def page_out(self) -> Message | None:
+        """Keep only the number of a message that will leave late, and return the message, or None if none can go."""
+        queue = self._queue
+        entries = self.near or self.returned  # the last item of a heap can be removed without reordering the others
+        if not entries:
+            return None
+        entry = entries[-1]
+        if not entry.number:
+            queue.log(entry)
+            if not entry.number:  # the broker has no log
+                return None
+            if entry.deliveries:
+                queue.host.store.note_delivery(entry.number, queue.number, entry.deliveries)
+        entries.pop()
+        if entries is self.near:
+            self.far.prepend(entry.number)
+        else:
+            heappush(self.returned_far, (entry.place, entry.number))
+        queue.far_bytes += len(entry.message.body)
+        self._at_once = READ_MIN
+        return entry.message
+
+    def in_memory(self) -> Iterator[Entry]:
+        """Return the entries that are in memory."""
+        return chain(self.returned, self.near)
+
+    def peek(self) -> Entry | None:
+        """Return the message that leaves next, or None if there is none or if only the log holds it."""
+        if self.returned_far and not (self.returned and self.returned[0].place < self.returned_far[0][0]):
+            return None
+        return next(self.in_memory(), None)
 
     def count_far(self) -> int:
         """How many messages wait as numbers."""
-        return self.far.count
+        return self.far.count + len(self.returned_far)
 
     def clear(self) -> array[int]:
         """Remove all messages.  Return the numbers of those that the log holds."""
         numbers = array("Q", (entry.number for entry in self.returned if entry.number))
         numbers.extend(entry.number for entry in self.near if entry.number)
+        numbers.extend(number for _, number in self.returned_far)
         self.far.move_into(numbers)
         self._queue.far_bytes = 0
         self.returned.clear()
+        self.returned_far.clear()
         self.near.clear()
         return numbers
 
@@ -206,13 +281,26 @@ class PriorityLines:
         highest = self.filled.bit_length() - 1
         line = self.lines[highest]
         entry = line.take()
-        if not (line.near or line.returned or line.far.count):
+        if not (line.near or line.returned or line.far.count or line.returned_far):
             self.filled ^= 1 << highest
         return entry
 
+    def page_out(self) -> Message | None:
+        """Page out one message of the lowest priority that has any in memory.  Return it, or None if there is none."""
+        lowest = min((priority for priority, line in self.lines.items() if line.near or line.returned), default=None)
+        return None if lowest is None else self.lines[lowest].page_out()
+
+    def in_memory(self) -> Iterator[Entry]:
+        """Return the entries that are in memory."""
+        return chain.from_iterable(line.in_memory() for line in self.lines.values())
+
+    def peek(self) -> Entry | None:
+        """Return the message that leaves next, or None if there is none or if only the log holds it."""
+        return self.lines[self.filled.bit_length() - 1].peek() if self.filled else None
+
     def count_far(self) -> int:
         """How many messages wait as numbers."""
-        return sum(line.far.count for line in self.lines.values())
+        return sum(line.count_far() for line in self.lines.values())
 
     def clear(self) -> array[int]:
         """Remove all messages.  Return the numbers of those that the log holds."""

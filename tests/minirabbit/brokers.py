@@ -2,9 +2,13 @@
 
 from random import Random
 
+import pytest
+
 from minirabbit.broker import Broker
 from minirabbit.message import Message, address_of
 from minirabbit.options import OPTIONS
+from minirabbit.store.definitions import Definitions
+from minirabbit.store.message_log import MessageLog
 from minirabbit.store.no_log import NoLog
 from minirabbit.wire.properties import make_header, properties_of
 
@@ -41,9 +45,21 @@ def make_broker(definitions=None, store=None, **settings):
     return broker
 
 
+def broker_on(disk, after_ms=0):
+    """A started broker with a real message log on a simulated disk.  The log's own timers never fire."""
+    definitions = Definitions(disk, "definitions")
+    log = MessageLog(disk, "messages", definitions, later=lambda seconds, callback: None, on_broken=pytest.fail)
+    clock = ManualClock()
+    clock.ms += after_ms
+    broker = Broker(make_settings(), clock=clock, random=Random(1), store=log, definitions=definitions)
+    broker.recover()
+    return broker
+
+
 def publish(host, key, body=b"", exchange="", **properties):
     """Publish into a virtual host, as a channel does; returns the names of the queues, and whether all accepted."""
     message = Message(address_of(exchange, key), make_header(len(body), **properties), body)
+    message.persistent = properties_of(message.header).persistent
     queues, accepted = host.publish(message, properties_of(message.header), host.exchange(exchange), key)
     return sorted(queue.name for queue in queues), accepted
 
@@ -52,6 +68,19 @@ def take(host, queue):
     """The next message of a queue, or None; it counts as acknowledged."""
     entry = host.queue(None, queue).get(no_ack=True)
     return entry and entry.message
+
+
+def pass_time(broker, milliseconds):
+    """End the turn and advance the clock, with a turn for the timers whenever one is due."""
+    until = broker.clock.ms + milliseconds
+    broker.end_turn()
+    while (next_at := broker.timers.next_at) is not None and next_at <= until:
+        broker.clock.ms = max(broker.clock.ms, next_at)
+        broker.begin_turn()
+        broker.timers.run_due(broker.now_ms)
+        broker.end_turn()
+    broker.clock.ms = until
+    broker.begin_turn()
 
 
 class MemoryDefinitions:

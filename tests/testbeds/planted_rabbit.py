@@ -14,8 +14,9 @@ from unittest.mock import patch
 
 from minirabbit.broker import Broker
 from minirabbit.confirms import Answer, Confirms
+from minirabbit.queues.held_letters import HeldLetters
 from minirabbit.queues.queue import Queue
-from minirabbit.queues.waiting import Line
+from minirabbit.queues.waiting import FarNumbers, Line
 from minirabbit.store.housekeeping import Housekeeping
 from minirabbit.store.log_end import LogEnd
 from minirabbit.store.message_log import MessageLog
@@ -85,6 +86,7 @@ async def judge_planted(world, name):
 POWER, KILL = ("power_failure",), ("kill",)
 BUSY = {"rounds": 15, "publishers": 3, "load_s": (0.1, 0.5), "double_kill_chance": 0.0}
 MIXED = Pace(think_s=0.05, at_once=5, persistent=0.5, transactions=0.0)
+HASTY = Pace(think_s=0.05, at_once=20, transactions=0.0, rejects=0.4)
 
 # Confirms
 
@@ -156,6 +158,18 @@ def a_dead_letter_is_written_after_its_message_is_gone(honest, self):
     self.bury()
 
 
+@bug(VirtualHost, "forward_letter", told="nor, as a dead letter", routes=("claims",), pace=HASTY)
+def a_dead_letter_is_given_up_when_its_target_is_full(honest, self, queue, letter, reached):
+    """Kept: with at-least-once, a dead letter waits until its target has room."""
+    honest(self, queue, letter, reached)
+    return ""
+
+
+@bug(HeldLetters, "recover", told="nor, as a dead letter", faults=KILL, routes=("claims",), pace=HASTY)
+def held_dead_letters_are_forgotten_at_the_start(honest, self, recovered):
+    """Kept: a dead letter that waits for its target survives a crash."""
+
+
 @bug(VirtualHost, "restore_binding", told="came back as unroutable", faults=KILL, routes=("news",))
 def bindings_are_forgotten_at_the_start(honest, self, key, value):
     """Kept: what is declared durable is there after a restart."""
@@ -168,6 +182,12 @@ def bindings_are_forgotten_at_the_start(honest, self, key, value):
 def what_is_given_back_goes_to_the_tail(honest, self, entry):
     """Order: a message comes back to its old place."""
     self.near.append(entry)
+
+
+@bug(FarNumbers, "prepend", told="came before it", routes=("news",), pace=HASTY)
+def what_is_paged_out_goes_to_the_tail(honest, self, number):
+    """Order: a message keeps its place when it leaves memory."""
+    self.append(number)
 
 
 @bug(Queue, "_note_return", told="does not say `redelivered`")
@@ -194,9 +214,10 @@ def priorities_are_forgotten_at_the_start(honest, self, recovered):
 # Time and limits
 
 
-@bug(Queue, "drop_expired", told="its time to live had ended", routes=("fresh",))
-def an_expired_message_is_delivered(honest, self):
+@bug(Queue, "_drop_expired", told="its time to live had ended", routes=("fresh",))
+def an_expired_message_is_delivered(honest, self, spare=0):
     """Time: nothing is delivered after its time to live."""
+    return True
 
 
 @bug(Queue, "read_back", told="its time to live had ended", faults=KILL, routes=("fresh",))

@@ -92,7 +92,23 @@ def test_deaths_in_one_queue_for_one_reason_are_counted_and_the_latest_comes_fir
     )
 
 
-def test_a_history_that_a_client_published_does_not_count():
+def test_the_count_goes_on_when_a_client_publishes_a_dead_letter_again():
+    message, counts = a_message(), []
+    for _ in range(3):
+        found = headers(die(message, ("jobs", "rejected")))
+        counts.append(found["x-death"][0]["count"])
+        message = a_message(headers=found)
+    assert counts == [1, 2, 3]
+
+
+def test_a_published_history_may_hold_anything():
+    (death,) = headers(die(a_message(), ("jobs", "rejected")))["x-death"]
+    history = [7, death | {"count": "many"}, death | {"count": 2**63 - 1}]
+    found = headers(die(a_message(headers={"x-death": history}), ("jobs", "rejected")))
+    assert found["x-death"] == history[2:]
+
+
+def test_an_incomplete_history_does_not_count():
     forged = {"x-death": [{"queue": "jobs", "reason": "rejected", "count": 7}], "x-first-death-queue": "forged"}
     found = headers(die(a_message(headers=forged), ("jobs", "rejected")))
     assert (found["x-death"][0]["count"], len(found["x-death"]), found["x-first-death-queue"]) == (1, 1, "jobs")
@@ -122,6 +138,6 @@ class TestCircles:
         letter = die(a_message(), ("work", "rejected"), ("one", "expired"), ("two", "expired"))
         assert is_circle(letter, "one", "expired")
 
-    def test_a_forged_history_is_no_circle(self):
+    def test_an_incomplete_history_is_no_circle(self):
         forged = {"x-death": [{"queue": "jobs", "reason": "expired", "count": 1}]}
         assert not is_circle(a_message(headers=forged), "jobs", "expired")

@@ -109,3 +109,16 @@ def test_an_auto_delete_queue_goes_with_its_last_consumer(host):
     before = list(host.removed)
     queue.remove_consumer(second)
     assert (before, host.removed) == ([], [("jobs", "auto_delete")])
+
+
+def test_a_queue_knows_its_persistent_messages_and_its_head():
+    queue = Host().queue(durable=True)
+    assert queue.head is None
+    publish(queue, "a", "b", "c", persistent=True)
+    publish(queue, "d")
+    first, _ = queue.get(no_ack=False), queue.get(no_ack=True)
+    assert (queue.persistent_count, queue.head.body) == (2, b"c")
+    queue.purge()
+    assert queue.persistent_count == 1
+    queue.acknowledge(first)
+    assert queue.persistent_count == 0

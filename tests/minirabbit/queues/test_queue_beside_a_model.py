@@ -248,6 +248,11 @@ class QueueMachine(RuleBasedStateMachine):
     def run_short_of_memory(self, is_short: bool) -> None:
         self.host.memory_is_short = is_short
 
+    @rule(count=st.sampled_from([1, 3, 100]))
+    def page_out(self, count: int) -> None:
+        for _ in range(count):
+            self.queue.page_out()
+
     @precondition(lambda self: self.queue.ready > 12)
     @rule()
     def purge(self) -> None:

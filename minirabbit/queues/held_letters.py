@@ -1,0 +1,121 @@
+"""At-least-once dead-lettering: a quorum queue holds its dead letters until every target queue has them.
+
+    dies ──▶ held ── each target has room ──▶ in the targets, and settled here: one batch of the log
+               ▲ │
+               └─┘   no exchange, no route, or a target is full: another attempt follows within a second
+
+A held letter is a row of the message log.  It has the number of its queue and the priority HELD, which no other message of
+a quorum queue has.  So after a crash it is held again, and no consumer of the queue gets it.  Usually the first attempt
+succeeds in the turn in which the message died, and then that row is never written.
+
+Only memory knows which targets have a letter that others have refused.  After a restart those targets get it again, which
+is why the promise is "at least once".
+
+Source: https://www.rabbitmq.com/docs/quorum-queues#dead-lettering; RabbitMQ 3.13's `rabbit_fifo_dlx_worker`, which tries
+again only after three minutes.
+"""
+
+from __future__ import annotations
+
+import logging
+from typing import TYPE_CHECKING
+
+from minirabbit.queues.dead_letters import dead_letter_of
+from minirabbit.queues.entry import Entry
+from minirabbit.queues.queue import DEAD_LETTER_WORK, Queue
+
+if TYPE_CHECKING:
+    from minirabbit.message import Message
+    from minirabbit.store.contract import Recovered
+
+logger = logging.getLogger("minirabbit")
+
+HELD = 1
+"""The priority that marks a held dead letter in the log."""
+RETRY_MIN_MS, RETRY_MAX_MS = 10, 1000
+"""The pause between two attempts.  It is short after a success, and doubles while no letter gets through."""
+FAILURES_MAX = 32
+"""An attempt ends when this many letters have failed.  Up to that number, a letter that fails does not delay later ones."""
+
+
+class HeldLetters(Queue):
+    """The held dead letters of one queue.  They wait as the messages of any queue do, so the log can take them out of memory.
+
+    source   the queue in which they died
+    """
+
+    __slots__ = ("_pause_ms", "_reached", "source")
+
+    def __init__(self, source: Queue) -> None:
+        super().__init__(source.host, source.name, durable=True, number=source.number)
+        self.source = source
+        self._pause_ms = RETRY_MIN_MS
+        self._reached: dict[int, set[int]] = {}  # the place of a letter -> the numbers of the queues that have it
+
+    def hold(self, message: Message, reason: str) -> None:
+        """Keep a message that has died.  Its exchange and routing key are chosen later, since a policy may change them."""
+        letter = dead_letter_of(message, self.name, reason, self.host.now_ms, message.exchange)
+        entry = Entry(letter, self, priority=HELD)
+        self.log(entry)
+        self._append(entry)
+        self.forward_soon()
+
+    def recover(self, recovered: Recovered) -> None:
+        """Take over the letters that were held when the server stopped."""
+        super().recover(recovered)
+        self.forward_soon()
+
+    def forward_soon(self) -> None:
+        """Ask the host for an attempt, at the latest when this turn ends."""
+        self.host.forward_soon(self)
+
+    def forward(self) -> None:
+        """Try to hand the letters to their targets, the oldest first.  Set a timer if some are left."""
+        timers = self._timers
+        failed: list[Entry] = []
+        # While the disk refuses writes, forwarded letters would pile up in memory.
+        may_go_on = self._store.refusing is None
+        while may_go_on and self.ready > len(failed) and timers.work_left > 0:
+            entry = self._take()
+            if self._try(entry):
+                timers.work_left -= len(entry.message.body) + DEAD_LETTER_WORK
+                self._forget(entry)
+                self._pause_ms = RETRY_MIN_MS
+            else:
+                # The letter counts against the queue's limits again at once, but returns to the line after the loop.
+                self.ready += 1
+                self.ready_bytes += len(entry.message.body)
+                failed.append(entry)
+                may_go_on = len(failed) < FAILURES_MAX
+        if not self.ready:
+            self._warned = False
+            timers.cancel(self, HeldLetters.forward_soon)
+            return
+        for entry in failed:
+            self._waiting.put_back(entry)
+        has_untried = may_go_on and self.ready > len(failed)
+        timers.at(self.host.now_ms + (0 if has_untried else self._pause_ms), self, HeldLetters.forward_soon)
+        self._pause_ms = min(2 * self._pause_ms, RETRY_MAX_MS)
+
+    def _try(self, entry: Entry) -> bool:
+        """Offer a letter to the targets that do not have it yet.  Return whether it need not be held any longer."""
+        if not entry.place:
+            self._places += 1
+            entry.place = self._places
+        reached = self._reached.pop(entry.place, set())
+        obstacle = self.host.forward_letter(self.source, entry.message, reached)
+        if not obstacle:
+            return True
+        keeps = self.source.rules.at_least_once  # a policy may have ended the promise
+        if keeps:
+            self._reached[entry.place] = reached
+        if not self._warned or (not keeps and not self.ready):
+            self._warned = True
+            fate = "wait" if keeps else "are dropped, because its strategy is no longer at-least-once"
+            logger.warning("Dead letters of queue '%s' in vhost '%s' %s: %s", self.name, self.host.name, fate, obstacle)
+        return not keeps
+
+    def delete(self) -> int:
+        """Forget the letters, because their queue is deleted.  Return how many there were."""
+        self._timers.cancel(self, HeldLetters.forward_soon)
+        return super().delete()

@@ -1,0 +1,79 @@
+"""A queue that must drop a whole backlog does so in many turns, and loses nothing on the way."""
+
+from random import Random
+
+import pytest
+
+from minirabbit.policies import Policy
+from minirabbit.queues.timers import TURN_WORK
+from simulation.disk import DiskOptions, SimulatedDisk
+from tests.minirabbit.brokers import broker_on, make_broker, pass_time, publish, take
+from tests.minirabbit.queues.queue_fixtures import Client, MemoryLog
+
+TO_DEAD = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}
+BODY, COUNT = bytes(100_000), 300
+MOST = TURN_WORK // len(BODY)
+
+
+def backlog(broker, names=("work",), **properties):
+    host = broker.virtual_hosts["/"]
+    host.declare_queue(None, "dead", durable=True)
+    for name in names:
+        host.declare_queue(None, name, durable=True, arguments=TO_DEAD)
+        for _ in range(COUNT // len(names)):
+            publish(host, name, BODY, **properties)
+    broker.end_turn()
+    return host, host.queues[names[0]], host.queues["dead"]
+
+
+@pytest.mark.parametrize("names", [["work"], [f"work{number}" for number in range(30)]], ids=["one", "many"])
+def test_a_lower_limit_takes_effect_in_several_turns(names):
+    broker = make_broker(store=MemoryLog())
+    _, _, dead = backlog(broker, names)
+    broker.put_policy(Policy("/", "p", "^work", {"max-length": 1}))
+    broker.end_turn()
+    assert 0 < dead.ready < MOST
+    pass_time(broker, 100)
+    assert dead.ready == COUNT - len(names)
+
+
+def test_a_consumer_gets_no_expired_message_and_then_the_one_behind_them():
+    broker = make_broker(store=MemoryLog())
+    host, work, dead = backlog(broker, expiration="5")
+    publish(host, "work", b"fresh")
+    broker.clock.ms += 10
+    broker.begin_turn()
+    assert work.get(no_ack=True) is None
+    work.add_consumer(consumer := Client())
+    assert (consumer.seen, work.ready > COUNT - 2 * MOST) == ([], True)
+    pass_time(broker, 100)
+    assert (consumer.seen, dead.ready) == (["fresh"], COUNT)
+
+
+def test_other_queues_keep_their_limits_meanwhile():
+    broker = make_broker(store=MemoryLog())
+    host, _, _ = backlog(broker)
+    short = host.declare_queue(None, "short", arguments={"x-max-length": 1})
+    broker.put_policy(Policy("/", "p", "^work", {"max-length": 1}))
+    for number in range(5000):
+        publish(host, "short", b"%d" % number)
+    assert (short.ready, take(host, "short").body) == (1, b"4999")
+
+
+def test_transient_dead_letters_do_not_fill_the_memory():
+    broker = make_broker(store=MemoryLog())
+    broker.alarms.memory_limit = TURN_WORK
+    _, _, dead = backlog(broker, expiration="5")
+    pass_time(broker, 100)
+    assert (dead.ready, broker.memory_bytes() < TURN_WORK) == (COUNT, True)
+
+
+async def test_a_start_after_the_time_to_live_is_bounded_and_may_be_interrupted():
+    disk = SimulatedDisk(Random(1), DiskOptions())
+    backlog(broker_on(disk), expiration="5", delivery_mode=2)
+    disk.crash()
+    assert 0 < broker_on(disk, after_ms=10).virtual_hosts["/"].queues["dead"].ready < MOST
+    disk.crash()
+    broker = broker_on(disk, after_ms=10)
+    pass_time(broker, 100)
+    assert [queue.ready for queue in broker.all_queues()] == [COUNT, 0]
