@@ -51,7 +51,7 @@ from crc32c import crc32c
 
 from durable.appender import Appender
 from durable.disk import Disk, File
-from durable.replace_file import replace_file
+from durable.replace_file import leave_marker, replace_file, rewrite_or_sync
 
 MAGIC = b"mini-journal 1\n"
 SUFFIX = ".journal"
@@ -100,18 +100,23 @@ class Journal:
         on_durable: Callable[[int], None] = lambda position: None,
         on_broken: Callable[[OSError], None] = lambda error: None,
         segment_bytes: int = SEGMENT_BYTES,
+        durable_up_to: int = 0,
+        opens_when_full: bool = False,
     ) -> None:
         """Open or create the journal in `folder`.  The caller must make sure that nobody else has it open.
 
-        replay         called with the position and the data of each record, in order
-        on_durable     called with the new `durable`, once for all waiting requests
-        on_broken      called when an fsync failed; nothing can be appended from then on
-        segment_bytes  a new segment begins when the old one has at least this size and is completely durable
+        replay           called with the position and the data of each record, in order
+        on_durable       called with the new `durable`, once for all waiting requests
+        on_broken        called when an fsync failed; nothing can be appended from then on
+        segment_bytes    a new segment begins when the old one has at least this size and is completely durable
+        durable_up_to    a position that the owner knows to have been durable; a segment that ends before it is not torn
+        opens_when_full  if there is no room to rewrite the last segment, and no fsync has failed, sync it in place
 
         Raises CorruptJournal, OSError.
         """
         self._disk, self._folder, self._segment_bytes = disk, folder, segment_bytes
         self._on_durable, self._on_broken = on_durable, on_broken
+        self._durable_up_to, self._opens_when_full = durable_up_to, opens_when_full
         self.syncs_before = 0  # fsyncs of the earlier segments
         disk.mkdir(folder)
         self.segments = self._found()
@@ -123,6 +128,8 @@ class Journal:
             disk.unlink(join(folder, name))
             disk.fsync_dir(folder)
         if not self.segments:
+            if durable_up_to:
+                raise CorruptJournal(folder, 0, "all segments are missing")
             self._create(0)
         self._open_last()
 
@@ -158,9 +165,21 @@ class Journal:
             never_promised = last and self._failed_at is not None and segment.base + whole >= self._failed_at
             if not never_promised:
                 raise
-        if last:
+        if not last:
+            return
+        segment.end = segment.base + whole
+        if segment.end < self._durable_up_to:
+            missing = (
+                f"{self._durable_up_to - segment.end} durable bytes are missing, so it was cut or is an older copy"
+            )
+            raise CorruptJournal(segment.path, whole, missing)
+        if self._opens_when_full and content and self._failed_at is None:
+            rewrite_or_sync(self._disk, segment.path, content[:whole], self._failure_marker(segment.end))
+        else:
             replace_file(self._disk, segment.path, MAGIC + content[len(MAGIC) : whole])
-            segment.end = segment.base + whole
+
+    def _failure_marker(self, durable: int) -> str:
+        return join(self._folder, f"{durable:020}{FAILED_SUFFIX}")
 
     def _create(self, base: int) -> None:
         path = join(self._folder, f"{base:020}{SUFFIX}")
@@ -178,9 +197,7 @@ class Journal:
     def _fsync_failed(self, error: OSError) -> None:
         """Note in the folder how far the journal is durable, if the disk still allows that, and tell the owner."""
         if self.broken:  # otherwise it was a late fsync of an earlier segment, which is durable already
-            with suppress(OSError):
-                self._disk.open(join(self._folder, f"{self.durable:020}{FAILED_SUFFIX}"), "a").close()
-                self._disk.fsync_dir(self._folder)
+            leave_marker(self._disk, self._failure_marker(self.durable))
         self._on_broken(error)
 
     # -- appending ----------------------------------------------------------------------------------------------

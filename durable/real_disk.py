@@ -20,9 +20,12 @@ import errno
 import fcntl
 import mmap
 import os
+import stat
 from collections.abc import Awaitable
 from concurrent.futures import ThreadPoolExecutor
 from typing import ClassVar
+
+from durable.disk import Disk
 
 MODES = {
     "r": os.O_RDONLY,
@@ -251,3 +254,20 @@ class RealDisk:
         finally:
             os.close(fd)
         return memoryview(mapped)[position - page :]
+
+
+def make_private(disk: Disk, folder: str) -> bool:
+    """Take all rights to a folder, and to the files that it has now, from everybody but their owner.
+
+    Returns False if the system refuses that.  Only a real disk knows other users, so any other disk is left as it is.
+    """
+    if not isinstance(disk, RealDisk):
+        return True
+    try:
+        for path in [folder, *(os.path.join(folder, name) for name in os.listdir(folder))]:
+            mode = os.stat(path).st_mode
+            if mode & (stat.S_IRWXG | stat.S_IRWXO):
+                os.chmod(path, mode & stat.S_IRWXU)
+    except OSError:
+        return False
+    return True

@@ -12,10 +12,12 @@ Source: Pillai et al., "All File Systems Are Not Created Equal" (OSDI 2014); POS
 
 import errno
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import closing, suppress
 from posixpath import dirname, join
 
 from durable.disk import Disk, DiskError, File
+
+NO_ROOM = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
 
 
 def replace_file(disk: Disk, path: str, content: bytes, *, temporary: str | None = None) -> None:
@@ -37,6 +39,37 @@ def replace_file(disk: Disk, path: str, content: bytes, *, temporary: str | None
         _forget(disk, aside)
         raise
     disk.fsync_dir(dirname(path) or ".")
+
+
+def rewrite_or_sync(disk: Disk, path: str, content: bytes, failure_marker: str) -> None:
+    """Make `content`, which was read from the start of the file at `path`, durable, and cut off the rest.  Raises OSError.
+
+    The file is replaced, because after a failed fsync no later fsync writes the same pages.  If the disk has no room for
+    that, the file is synced in place, unless an fsync has failed.
+
+    failure_marker  the path of an empty file that exists if an fsync has failed; it is created if this one fails
+    """
+    try:
+        replace_file(disk, path, content)
+        return
+    except OSError as error:
+        if error.errno not in NO_ROOM or disk.exists(failure_marker):
+            raise
+    with closing(disk.open(path, "a")) as file:
+        file.truncate(len(content))
+        try:
+            file.fsync_now()
+        except OSError:
+            leave_marker(disk, failure_marker)
+            raise
+    disk.fsync_dir(dirname(path) or ".")
+
+
+def leave_marker(disk: Disk, path: str) -> None:
+    """Create an empty file durably, if the disk still allows that."""
+    with suppress(OSError):
+        disk.open(path, "a").close()
+        disk.fsync_dir(dirname(path) or ".")
 
 
 async def replace_file_soon(

@@ -18,26 +18,25 @@ from __future__ import annotations
 
 import asyncio
 import errno
-import json
 import logging
 from collections.abc import Callable, Sequence
 from random import Random
 from typing import Any
 
 from durable.disk import Disk
-from durable.journal import CorruptJournal
+from durable.replace_file import NO_ROOM
 from minirabbit.access import is_loopback
 from minirabbit.alarms import Alarms
 from minirabbit.broker import Broker
 from minirabbit.definitions_file import BadDefinitions
+from minirabbit.definitions_loading import read_definitions
 from minirabbit.errors import ConnectionForced
 from minirabbit.heartbeats import LOOK_SECONDS, Due, look
 from minirabbit.listening import endpoints_of
 from minirabbit.session import Session
 from minirabbit.sites import Site, open_sites, places_of
-from minirabbit.store.contract import Store
-from minirabbit.store.definitions import Definitions
-from minirabbit.store.message_log import MessageLog
+from minirabbit.start_warnings import start_warnings
+from minirabbit.store.data_folder import DamagedFolder, DataFolder
 from minirabbit.store.no_log import NoLog
 from minirabbit.store.recovery import DamagedLog
 from minirabbit.wire.content import HEARTBEAT
@@ -203,44 +202,39 @@ class Server:
         self._timer: asyncio.TimerHandle | None = None
         self._timer_ms = 0  # the time at which the timer fires
         self._looks = 0
-        self._lock: Any = None
         self._empty: asyncio.Future[None] | None = None  # done when the last client has gone, during `stop`
         self._progressed = asyncio.Event()  # set when more batches are durable, or when none will be any more
         # The engine and its files.
+        self._folder = folder = self._open_folder()
         self.broker = Broker(
             settings,
             clock=clock,
             random=random,
-            store=self._open_store(),
-            definitions=self._definitions,
+            store=NoLog() if folder is None else folder.log,
+            definitions=None if folder is None else folder.definitions,
             alarms=alarms,
         )
         self.broker.store.on_durable = self._on_durable
 
     # -- life -------------------------------------------------------------------------------------------------------
 
-    def _open_store(self) -> Store:
-        """The message log in the folder that the settings name.  Raises StartError."""
-        folder = self.settings.dir
-        self._definitions: Definitions | None = None
-        if not folder:
-            return NoLog()
+    def _open_folder(self) -> DataFolder | None:
+        """Open the folder that the settings name, if they name one.  Raises StartError."""
+        path = self.settings.dir
+        if not path:
+            return None
         try:
-            self.disk.mkdir(folder)
-            self._lock = self.disk.lock(f"{folder}/lock")
-            self._definitions = Definitions(self.disk, f"{folder}/definitions", on_broken=self._fail)
-            return MessageLog(
+            return DataFolder(
                 self.disk,
-                f"{folder}/messages",
-                self._definitions,
+                path,
                 later=self.loop.call_later,
                 on_broken=self._fail,
-                progress=logger.info,
+                accept_data_loss=self.settings.accept_data_loss,
             )
         except BlockingIOError:
-            raise StartError(f"the folder {folder!r} is in use by another server") from None
-        except (OSError, CorruptJournal) as error:
-            raise StartError(f"cannot use the folder {folder!r}: {error}") from None
+            raise StartError(f"the folder {path!r} is in use by another server") from None
+        except (OSError, DamagedFolder, DamagedLog) as error:
+            raise unusable(path, error) from error
 
     def addresses(self) -> Sequence[tuple[str, int] | str]:
         """Where clients connect, once started."""
@@ -251,32 +245,43 @@ class Server:
         await self.listener.start(self.endpoints if self.endpoints is not None else endpoints_of(self.settings))
         self.begin_turn()
         try:
-            left_out = self.broker.recover(self._definitions_to_load())
-        except (OSError, CorruptJournal, DamagedLog) as error:
-            raise StartError(f"cannot read what the folder {self.settings.dir!r} holds: {error}") from error
-        except BadDefinitions as error:
-            raise StartError(f"{self.settings.load_definitions}: {error}") from None
+            self._recover()
+        except StartError:
+            self.over = True  # no part of a failed start is written
+            raise
         self.started = True
         for client in list(self.clients.values()):  # they connected during the start
             client.resume(STARTING)
-        for line in left_out:
-            logger.warning("Left out of %s: %s", self.settings.load_definitions, line)
         self.sites = open_sites(self, self.background, places_of(self.settings))
         self.background.every(lambda: LOOK_SECONDS, self._look, "look")
         logger.info("%s", kept_by(self.settings))
         for site in self.sites:
             logger.info("%s", site)
 
-    def _definitions_to_load(self) -> Any:
-        """The document that `load_definitions` names, or None.  Raises StartError."""
-        if not self.settings.load_definitions:
-            return None
+    def _recover(self) -> None:
+        """Restore the state of earlier runs, apply `load_definitions`, and log the warnings.  Raises StartError."""
+        settings, broker, folder = self.settings, self.broker, self._folder
         try:
-            return json.loads(self.disk.read(self.settings.load_definitions))
-        except OSError as error:
-            raise StartError(f"cannot read {self.settings.load_definitions!r}: {error.strerror}") from None
-        except ValueError as error:
-            raise StartError(f"{self.settings.load_definitions!r} is not valid JSON: {error}") from None
+            warnings = broker.recover(read_definitions(self.disk, settings))
+        except (OSError, DamagedLog) as error:
+            raise unusable(settings.dir, error) from error
+        except BadDefinitions as error:
+            raise StartError(f"{settings.load_definitions}: {error}") from None
+        warnings = [f"{settings.load_definitions}: {line}" for line in warnings]
+        if folder is not None:
+            if settings.load_definitions and (error_of_disk := folder.write_definitions()):
+                raise StartError(
+                    f"cannot store the definitions of {settings.load_definitions} in {settings.dir!r}: {error_of_disk}.  "
+                    "Free some space, or start without load_definitions and drain the queues"
+                )
+            if folder.may_have_lost_users:
+                warnings.append(
+                    "Definitions may have been lost, so check the users, their passwords and their permissions.  "
+                    f"These users exist now: {', '.join(broker.users.by_name) or 'none'}"
+                )
+            folder.pair(broker.random)
+        for line in [*warnings, *start_warnings(broker)]:
+            logger.warning("%s", line)
 
     async def stop(self) -> None:
         """Tell clients why they are cut off, put back what they have not acknowledged, and close the log cleanly."""
@@ -300,11 +305,11 @@ class Server:
                 self.broker.end_turn()
             self.over = True
             self._progressed.set()
-            self.broker.store.close()
-            if self._definitions is not None:
-                self._definitions.close()
-        if self._lock is not None:
-            self._lock.close()
+            if self._folder is not None and (error := self._folder.close()):
+                logger.critical("The disk refused the last changes, so the next start will not know them: %s", error)
+                self.request_stop(1)
+        if self._folder is not None:
+            self._folder.lock.close()
 
     def _fail(self, error: OSError) -> None:
         """Drop all clients and exit, because the disk may have lost written data.  Nothing more may be confirmed."""
@@ -371,6 +376,8 @@ class Server:
     def _on_durable(self, batch: int) -> None:
         """Send the confirms that waited for this batch.  The log calls this after an fsync, in a turn of its own."""
         self.begin_turn()
+        if self._folder is not None:
+            self._folder.stamp_new_definitions()
         self.broker.confirm(batch)
         self._progressed.set()
 
@@ -416,7 +423,10 @@ class Server:
     # -- regular work -----------------------------------------------------------------------------------------------
 
     def _look(self) -> None:
-        """Check the heartbeats of all connections twice a second, and deadlines and resources once a second."""
+        """Check the heartbeats of all connections twice a second, and deadlines and resources once a second.
+
+        The stamps of the folder are brought up to date here too, which costs less than doing it after each fsync.
+        """
         self.begin_turn()
         now = self.loop.time()
         self._looks += 1
@@ -434,6 +444,8 @@ class Server:
                 session.tick()
         if each_second:
             self._look_at_resources()
+        if self._folder is not None and not self.over:
+            self._folder.stamp()
 
     def _look_at_resources(self) -> None:
         """Compare memory and disk with their limits; an alarm stops publishers, and its end lets them go on."""
@@ -462,6 +474,12 @@ class Server:
 
 def _nobody_to_stop(exit_code: int) -> None:
     """Do nothing: a server in a test has no process to stop."""
+
+
+def unusable(folder: str, error: Exception) -> StartError:
+    """Return the refusal to start with a folder."""
+    remedy = ".  Free some space on its disk" if getattr(error, "errno", None) in NO_ROOM else ""
+    return StartError(f"cannot use the folder {folder!r}: {error}{remedy}")
 
 
 def kept_by(settings: Any) -> str:

@@ -69,6 +69,11 @@ CLEAN: Final = 4
 EMPTIED: Final = 5
 """The queue holds no message with a number below this one.  So a purge of millions takes 8 octets."""
 
+OWNER: Final = 6
+"""Which queue has this number: a hash of its virtual host and its name.  Written with the queue's first persistent message
+in each segment.  A number can be given out again, so a start compares this with the definitions.
+"""
+
 KEPT: Final = 10
 """Table of contents: the queue got these persistent messages with this priority: number, octets of its body, ..."""
 BODIES: Final = 11

@@ -23,6 +23,7 @@ from minirabbit.store.batch import (
     FILE_HEADER,
     INDEX,
     KEPT,
+    OWNER,
     PERSISTENT,
     REPLACED,
     RETURNED,
@@ -46,6 +47,7 @@ class Contents:
     first, end      the numbers of its messages lie between them, `end` excluded
     messages        how many messages it contains
     kept            (queue, priority) -> number, octets of its body, ...; persistent messages only
+    owners          queue -> which queue had that number (OWNER in batch.py), for the queues in `kept`
     settled         queue -> numbers that it does not hold any more
     emptied         queue -> it does not hold any message with a lower number
     returned        queue -> number, how often it was delivered, ...
@@ -57,14 +59,15 @@ class Contents:
     """
 
     __slots__ = (
-        "bodies", "clean", "doubtful_below", "emptied", "end", "first", "index", "indexed", "kept", "messages", "replaced",
-        "returned", "settled",
+        "bodies", "clean", "doubtful_below", "emptied", "end", "first", "index", "indexed", "kept", "messages", "owners",
+        "replaced", "returned", "settled",
     )  # fmt: skip
 
     def __init__(self, first: int) -> None:
         self.first = self.end = first
         self.messages = 0
         self.kept: dict[tuple[int, int], array[int]] = {}
+        self.owners: dict[int, int] = {}
         self.settled: dict[int, array[int]] = {}
         self.emptied: dict[int, int] = {}
         self.returned: dict[int, array[int]] = {}
@@ -110,6 +113,8 @@ class Contents:
             self.doubtful_below = values[0]
         elif kind == CLEAN:
             self.clean = True
+        elif kind == OWNER:
+            self.owners[queue] = values[0]
         elif kind == KEPT:
             self.add_kept(queue, priority, values)
         elif kind == BODIES:
@@ -167,6 +172,7 @@ class Contents:
         notes = [encode_note(SPAN, array("Q", (self.first, self.end, self.messages, checksum)))]
         notes.append(encode_note(DOUBTFUL, array("Q", (self.doubtful_below,))))
         notes += [encode_note(KEPT, values, queue, priority) for (queue, priority), values in self.kept.items()]
+        notes += [encode_note(OWNER, array("Q", (owner,)), queue) for queue, owner in self.owners.items()]
         notes += [encode_note(SETTLED, values, queue) for queue, values in self.settled.items()]
         notes += [encode_note(EMPTIED, array("Q", (below,)), queue) for queue, below in self.emptied.items()]
         notes += [encode_note(RETURNED, values, queue) for queue, values in self.returned.items()]

@@ -9,16 +9,23 @@ The journal can delete only its oldest segments.  So the valid declarations of t
 end, and that segment is deleted.  The files thus stay about as small as the current declarations.
 
 The message log calls a message durable only when all declarations that were written before it are durable.
+
+The journal holds the hashes of passwords, so only its owner may read it.
 """
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Iterator
+from hashlib import blake2b
 from typing import cast
 
 from durable.disk import Disk
 from durable.journal import HEADER, Journal
+from durable.real_disk import make_private
 from minirabbit.wire.types import Table, decode_table, encode_table
+
+logger = logging.getLogger("minirabbit")
 
 Key = tuple[str, ...]
 Value = dict[str, object]
@@ -27,12 +34,21 @@ Record = tuple[Key, bool, bytes]
 """Kind and key, whether they are declared from now on, and the octets of the record."""
 
 SEGMENT_BYTES = 1024 * 1024
+DEPTH_MAX = 400
+"""How deeply the tables of a record may be nested.  A record adds levels to what a client has sent."""
+
+
+def owner_of(key: Key) -> int:
+    """Return a hash of a queue's virtual host and name, with which the message log says whose messages it holds."""
+    return int.from_bytes(blake2b(encode_table({"k": list(key)}), digest_size=8).digest(), "little")
 
 
 class Definitions:
     """The durable declarations of a broker: for each kind ("queue", "binding", ...) a table from keys to values.
 
     Keys are tuples of names, values are dictionaries of what a field table can hold.
+
+    owners  the number of each declared queue in the message log -> `owner_of` that queue
     """
 
     def __init__(
@@ -42,14 +58,21 @@ class Definitions:
         *,
         on_broken: Callable[[OSError], None] = lambda error: None,
         segment_bytes: int = SEGMENT_BYTES,
+        durable_up_to: int = 0,
     ) -> None:
         """Open the definitions in `folder`, which is created if needed.  Raises CorruptJournal, OSError.
 
-        on_broken  an fsync failed: nobody knows what is on the disk, and the server has to end
+        on_broken      an fsync failed: nobody knows what is on the disk, and the server has to end
+        durable_up_to  the journal is corrupt if it ends before this position
         """
         self.on_durable: Callable[[], None] = lambda: None
         self.waiting: list[Record] = []  # for the next flush
         self._records: dict[Key, tuple[int, bytes]] = {}  # kind and key -> its place in the journal, the record
+        self.owners: dict[int, int] = {}
+        self._numbers: dict[Key, int] = {}  # the key of each declared queue -> its number
+        self._disk, self._folder = disk, folder
+        disk.mkdir(folder)
+        make_private(disk, folder)  # before a file is created in it
         self._journal = Journal(
             disk,
             folder,
@@ -57,27 +80,49 @@ class Definitions:
             on_durable=lambda position: self.on_durable(),
             on_broken=on_broken,
             segment_bytes=segment_bytes,
+            durable_up_to=durable_up_to,
+            opens_when_full=True,
         )
+        if not make_private(disk, folder):
+            logger.warning("Other users may read the hashes of passwords: cannot change the permissions of %s", folder)
 
     def _replay(self, position: int, record: bytes) -> None:
-        table = decode_table(record)
+        table = decode_table(record, DEPTH_MAX)
         name = tuple(cast("list[str]", table["k"]))
         if "v" in table:
             self._records[name] = position, record
         else:
             self._records.pop(name, None)
+        if name[0] == "queue":
+            self._note_owner(name[1:], cast(Value, table.get("v", {})))
+
+    def _note_owner(self, key: Key, value: Value) -> None:
+        """Keep `owners` up to date with the declaration of a queue.  `value` is empty if the queue is deleted."""
+        old = self._numbers.pop(key, None)
+        if old is not None and self.owners.get(old) == owner_of(key):
+            del self.owners[old]
+        if isinstance(number := value.get("number"), int):
+            self._numbers[key] = number
+            self.owners[number] = owner_of(key)
 
     # -- declaring ----------------------------------------------------------------------------------------------------
 
     def put(self, kind: str, key: Key, value: Value) -> None:
         """Add or replace a declaration.  It is written by the next `flush` of the message log."""
         name = (kind, *key)
-        self.waiting.append((name, True, encode_table(cast(Table, {"k": list(name), "v": value}))))
+        record = encode_table(cast(Table, {"k": list(name), "v": value}))
+        if not self.waiting and name in self._records and self._records[name][1] == record:
+            return  # so unchanged definitions can be loaded again on a full disk
+        self.waiting.append((name, True, record))
+        if kind == "queue":
+            self._note_owner(key, value)
 
     def drop(self, kind: str, key: Key) -> None:
         """Remove a declaration, if it exists."""
         name = (kind, *key)
         self.waiting.append((name, False, encode_table({"k": list(name)})))
+        if kind == "queue":
+            self._note_owner(key, {})
 
     def is_waiting(self, start: Key) -> bool:
         """Return whether a change is not written yet whose kind and key begin with the names in `start`."""
@@ -86,7 +131,7 @@ class Definitions:
     def everything(self) -> Iterator[tuple[str, Key, Value]]:
         """All that is declared: kind, key and value."""
         for (kind, *key), (_, record) in self._records.items():
-            yield kind, tuple(key), cast(Value, decode_table(record)["v"])
+            yield kind, tuple(key), cast(Value, decode_table(record, DEPTH_MAX)["v"])
 
     # -- writing ------------------------------------------------------------------------------------------------------
 
@@ -108,6 +153,7 @@ class Definitions:
         self.waiting = []
         journal = self._journal
         if len(journal.segments) > 1:
+            make_private(self._disk, self._folder)
             end = journal.segments[0].end
             old = [(name, True, record) for name, (position, record) in self._records.items() if position < end]
             if old:

@@ -18,6 +18,7 @@ from minirabbit.store.batch import (
     BODY_OF,
     DEAD_LETTER,
     EMPTIED,
+    OWNER,
     PERSISTENT,
     RETURNED,
     ROW,
@@ -36,17 +37,18 @@ pack_row = ROW.pack
 
 
 class Gathering:
-    """The changes of one turn.  `encode` also fills `groups`, `messages` and `letters` for the ledger.
+    """The changes of one turn.  `encode` also fills `groups`, `owners`, `messages` and `letters` for the ledger.
 
     kept      (number, queue) -> the message, when it expires, its priority in that queue
     settled   queue -> numbers of messages in earlier batches that it does not hold any more
     emptied   queue -> it holds no message with a lower number any more
     returned  queue -> number, how often it was delivered, ...
     groups    (queue, priority) -> number, octets of the body, ...; the priority is -1 for transient messages
+    owners    queue -> its owner, if this batch is the first of its segment to name it
     messages  how many messages are written;  letters: number, queue and `body_of` of those that share a body
     """
 
-    __slots__ = ("emptied", "groups", "kept", "letters", "messages", "returned", "settled")
+    __slots__ = ("emptied", "groups", "kept", "letters", "messages", "owners", "returned", "settled")
 
     def __init__(self) -> None:
         self.kept: dict[tuple[int, int], tuple[Message, int, int]] = {}
@@ -54,6 +56,7 @@ class Gathering:
         self.emptied: dict[int, int] = {}
         self.returned: dict[int, array[int]] = {}
         self.groups: dict[tuple[int, int], array[int]] = {}
+        self.owners: dict[int, int] = {}
         self.letters: list[tuple[int, int, int]] = []
         self.messages = 0
 
@@ -78,13 +81,20 @@ class Gathering:
         return array("Q", [value for pair in stays for value in pair])
 
     def encode(
-        self, number: int, promise: int, first: int, notes: list[bytes], let_go: Callable[[Gathering], set[int]]
+        self,
+        number: int,
+        promise: int,
+        first: int,
+        notes: list[bytes],
+        let_go: Callable[[Gathering], set[int]],
+        new_owner: Callable[[int], int | None] = lambda queue: None,
     ) -> bytearray:
         """Return the encoded batch.  batch.py explains `number`, `promise` (there: durable) and `first`.
 
-        notes   to be written before those of the queues
-        let_go  returns the messages whose bodies were needed until this turn.  Only these bodies can be shared, because
-                they are certainly still in the log
+        notes      to be written before those of the queues
+        let_go     returns the messages whose bodies were needed until this turn.  Only these bodies can be shared,
+                   because they are certainly still in the log
+        new_owner  returns the owner of a queue number, or None if the segment names it already
         """
         # Notes record what was settled, purged or requeued.
         for queue, numbers in self.settled.items():
@@ -136,4 +146,10 @@ class Gathering:
             else:
                 groups[group] = array("Q", (message_number, size))
         self.messages = len(written)
+        # A start reads only persistent messages, so only their queues need an owner.
+        self.owners = {}
+        for queue, priority in groups:
+            if priority >= 0 and (owner := new_owner(queue)) is not None and queue not in self.owners:
+                self.owners[queue] = owner
+                notes.append(encode_note(OWNER, array("Q", (owner,)), queue))
         return encode_batch(number, promise, first, rows, notes, data)

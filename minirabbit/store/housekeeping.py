@@ -86,8 +86,11 @@ class Housekeeping:
         return [segment for segment in self._log.segments[:-1] if not segment.alive and not segment.about]
 
     def _may_go(self, segment: Segment) -> bool:
-        """Whether every batch that settled a message of the segment is durable."""
-        return segment.touched_by <= self._log.durable_batch
+        """Whether every batch that settled a message of the segment is durable, and a later segment has a durable batch.
+
+        Without a later batch, the next start could not tell how far the log had come.
+        """
+        return segment.touched_by <= self._log.durable_batch and segment.last_batch < self._log.promise
 
     async def _delete_unneeded(self) -> None:
         """Delete unneeded segments, then the segments whose notes referred only to those, and so on."""

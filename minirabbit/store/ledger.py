@@ -45,6 +45,7 @@ class Ledger:
         segment, contents = self.segments[-1], self.contents
         if not segment.alive:
             contents.kept.clear()
+            contents.owners.clear()
             contents.bodies = array("Q")
             if not segment.about:
                 for notes in (contents.settled, contents.emptied, contents.returned):
@@ -102,6 +103,7 @@ class Ledger:
         current, contents = self.segments[-1], self.contents
         current.messages += gathered.messages
         contents.messages += gathered.messages
+        contents.owners.update(gathered.owners)
         for (queue, priority), values in gathered.groups.items():
             current.hold(queue, len(values) // 2)
             if priority >= 0:

@@ -53,14 +53,16 @@ class LogEnd:
         durable_batch: int,
         on_durable: Callable[[int], None],
         on_broken: Callable[[OSError], None],
+        promise: int | None = None,
     ) -> None:
-        """Continue an existing segment, which must be completely durable."""
+        """Continue an existing segment, which must be completely durable.  `promise` is `durable_batch` unless given."""
         self._disk, self._folder = disk, folder
         self._definitions = definitions
         self._on_durable, self._on_broken = on_durable, on_broken
         self.serial = serial
         self.checksum = checksum
-        self.durable_batch = self.promise = self._last_written = durable_batch
+        self.durable_batch = durable_batch
+        self.promise = self._last_written = durable_batch if promise is None else promise
         self._marks: deque[tuple[Appender, int, int, int, int]] = deque()  # what has to be durable for which batch
         self._last_marked = durable_batch
         self._left: list[Appender] = []  # files that were left and are not durable yet

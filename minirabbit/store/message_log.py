@@ -22,15 +22,18 @@ Implementation of a Log-Structured File System" (1992), for segments that are cl
 
 from __future__ import annotations
 
+import errno
+import os
 from array import array
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
+from posixpath import join
 from typing import Protocol
 
 from crc32c import crc32c
 
 from durable.disk import Disk
-from durable.replace_file import replace_file
+from durable.replace_file import leave_marker, replace_file
 from minirabbit.message import Message
 from minirabbit.store.batch import (
     CLEAN,
@@ -46,7 +49,7 @@ from minirabbit.store.housekeeping import LOOK_EVERY_S, Housekeeping
 from minirabbit.store.ledger import Ledger
 from minirabbit.store.log_end import LogEnd
 from minirabbit.store.log_reader import LogReader
-from minirabbit.store.recovery import Recovery
+from minirabbit.store.recovery import FSYNC_FAILED, Recovery
 from minirabbit.store.reserve import Reserve
 from minirabbit.store.segment import Segment, segment_path
 
@@ -79,6 +82,7 @@ class MessageLog:
         progress: Callable[[str], None] = lambda sentence: None,
         segment_bytes: int = SEGMENT_BYTES,
         look_every_s: float = LOOK_EVERY_S,
+        durable_up_to: int = 0,
     ) -> None:
         """A log in `folder`, which is created if needed.  Call `recover` before anything else.
 
@@ -88,10 +92,12 @@ class MessageLog:
         progress       called with a sentence from time to time while a long recovery runs
         segment_bytes  the size at which the log moves to the next file, as soon as that is ready
         look_every_s   how often to look for segments that are nearly dead
+        durable_up_to  the log is damaged if it ends before this batch
         """
         self._disk, self._folder, self._definitions = disk, folder, definitions
         self._later, self._on_broken, self._progress = later, on_broken, progress
         self.segment_bytes, self.look_every_s = segment_bytes, look_every_s
+        self._durable_up_to = durable_up_to
         # The attributes that `Store` requires.
         self.on_durable: Callable[[int], None] = lambda batch: None
         self.refusing: OSError | None = None
@@ -293,12 +299,17 @@ class MessageLog:
             place = end.size
         gathered = self._gathered
         notes = [] if self._ledger.contents.index else [encode_note(DOUBTFUL, array("Q", (self.doubtful_below,)))]
-        end.append(self.batch, gathered.encode(self.batch, end.promise, self._first, notes, self._ledger.bodies_let_go))
+        data = gathered.encode(self.batch, end.promise, self._first, notes, self._ledger.bodies_let_go, self._new_owner)
+        end.append(self.batch, data)
         self._count_batch(place, gathered)
         self._gathered = Gathering()
         self._first = self._next_number
         if 2 * end.size >= self.segment_bytes:
             end.prepare_next()
+
+    def _new_owner(self, queue: int) -> int | None:
+        """Return the owner of a queue number, or None if the last segment names it already.  A transient queue has 0."""
+        return None if queue in self._ledger.contents.owners else self._definitions.owners.get(queue, 0)
 
     def _count_batch(self, place: int, gathered: Gathering) -> None:
         self._ledger.add_batch(self.batch, self._first, self._next_number, place, self._end.size, gathered)
@@ -326,6 +337,11 @@ class MessageLog:
         """All batches up to this one are durable."""
         return self._end.durable_batch
 
+    @property
+    def promise(self) -> int:
+        """The last durable batch that is in the files.  Every later start finds this batch, or a later one."""
+        return self._end.promise
+
     def _durable(self, batch: int) -> None:
         self._housekeeping.wake()
         self.on_durable(batch)
@@ -335,6 +351,7 @@ class MessageLog:
         if not self._is_broken:
             self._is_broken = True
             self.refusing = error
+            leave_marker(self._disk, join(self._folder, FSYNC_FAILED))
             self._on_broken(error)
 
     # -- the start and the end --------------------------------------------------------------------------------------
@@ -342,7 +359,8 @@ class MessageLog:
     def recover(self, queues: Collection[int]) -> dict[int, Recovered]:
         """Read the log.  Raises DamagedLog, OSError."""
         self._reserve.spend()  # recovery may need space to rewrite files
-        found = Recovery(self._disk, self._folder, queues, self._progress)
+        owners = self._definitions.owners
+        found = Recovery(self._disk, self._folder, queues, self._progress, owners, self._durable_up_to)
         self.segments[:] = found.segments
         self.deliveries = found.deliveries
         self.doubtful_below = found.doubtful_below
@@ -367,25 +385,38 @@ class MessageLog:
             durable_batch=self.last_written,
             on_durable=self._durable,
             on_broken=self.break_off,
+            promise=found.last_batch,
         )
         if last is not None and goes_on:
             self._ledger.contents = last.contents
             last.contents.doubtful_below = self.doubtful_below
         else:
             self._begin_segment()
-        self._reserve.make()
-        self._write_mark(DOUBTFUL, self.doubtful_below)  # after a crash, the log must not end with CLEAN
-        self._end.sync_now()
+        self._begin_writing()
         self._look_later()
         return found.recovered
 
-    def _write_mark(self, kind: int, *values: int) -> None:
-        """Write a batch that holds only a note about the log itself.  Raises OSError."""
+    def _begin_writing(self) -> None:
+        """Write the first batch of this run, and make the reserve.  On a full disk, start by refusing new messages."""
+        try:
+            self._write_mark()
+            self._end.mark(self.last_written)
+        except OSError as error:
+            self.refusing = error
+        self._end.sync_now()
+        if self.refusing is None and not self._reserve.make():
+            self.refusing = OSError(errno.ENOSPC, os.strerror(errno.ENOSPC), self._folder)
+        if self.refusing is not None:
+            self._try_later()
+
+    def _write_mark(self, *notes: bytes) -> None:
+        """Write a batch that holds only notes about the log itself: DOUBTFUL, and these.  Raises OSError."""
         place = self._end.size
-        note = encode_note(kind, array("Q", values))
-        self._end.append(self.batch, encode_batch(self.batch, self._end.promise, self._first, [], [note], ()))
+        doubtful = encode_note(DOUBTFUL, array("Q", (self.doubtful_below,)))
+        self._end.append(
+            self.batch, encode_batch(self.batch, self._end.promise, self._first, [], [doubtful, *notes], ())
+        )
         self._count_batch(place, Gathering())
-        self._end.mark(self.batch)
         self.batch += 1
 
     def _look_later(self) -> None:
@@ -405,7 +436,8 @@ class MessageLog:
             if not self._is_broken:
                 self._end.sync_now()
                 if self.lost_at_close is None:
-                    self._write_mark(CLEAN)
+                    # The next start cuts this batch off, so it never becomes the `promise`.
+                    self._write_mark(encode_note(CLEAN, array("Q")))
                     self._end.sync_now()
         self._housekeeping.stop()
         for timer in (self._sync_timer, self._look_timer, self._try_timer):

@@ -14,11 +14,12 @@ An incomplete file can mean two things:
     damaged   A later batch says that the missing one was durable.  Confirmed messages may be lost, so the server refuses
               to start: `DamagedLog` says which file, where, and what can be done.
 
-A segment that is missing although the log did not delete it stops the start too (expected.py).
+The start is also refused if a segment is missing although the log did not delete it (expected.py), if the log ends before
+the batch that the stamps name (stamps.py), or if it holds messages of another queue under the number of a declared one.
 
 Data that can be read may still not be durable.  A killed process leaves unsynced batches in the page cache, and after a
 failed fsync the kernel never writes them to the disk.  So a file is rewritten unless a later batch says that it is
-durable.
+durable.  If the disk is too full for that, the file is synced in place, unless the log has noted a failed fsync.
 """
 
 from __future__ import annotations
@@ -26,14 +27,15 @@ from __future__ import annotations
 import re
 from array import array
 from bisect import bisect_left
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
+from contextlib import closing
 from itertools import compress
-from posixpath import dirname, join
+from posixpath import join
 
 from crc32c import crc32c
 
 from durable.disk import Disk
-from durable.replace_file import replace_file
+from durable.replace_file import rewrite_or_sync
 from minirabbit.store.batch import FILE_HEADER, SPAN, promised_behind, whole_batches
 from minirabbit.store.contents import Contents, read_table
 from minirabbit.store.contract import Recovered
@@ -43,6 +45,12 @@ from minirabbit.store.segment import SUFFIX, Segment, Segments, segment_path
 ANY_VERSION = re.compile(rb"minirabbit log \d+\n")
 TELL_FROM = 256 * 1024 * 1024
 """Recovery reports its progress for a log of at least this size."""
+FSYNC_FAILED = "fsync-failed"
+"""The name of an empty file that the log leaves in its folder when an fsync fails."""
+REMEDY = (
+    "Restore the folder from a backup, with `definitions` and `messages` of the same moment.  Or start once with "
+    "`--accept-data-loss true`, which keeps a copy of the folder and continues with what is left"
+)
 
 
 class DamagedLog(Exception):
@@ -50,11 +58,16 @@ class DamagedLog(Exception):
 
     path      the segment
     position  in that file, of the first batch that cannot be read
+    what      what is wrong, without the remedy
     """
 
-    def __init__(self, path: str, position: int, sentence: str) -> None:
-        super().__init__(sentence)
-        self.path, self.position = path, position
+    def __init__(self, path: str, position: int, sentence: str, remedy: str = "") -> None:
+        super().__init__(f"{sentence}.  {remedy}" if remedy else sentence)
+        self.path, self.position, self.what = path, position, sentence
+
+
+class LaterVersion(DamagedLog):
+    """A segment has a format that this version of the program does not know."""
 
 
 def damaged(path: str, position: int, what: str) -> DamagedLog:
@@ -63,8 +76,8 @@ def damaged(path: str, position: int, what: str) -> DamagedLog:
         path,
         position,
         f"The message log is damaged: {path}, from byte {position} on: {what}.  This is not a torn tail, which would be "
-        "cut off: messages that were confirmed are missing.  Restore the folder from a backup, or move it away to start with "
-        "empty queues",
+        "cut off: messages that were confirmed are missing",
+        REMEDY,
     )
 
 
@@ -75,8 +88,8 @@ def missing(paths: list[str]) -> DamagedLog:
         paths[0],
         0,
         f"The message log is damaged: {paths[0]} is missing{others}, and the server did not delete it.  Confirmed "
-        "messages could be lost and acknowledged ones could come back.  Put the file back, restore the folder from a backup, "
-        f"or move {dirname(paths[0])} away to start with empty queues",
+        "messages could be lost and acknowledged ones could come back",
+        f"Put the file back if you have it.  {REMEDY}",
     )
 
 
@@ -108,7 +121,7 @@ class Examined:
         """The segment has no valid table: take its batches one by one, up to the first that is not whole."""
         buffer = memoryview(content)
         if ANY_VERSION.match(content) and not content.startswith(FILE_HEADER):
-            raise DamagedLog(
+            raise LaterVersion(
                 path, 0, f"{path} was written by a later version of minirabbit, which has to be used from then on"
             )
         self.end = len(FILE_HEADER) if content.startswith(FILE_HEADER) else 0
@@ -138,14 +151,31 @@ class Recovery:
 
     segments        all segments, with what is alive in them
     last            the last of them as it was found, or None for an empty log
+    last_batch      a batch that the files certainly hold after the recovery, or 0; usually the last one
     recovered       for each queue what it holds
     deliveries      queue -> number -> how often a message was delivered
     last_queue      the highest number of a queue that the log or the declarations know
     doubtful_below  messages with a lower number may have been delivered without a note
     """
 
-    def __init__(self, disk: Disk, folder: str, queues: Collection[int], progress: Callable[[str], None]) -> None:
-        """Read the log in `folder`.  Raises DamagedLog, OSError."""
+    def __init__(
+        self,
+        disk: Disk,
+        folder: str,
+        queues: Collection[int],
+        progress: Callable[[str], None],
+        owners: Mapping[int, int] | None = None,
+        durable_up_to: int = 0,
+        *,
+        only_check: bool = False,
+    ) -> None:
+        """Read the log in `folder`.  Raises DamagedLog, before any segment is changed, and OSError.
+
+        owners         queue number -> owner, as the definitions say
+        durable_up_to  the log is damaged if it ends before this batch
+        only_check     change no segment
+        """
+        self._owners = owners or {}
         self._disk, self._folder, self._progress = disk, folder, progress
         self._expected = Expected(disk, folder)
         self.segments = Segments()
@@ -166,12 +196,18 @@ class Recovery:
 
         self._read_segments()
         self.segments.reverse()
-        for body_of in self._pins:
-            self.segments.of(body_of).pin(body_of)
+        self.last_batch = self.segments[-1].last_batch if self.segments else 0
+        if self.last_batch < durable_up_to:
+            what = (
+                f"The message log in {folder} ends with batch {self.last_batch}, but batch {durable_up_to} was durable"
+            )
+            raise DamagedLog(folder, 0, f"{what}: its newest segment was cut, or it is an older copy", REMEDY)
+        self._pin_bodies()
         self._join_chunks()
         self._count_returned()
-        self._renew_markers()
-        self._make_durable()
+        if not only_check:
+            self._renew_markers()
+            self._make_durable()
 
     # -- from the last file to the first ------------------------------------------------------------------------------
 
@@ -242,6 +278,10 @@ class Recovery:
     def _take(self, serial: int, examined: Examined, promised: int) -> None:
         """Count what is alive in this segment."""
         contents = examined.contents
+        for queue, owner in contents.owners.items():
+            if self._owners.get(queue, owner) != owner:
+                what = f"{examined.path} holds messages of a queue whose number {queue} the definitions give to another"
+                raise DamagedLog(examined.path, 0, f"{what}: the two come from different moments", REMEDY)
         segment = Segment(serial, examined.path, contents.first)
         segment.end, segment.index, segment.messages = contents.end, contents.index, contents.messages
         segment.size, segment.last_batch = examined.end, examined.last_batch
@@ -316,6 +356,15 @@ class Recovery:
 
     # -- all segments -------------------------------------------------------------------------------------------------
 
+    def _pin_bodies(self) -> None:
+        """Keep the messages alive whose bodies dead letters share.  Raises DamagedLog if one is missing."""
+        for body_of in self._pins:
+            try:
+                self.segments.of(body_of).pin(body_of)
+            except LookupError:
+                what = f"The message log in {self._folder} has lost the segment with the body of a dead letter"
+                raise DamagedLog(self._folder, 0, what, REMEDY) from None
+
     def _join_chunks(self) -> None:
         for (queue, priority), chunks in self._chunks.items():
             numbers = self.recovered[queue].numbers[priority] = chunks.pop()
@@ -350,13 +399,16 @@ class Recovery:
         for path in self._useless:
             self._disk.unlink(path)
         self._disk.fsync_dir(self._folder)
-        last = self.last
+        last, marker = self.last, join(self._folder, FSYNC_FAILED)
         if last is not None and last.contents.clean and last.promised >= last.before_last and not last.finished:
             # Only the note about the clean stop may not be on the disk.  It has been read, and must go anyway.
-            file = self._disk.open(last.path, "a")
-            file.truncate(last.last_place)
-            file.close()
+            with closing(self._disk.open(last.path, "a")) as file:
+                file.truncate(last.last_place)
+                file.fsync_now()
             last.cut(self._disk.read(last.path))
-            return
-        for path, end in self._undurable:
-            replace_file(self._disk, path, self._disk.read(path)[:end])
+            self.last_batch = last.before_last
+        else:
+            for path, end in self._undurable:
+                rewrite_or_sync(self._disk, path, self._disk.read(path)[:end], marker)
+        if self._disk.exists(marker):
+            self._disk.unlink(marker)

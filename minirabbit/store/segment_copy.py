@@ -55,6 +55,7 @@ class SegmentCopy:
         self._rows: list[bytes] = []
         self._data: list[bytes] = []
         self._octets = 0  # of the data
+        self._owners: dict[int, int] = {}  # of all queues that the group names
         self._first = group[0].first
         self._settled_before = [{queue: len(settled) for queue, settled in each.settled.items()} for each in group]
         self._emptied = [dict(each.emptied) for each in group]
@@ -103,6 +104,7 @@ class SegmentCopy:
         self._end_batch()
         last = self.group[-1]
         contents.end = last.end
+        contents.owners = {queue: self._owners[queue] for queue, _ in contents.kept if queue in self._owners}
         contents.replaced = array("Q", (segment.serial for segment in self.group[:-1]))
         table = contents.table(last.last_batch, last.last_batch, self._checksum)
         self._append(table)
@@ -117,6 +119,7 @@ class SegmentCopy:
             raise OSError(f"{segment.path} has no table of contents any more")
         old, contents = found[1], self.contents
         contents.doubtful_below = old.doubtful_below
+        self._owners.update(old.owners)
         for queue, numbers in old.settled.items():
             for other, part in self._segments.shares(numbers):
                 if other not in self.group:

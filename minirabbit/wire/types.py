@@ -49,11 +49,11 @@ class Timestamp(int):
     __slots__ = ()
 
 
-def decode_table(data: bytes) -> Table:
-    """The entries of a table that begins with its length.  Raises SyntaxFault."""
+def decode_table(data: bytes, depth_max: int = DEPTH_MAX) -> Table:
+    """The entries of a table that begins with its length.  Raises SyntaxFault, also for more than `depth_max` levels."""
     if len(data) < 4 or len(data) != 4 + u32.unpack_from(data)[0]:
         raise SyntaxFault(LENGTHS_DIFFER)
-    return _entries(data, 4, len(data), 0)
+    return _entries(data, 4, len(data), DEPTH_MAX - depth_max)
 
 
 def check_table(data: bytes) -> None:

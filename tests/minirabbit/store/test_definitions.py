@@ -41,3 +41,13 @@ def test_the_journal_stays_as_small_as_what_is_declared(tmp_path):
         definitions.flush()
     assert sum(path.stat().st_size for path in (tmp_path / "definitions").iterdir()) < 4 * 4096
     assert list(opened(tmp_path).everything()) == [("exchange", ("/", "old"), {"kind": "direct"})]
+
+
+def test_a_record_that_is_nested_more_deeply_than_a_client_may_send_is_read_again(tmp_path):
+    arguments = {}
+    for _ in range(64):
+        arguments = {"inner": arguments}
+    definitions = opened(tmp_path)
+    definitions.put("exchange", ("/", "deep"), {"arguments": arguments})
+    definitions.flush()
+    assert list(opened(tmp_path).everything()) == [("exchange", ("/", "deep"), {"arguments": arguments})]

@@ -94,7 +94,7 @@ async def test_a_deleted_segment_refuses_the_start_until_it_is_put_back(folder, 
 async def test_a_log_whose_only_segment_was_deleted_starts_empty_once_its_folder_is_moved_away(folder):
     (await filled(folder)).close()
     folder.segments()[0].unlink()
-    with pytest.raises(DamagedLog, match=f"move {folder.path / 'messages'} away"):
+    with pytest.raises(DamagedLog, match="is missing"):
         folder.open()
     (folder.path / "messages").rename(folder.path / "away")
     folder.open()
