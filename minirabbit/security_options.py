@@ -22,7 +22,7 @@ PASSWORDS_ONLY = (
     "demand certificates"
 )
 AS_FILES = "certificates and keys are read from files here: name them in ssl_options.certfile and ssl_options.keyfile"
-NO_TRUST_STORE = "there is no trust store here: trust these certificates by ssl_options.cacertfile and ssl_options.verify = verify_peer"
+NO_TRUST_STORE = "there is no trust store here: use ssl_options.cacertfile with ssl_options.verify = verify_peer"
 ENCRYPTED = (
     "values that RabbitMQ has encrypted cannot be read here: write the value itself, into a file that only you can read"
 )

@@ -26,6 +26,7 @@ from minirabbit import PRODUCT, RABBIT_VERSION
 from minirabbit.machine import open_files_max, resident_octets
 from minirabbit.management.call import Needs, Refused
 from minirabbit.management.site import authorised_user
+from minirabbit.management.views import depth_of
 from serving.admin import Figure, Labels, Metric
 from serving.site import Guard, Site
 
@@ -67,7 +68,7 @@ CHURN = {
 """Counters under the names that `Counts` gives them."""
 
 OF_QUEUES: dict[str, tuple[str, Callable[[Queue], int]]] = {
-    "queue_messages": ("Messages, ready or delivered and not acknowledged.", lambda queue: queue.ready + queue.unacked),
+    "queue_messages": ("Messages: ready, not acknowledged, or held as dead letters.", depth_of),
     "queue_messages_ready": ("Messages that wait for a consumer.", lambda queue: queue.ready),
     "queue_messages_unacked": ("Messages that are delivered and not acknowledged.", lambda queue: queue.unacked),
     "queue_messages_bytes": (

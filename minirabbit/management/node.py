@@ -14,7 +14,7 @@ from minirabbit.management.call import Call, Needs, Refused, bad_request, has_ac
 from minirabbit.management.lists import View
 from minirabbit.management.objects import DONE
 from minirabbit.management.rates import Counters
-from minirabbit.management.views import DEPTHS, QUEUE_STATS, message_stats, queue_counters, with_rates
+from minirabbit.management.views import DEPTHS, QUEUE_STATS, depth_of, message_stats, queue_counters, with_rates
 from minirabbit.routing.routes import KINDS
 
 if TYPE_CHECKING:
@@ -66,7 +66,7 @@ def broker_counters(broker: Broker) -> Counters:
     queues = list(broker.all_queues())
     sums = broker.counts.totals(queues)
     ready, unacked = sum(queue.ready for queue in queues), sum(queue.unacked for queue in queues)
-    return (*(sums[ours] for ours in (*TOTALS.values(), *CHURN.values())), ready + unacked, ready, unacked)
+    return (*(sums[ours] for ours in (*TOTALS.values(), *CHURN.values())), sum(map(depth_of, queues)), ready, unacked)
 
 
 def overview(call: Call) -> View:

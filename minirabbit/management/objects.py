@@ -19,6 +19,7 @@ from minirabbit.management.lists import View
 from minirabbit.management.views import (
     binding_view,
     consumer_view,
+    depth_of,
     exchange_view,
     policy_view,
     properties_key,
@@ -322,7 +323,7 @@ def vhost_view(call: Call, host: VirtualHost) -> View:
         "metadata": host.metadata,
         "tracing": False,
         "cluster_state": {call.broker.settings.node_name: "running"},
-        "messages": ready + unacked,
+        "messages": sum(map(depth_of, found)),
         "messages_ready": ready,
         "messages_unacknowledged": unacked,
     }

@@ -19,6 +19,7 @@ from urllib.parse import quote_plus
 
 from minirabbit.management.lists import View, as_json
 from minirabbit.management.rates import Counters, Rates
+from minirabbit.wire.properties import properties_of
 
 if TYPE_CHECKING:
     from minirabbit.access import User
@@ -53,10 +54,15 @@ DEPTHS = ("messages", "messages_ready", "messages_unacknowledged")
 OCTETS = ("recv_oct", "send_oct")
 
 
+def depth_of(queue: Queue) -> int:
+    """Return all messages of a queue: ready, unacknowledged, and dead letters that it still holds."""
+    return queue.ready + queue.unacked + (queue.held_letters.ready if queue.held_letters is not None else 0)
+
+
 def queue_counters(queue: Queue) -> Counters:
     """What `Rates` looks at: the counters of QUEUE_STATS, then those of DEPTHS."""
     counted = tuple(getattr(queue, ours) for ours in QUEUE_STATS.values())
-    return (*counted, queue.ready + queue.unacked, queue.ready, queue.unacked)
+    return (*counted, depth_of(queue), queue.ready, queue.unacked)
 
 
 def client_counters(client: Client) -> Counters:
@@ -118,11 +124,19 @@ def queue_view(broker: Broker, host: VirtualHost, queue: Queue, rates: Rates) ->
         "exclusive_consumer_tag": exclusive,
         "single_active_consumer_tag": queue.active.tag if queue.active is not None else None,
         "memory": queue.memory_bytes,
+        "messages_persistent": queue.persistent_count,
+        "head_message_timestamp": head_timestamp(queue),
         "message_bytes": queue.ready_bytes + queue.unacked_bytes,
         "message_bytes_ready": queue.ready_bytes,
         "message_bytes_unacknowledged": queue.unacked_bytes,
         **with_rates(DEPTHS, counters[len(stats) :], grown[len(stats) :]),
     }
+    # Some fields exist only for some queues.
+    if queue.kind == "quorum":
+        view |= {"messages_dlx": 0, "message_bytes_dlx": 0}
+    if (held := queue.held_letters) is not None:
+        view |= {"messages_dlx": held.ready, "message_bytes_dlx": held.ready_bytes}
+        view["memory"] += held.memory_bytes
     if queue.owner is not None:
         view["owner_pid_details"] = {"name": getattr(queue.owner, "name", "")}
     if moved_ms is not None and moved_ms < broker.now_ms - 1000:
@@ -130,6 +144,12 @@ def queue_view(broker: Broker, host: VirtualHost, queue: Queue, rates: Rates) ->
     if any(counters[: len(stats)]):
         view["message_stats"] = message_stats(stats, counters[: len(stats)], grown[: len(stats)])
     return view
+
+
+def head_timestamp(queue: Queue) -> int | None:
+    """Return the property `timestamp` of the next message, or None if it has none or only the log holds it."""
+    head = queue.head
+    return None if head is None else properties_of(head.header).timestamp
 
 
 def consumer_capacity(queue: Queue) -> float:

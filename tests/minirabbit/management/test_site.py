@@ -11,7 +11,7 @@ from aiohttp import ClientSession
 from minirabbit.wire.methods import BasicConsume, BasicConsumeOk, ChannelClose, ConnectionClose, QueueDeclare
 from tests.minirabbit.live_server import live_server
 from tests.minirabbit.management import levels
-from tests.minirabbit.management.story import ALL, RECORDED, STEPS
+from tests.minirabbit.management.story import ALL, GET, MESSAGE, RECORDED, STEPS
 
 CHANGING = {
     "memory", "idle_since", "node", "user_who_performed_action", "message_stats", "consumer_capacity", "consumer_utilisation",
@@ -103,6 +103,25 @@ async def test_no_field_that_tools_read_is_missing(path):
         status, value = await ask("GET", path)
         assert status == 200
         assert wanted <= (value[0] if isinstance(value, list) else value).keys()
+
+
+async def test_a_queue_shows_its_persistent_messages_its_first_timestamp_and_its_held_dead_letters(tmp_path):
+    holding = {"x-queue-type": "quorum", "x-dead-letter-strategy": "at-least-once", "x-overflow": "reject-publish"}
+    async with site(dir=str(tmp_path)) as (_, ask, _):
+        await ask("PUT", "/queues/%2F/plain", {"durable": True})
+        await ask(
+            "PUT", "/queues/%2F/safe", {"durable": True, "arguments": {**holding, "x-dead-letter-exchange": "none"}}
+        )
+        for key, mode, timestamp in (("plain", 1, 7), ("plain", 2, 8), ("safe", 2, 9)):
+            properties = {"delivery_mode": mode, "timestamp": timestamp}
+            await ask(
+                "POST", "/exchanges/%2F/amq.default/publish", {**MESSAGE, "routing_key": key, "properties": properties}
+            )
+        await ask("POST", "/queues/%2F/safe/get", {**GET, "ackmode": "reject_requeue_false"})
+        _, (plain, safe) = await ask("GET", "/queues")
+        assert (plain["messages"], plain["messages_persistent"], plain["head_message_timestamp"]) == (2, 1, 7)
+        assert (safe["messages"], safe["messages_ready"], safe["messages_dlx"]) == (1, 0, 1)
+        assert (await ask("GET", "/overview"))[1]["queue_totals"]["messages"] == 3
 
 
 async def test_connections_channels_and_consumers_are_shown_and_can_be_closed():
