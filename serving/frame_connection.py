@@ -29,8 +29,15 @@ FIRST_BYTES = 256 * 1024
 """The initial size of a large frame's buffer, at most."""
 SPARE_BYTES = 1024 * 1024
 """The largest buffer that a connection keeps for its next frame."""
-NOBODY_ELSE = 2
-"""The `getrefcount` of a frame if nobody kept it or a view of it: one for our variable, and one for the argument."""
+
+
+def _references_to_a_local() -> int:
+    local = bytearray()
+    return getrefcount(local)
+
+
+NOBODY_ELSE = _references_to_a_local()
+"""The `getrefcount` of a frame if nobody kept it or a view of it.  It differs between versions of Python."""
 
 Frame = bytes | bytearray
 
