@@ -1,0 +1,250 @@
+"""What the archives in folders_4cbee93/ hold: how real clients wrote it, and how they read it back.
+
+The archives were made by `python -P tests/released/stores.py FOLDER`, with the Python of a checkout of that release.  Each
+store is there twice, stopped in order and killed.  up.tar.xz is the folder of a whole `mini up`, without its logs.
+"""
+
+import json
+import subprocess
+import sys
+import tarfile
+import tempfile
+from contextlib import contextmanager
+from pathlib import Path
+
+import httpx
+import pika
+import redis
+from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, Producer, TopicPartition
+from confluent_kafka.admin import AdminClient, NewTopic
+
+from mini_infra import PARTS
+from mini_infra.testing import Kafka, KeyValueStore, Rabbit, Redis
+
+PATIENCE = 60
+YEAR_2100 = 4102444800
+
+
+# Redis
+
+
+def write_redis(port):
+    with redis.Redis(port=port) as client:
+        client.set("greeting", "hello", exat=YEAR_2100)
+        client.function_load("#!lua name=lib\nredis.register_function('answer', function() return 42 end)")
+        for number in range(1, 6):
+            client.xadd("events", {"n": number}, id=f"{number}-1")
+        client.xgroup_create("events", "workers", "0")
+        client.xreadgroup("workers", "ann", {"events": ">"}, count=3)
+        client.bgrewriteaof()  # so that the base of the log has a stream too
+        while client.info("persistence")["aof_rewrite_in_progress"]:
+            pass
+        client.xack("events", "workers", "1-1")
+        client.xdel("events", "5-1")
+        client.pipeline().hset("user", "name", "Ada").rpush("list", "a", "b").zadd("scores", {"x": 1.5}).execute()
+
+
+def read_redis(port):
+    with redis.Redis(port=port, decode_responses=True) as client:
+        return {
+            "greeting": (client.get("greeting"), client.expiretime("greeting")),
+            "function": client.fcall("answer", 0),
+            "stream": [entry for entry, _ in client.xrange("events")],
+            "pending": [each["message_id"] for each in client.xpending_range("events", "workers", "-", "+", 9)],
+            "others": (client.hget("user", "name"), client.lrange("list", 0, -1), client.zscore("scores", "x")),
+        }
+
+
+IN_REDIS = {
+    "greeting": ("hello", YEAR_2100),
+    "function": 42,
+    "stream": ["1-1", "2-1", "3-1", "4-1"],
+    "pending": ["2-1", "3-1"],
+    "others": ("Ada", ["a", "b"], 1.5),
+}
+
+
+# Kafka
+
+
+def write_kafka(port):
+    brokers = {"bootstrap.servers": f"127.0.0.1:{port}"}
+    admin = AdminClient(brokers)
+    settings = {"orders": {"retention.ms": "-1", "segment.ms": "1"}, "prices": {"cleanup.policy": "compact"}}
+    for created in admin.create_topics([NewTopic(name, 1, config=each) for name, each in settings.items()]).values():
+        created.result()
+    producer = Producer({**brokers, "transactional.id": "shop", "compression.type": "zstd"})
+    producer.init_transactions()
+    for number in range(6):  # the odd transactions are aborted
+        producer.begin_transaction()
+        producer.produce("orders", f"order {number}")
+        producer.produce("prices", str(number), key=f"item {number % 4}")
+        producer.flush()
+        producer.abort_transaction() if number % 2 else producer.commit_transaction()
+    consumer = Consumer({**brokers, "group.id": "billing"})
+    consumer.commit(offsets=[TopicPartition("orders", 0, 5)], asynchronous=False)
+    consumer.close()
+
+
+def read_kafka(port):
+    settings = {"group.id": "billing", "enable.auto.commit": False, "enable.partition.eof": True}
+    consumer = Consumer({"bootstrap.servers": f"127.0.0.1:{port}", "fetch.wait.max.ms": 10, **settings})
+
+    def records(topic):
+        consumer.assign([TopicPartition(topic, 0, OFFSET_BEGINNING)])
+        while not (record := consumer.poll(PATIENCE)).error():
+            yield record.key(), record.value()
+        assert record.error().code() == KafkaError._PARTITION_EOF
+
+    try:
+        return {
+            "orders": [value for _, value in records("orders")],
+            "prices": dict(records("prices")),
+            "offset": consumer.committed([TopicPartition("orders", 0)], PATIENCE)[0].offset,
+        }
+    finally:
+        consumer.close()
+
+
+IN_KAFKA = {"orders": [b"order 0", b"order 2", b"order 4"], "prices": {b"item 0": b"4", b"item 2": b"2"}, "offset": 5}
+
+
+# RabbitMQ
+
+QUEUES = {"classic": {}, "quorum": {"x-queue-type": "quorum"}, "urgent": {"x-max-priority": 9}}
+
+
+def channel_of(port):
+    return pika.BlockingConnection(pika.URLParameters(f"amqp://ann:secret@127.0.0.1:{port}/bank")).channel()
+
+
+def write_rabbit(port, management):
+    rights = {"configure": ".*", "write": ".*", "read": ".*"}
+    with httpx.Client(base_url=f"http://127.0.0.1:{management}/api", auth=("guest", "guest")) as api:
+        api.put("/vhosts/bank").raise_for_status()
+        api.put("/users/ann", json={"password": "secret", "tags": "administrator"}).raise_for_status()
+        api.put("/permissions/bank/ann", json=rights).raise_for_status()
+        api.put("/permissions/bank/guest", json=rights).raise_for_status()
+        api.put("/policies/bank/short", json={"pattern": "^q", "definition": {"max-length": 99}}).raise_for_status()
+    channel = channel_of(port)
+    channel.exchange_declare("pay", "topic", durable=True)
+    for name, arguments in {**QUEUES, "deleted": {}}.items():
+        channel.queue_declare(name, durable=True, arguments=arguments)
+        channel.queue_bind(name, "pay", "eu.#")
+    channel.confirm_delivery()
+    for number in range(4):
+        channel.basic_publish("pay", "eu.de", b"%d" % number, pika.BasicProperties(delivery_mode=2, priority=number))
+    channel.queue_delete("deleted")
+    channel.basic_ack(channel.basic_get("classic")[0].delivery_tag)
+    channel.basic_publish("", "classic", b"last", pika.BasicProperties(delivery_mode=2))
+    channel.connection.close()
+
+
+def read_rabbit(port, management):
+    channel = channel_of(port)
+    channel.basic_publish("pay", "eu.fr", b"new")
+    found = {name: [channel.basic_get(name)[2]] for name in QUEUES}
+    for (
+        name,
+        bodies,
+    ) in found.items():  # nothing is acknowledged, so the next reader finds the same up to the first "new"
+        while bodies[-1] not in (b"new", None):
+            bodies.append(channel.basic_get(name)[2])
+    channel.connection.close()
+    with httpx.Client(base_url=f"http://127.0.0.1:{management}/api", auth=("ann", "secret")) as api:
+        return {**found, "policies": {each["name"]: each["policy"] for each in api.get("/queues/bank").json()}}
+
+
+IN_RABBIT = {
+    "classic": [b"1", b"2", b"3", b"last", b"new"],
+    "quorum": [b"0", b"1", b"2", b"3", b"new"],
+    "urgent": [b"3", b"2", b"1", b"0", b"new"],
+    "policies": {"classic": None, "quorum": "short", "urgent": None},
+}
+
+
+# The key-value store
+
+
+def write_kv(port):
+    with httpx.Client(base_url=f"http://127.0.0.1:{port}/buckets", headers={"Content-Type": "text/plain"}) as store:
+        properties = {"json": {"props": {"allow_mult": True}}, "headers": {"Content-Type": "application/json"}}
+        store.put("/carts/props", **properties).raise_for_status()
+        for item in ("milk", "eggs"):
+            store.put("/carts/keys/ann", content=item).raise_for_status()
+        for number in range(20):
+            store.put(f"/plain/keys/k{number}", content=str(number)).raise_for_status()
+        for number in range(10, 20):
+            store.delete(f"/plain/keys/k{number}").raise_for_status()
+
+
+def read_kv(port):
+    with httpx.Client(base_url=f"http://127.0.0.1:{port}/buckets", timeout=PATIENCE) as store:
+        siblings = store.get("/carts/keys/ann").text.split()[1:]
+        return {
+            "siblings": {store.get("/carts/keys/ann", params={"vtag": each}).text for each in siblings},
+            "plain": {
+                key: store.get(f"/plain/keys/{key}").text for key in store.get("/plain/keys?keys=true").json()["keys"]
+            },
+        }
+
+
+IN_KV = {"siblings": {"milk", "eggs"}, "plain": {f"k{number}": str(number) for number in range(10)}}
+
+
+# The folders
+
+STORES = {
+    "redis": (Redis, write_redis, read_redis, IN_REDIS),
+    "kafka": (Kafka, write_kafka, read_kafka, IN_KAFKA),
+    "rabbit": (Rabbit, write_rabbit, read_rabbit, IN_RABBIT),
+    "kv": (KeyValueStore, write_kv, read_kv, IN_KV),
+}
+
+
+def ports_of(server):
+    return (server.port, httpx.URL(server.management_url).port) if isinstance(server, Rabbit) else (server.port,)
+
+
+@contextmanager
+def lab_in(folder):
+    """Run `mini up` in `folder`, and yield the ports of each store's first node."""
+    mini = [
+        sys.executable,
+        "-P",
+        "-c",
+        f"import sys; sys.path.insert(0, {str(PARTS)!r}); from mini_infra import main; main()",
+    ]
+    ports = [f"--port={name}=0" for name in (*STORES, "ratelimit", "demo", "lb")]
+    try:
+        up = subprocess.run([*mini, "up", "-d", "--json", *ports], cwd=folder, capture_output=True, text=True)
+        assert up.returncode == 0, up.stderr
+        first = {each["server"]: each for each in reversed(json.loads(up.stdout))}
+        management = first["rabbit"]["other_ports"]["management"]
+        yield {name: (first[name]["port"], *[management] * (name == "rabbit")) for name in STORES}
+    finally:
+        subprocess.run([*mini, "down"], cwd=folder, capture_output=True)
+
+
+def pack(folder, archive):
+    with tarfile.open(archive, "w:xz") as tar:
+        tar.add(folder, "data", filter=lambda each: None if each.name == "data/logs" else each)
+
+
+def write_archives(into):
+    into.mkdir(exist_ok=True)
+    for name, (kind, write, _, _) in STORES.items():
+        for end in ("stop", "kill"):
+            with kind() as server:
+                write(*ports_of(server))
+                getattr(server, end)()
+                pack(server.folder, into / f"{name}-{end}.tar.xz")
+    with tempfile.TemporaryDirectory() as folder:
+        with lab_in(folder) as ports:
+            for name, (_, write, _, _) in STORES.items():
+                write(*ports[name])
+        pack(Path(folder, "data"), into / "up.tar.xz")
+
+
+if __name__ == "__main__":
+    write_archives(Path(sys.argv[1]))
