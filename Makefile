@@ -8,7 +8,7 @@ CREATE_VENV = [ -x $(BIN)/python -a -x $(BIN)/pip ] || $(PYTHON) -m venv $(VENV)
 ROOT   := $(if $(filter 0,$(shell id -u)),,sudo)
 
 .DEFAULT_GOAL := help
-.PHONY: help setup up test check test-java test-redis-node test-page bench simulate format peers plots real-kafka record-kafka bench-kafka \
+.PHONY: help setup up test check test-java test-redis-node test-page test-newest-python bench simulate format peers plots real-kafka record-kafka bench-kafka \
         real-rabbit record-rabbit bench-rabbit bench-kv bench-lb clean
 
 help:           ## list what can be made
@@ -67,6 +67,17 @@ test-page: setup  ## the pages for people, in a headless Chromium
 	    $(ROOT) apt-get update -q && $(ROOT) apt-get install -q -y --no-install-recommends chromium; }
 	$(BIN)/pip install --quiet --disable-pip-version-check --editable '.[page]'
 	$(BIN)/pytest -q -m page tests/page
+
+# A short test of every server and fixture.  The Python comes from conda-forge, so this needs micromamba.
+NEWEST := $(VENV)/newest-python
+ON_NEWEST := tests/testing tests/contracts tests/serving tests/cli/test_learn.py
+test-newest-python: setup  ## every server and fixture on the newest Python that conda-forge has
+	@command -v micromamba >/dev/null || { echo "micromamba is needed to fetch the newest Python" >&2; exit 1; }
+	micromamba create --yes --quiet --prefix $(abspath $(NEWEST)) --channel conda-forge python pip
+	$(NEWEST)/bin/python --version
+	$(NEWEST)/bin/python -m pip install --quiet --disable-pip-version-check --editable . \
+	    pytest pytest-asyncio pytest-xdist hypothesis redis pika confluent-kafka
+	$(NEWEST)/bin/python -m pytest -q -n 2 --dist loadfile $(ON_NEWEST)
 
 tests/java/amqp-client/jars: tests/java/amqp-client/pom.xml
 	mvn -q -B -f $< dependency:copy-dependencies -DoutputDirectory=$(abspath $@)

@@ -1,0 +1,59 @@
+"""Every admin and API port refuses a web page that has rebound its name or that sends a change from another site."""
+
+from base64 import b64encode
+from contextlib import closing
+from http.client import HTTPConnection
+from urllib.parse import urlsplit
+
+import pytest
+
+from lab.lb_peers import distinct_ports
+from mini_infra.testing import Kafka, KeyValueStore, LoadBalancer, Rabbit, RateLimiter, Redis
+
+BROWSER = {"User-Agent": "Mozilla/5.0"}
+SERVERS = {
+    # kind: the setting of its admin port, other settings, and the port and a path of its API
+    Redis: ("admin-port", {}, None),
+    Kafka: ("admin-port", {}, None),
+    Rabbit: ("prometheus.tcp.port", {}, lambda server: (urlsplit(server.management_url).port, "/api/overview")),
+    KeyValueStore: ("admin-port", {}, lambda server: (server.port, "/buckets?buckets=true")),
+    RateLimiter: ("admin-port", {}, lambda server: (server.port, "/rules")),
+    LoadBalancer: ("admin-port", {"backend": "127.0.0.1:1"}, None),
+}
+
+
+def ask(port, method, path, headers, login="guest:guest"):
+    with closing(HTTPConnection("127.0.0.1", port, timeout=30)) as connection:
+        authorization = {"Authorization": f"Basic {b64encode(login.encode()).decode()}"}
+        connection.request(method, path, headers=authorization | headers)
+        answer = connection.getresponse()
+        return answer.status, answer.read().decode()
+
+
+@pytest.mark.parametrize("kind", SERVERS, ids=lambda kind: kind.package)
+def test_a_foreign_page_is_refused_and_an_allowed_name_is_served(kind):
+    setting, settings, api = SERVERS[kind]
+    (admin,) = distinct_ports(1)
+    with kind({setting: admin, "allowed-hosts": "laptop.example", **settings}) as server:
+        for port, path in [(admin, "/metrics"), *([api(server)] if api else [])]:
+            assert ask(port, "GET", path, BROWSER)[0] == 200
+            assert ask(port, "GET", path, {**BROWSER, "Host": "laptop.example"})[0] == 200
+            assert ask(port, "POST", path, {**BROWSER, "Origin": "http://other.example"})[0] == 403
+            status, text = ask(port, "GET", path, {**BROWSER, "Host": "other.example"})
+            assert status == 403 and "allowed-hosts" in text
+
+
+def test_a_secret_login_works_under_any_name():
+    with Rabbit({"default_user": "ann", "default_pass": "secret"}) as rabbit:
+        port, behind_a_proxy = urlsplit(rabbit.management_url).port, {**BROWSER, "Host": "rabbit.example"}
+        assert [ask(port, "GET", path, behind_a_proxy, "ann:secret")[0] for path in ("/", "/api/overview")] == [
+            200,
+            200,
+        ]
+
+
+def test_the_limiter_decides_about_the_requests_of_any_page():
+    passed_on = {**BROWSER, "Host": "shop.example", "Origin": "http://other.example"}
+    with RateLimiter() as limiter:
+        assert ask(limiter.port, "GET", "/auth", passed_on)[0] == 200
+        assert ask(limiter.port, "POST", "/check", passed_on)[0] == 400  # it has no body
