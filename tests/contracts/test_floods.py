@@ -1,51 +1,46 @@
-"""No server finishes one client's flood before it serves another client.
+"""A server does not finish one client's flood before it serves another client.
 
 The server is paused while the kernel takes as much of the flood as it can, and then a probe.  The probe's answer says how
 much of the flood had been carried out by then.  `mini bench fairness` measures the times.
 """
 
-import socket
 import struct
 from contextlib import suppress
-from urllib.parse import urlsplit
-
-import pytest
 
 from lab.benchmarks.fairness import amqp_connection, plain_connection
-from mini_infra.testing import KeyValueStore, Rabbit, Redis
 from scenarios.rabbit_wire import content, frame, method
 
-FLOOD = 200_000
+FLOOD = 50_000
+"""Requests in the flood.  They fit into the kernel's buffers, and take far longer than a few turns."""
 
 
-def probe_beside(flood, probe, server, port, connect):
-    """Return the answer to the probe, and how many requests of the flood were on their way before it."""
+def probe_beside(large, flood, probe, server, port, connect):
+    """Return the answer to the probe.  The request `large` comes first, and makes the kernel widen its buffers."""
     with connect(port) as flooding, connect(port) as probing:
-        flooding.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 2**22)
-        flooding.setblocking(False)
+        flooding.sendall(large * 32 + probe)
+        while b"\xce" not in (answer := flooding.recv(1000)) and b"$" not in answer:
+            pass
         server.pause()
-        data, sent = memoryview(b"".join(flood)), 0
+        flooding.setblocking(False)
         with suppress(BlockingIOError):
-            while sent < len(data):
-                sent += flooding.send(data[sent:])
+            flooding.sendall(flood)
         probing.sendall(probe)
         server.resume()
-        return probing.recv(1000), sent // len(flood[0])
+        return probing.recv(1000)
 
 
-@pytest.mark.parametrize("kind", [Redis, KeyValueStore], ids=lambda kind: kind.package)
-def test_a_pipeline_of_redis_commands_gives_way(kind):
-    flood = [b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$6\r\n%06d\r\n" % number for number in range(FLOOD)]
-    with kind() as server:
-        port = urlsplit(getattr(server, "redis_url", server.url)).port
-        answer, sent = probe_beside(flood, b"*2\r\n$3\r\nGET\r\n$1\r\nk\r\n", server, port, plain_connection)
-    assert int(answer.split()[-1].lstrip(b"$")) < sent / 2
+def test_a_pipeline_of_redis_commands_gives_way(mini_redis):
+    large = b"*3\r\n$3\r\nSET\r\n$1\r\nl\r\n$1000000\r\n%b\r\n" % bytes(1_000_000)
+    answer = probe_beside(large, b"INCR k\r\n" * FLOOD, b"GET k\r\n", mini_redis, mini_redis.port, plain_connection)
+    assert int(answer.split()[-1].lstrip(b"$")) < FLOOD / 4
 
 
-def test_a_publisher_gives_way():
-    flood = [frame(1, 1, method("basic.publish", 0, "", "q0", False, False)) + content(b"", {})] * FLOOD
+def test_a_publisher_gives_way(mini_rabbit):
+    def publish(key, body):
+        return frame(1, 1, method("basic.publish", 0, "", key, False, False)) + content(body, {})
+
     passive = frame(1, 1, method("queue.declare", 0, "q0", True, False, False, False, False, {}))
-    with Rabbit() as server:
-        answer, sent = probe_beside(flood, passive, server, server.port, amqp_connection)
+    large, flood = publish("nowhere", bytes(1_000_000)), publish("q0", b"") * FLOOD
+    answer = probe_beside(large, flood, passive, mini_rabbit, mini_rabbit.port, amqp_connection)
     messages, _consumers = struct.unpack("!II", answer[-9:-1])
-    assert messages < sent / 2
+    assert messages < FLOOD / 4
