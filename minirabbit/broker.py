@@ -16,7 +16,6 @@ from __future__ import annotations
 from base64 import urlsafe_b64encode
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping
-from itertools import chain
 from random import Random
 from typing import TYPE_CHECKING, Any
 
@@ -25,7 +24,7 @@ from minirabbit.alarms import DISK, Alarms
 from minirabbit.counters import Counts
 from minirabbit.definitions_transfer import import_definitions
 from minirabbit.errors import ConnectionForced, PreconditionFailed
-from minirabbit.paging import counted_twice, page_out
+from minirabbit.paging import holders, memory_of_messages, page_out
 from minirabbit.policies import OPERATOR_POLICY, Policies, Policy, operator_policy_of
 from minirabbit.queues.arguments import default_type_of
 from minirabbit.queues.held_letters import HeldLetters
@@ -128,8 +127,8 @@ class Broker:
         """
         letters = self.dead_letters
         for _ in range(HOPS_A_TURN):
-            holders, self.to_forward = self.to_forward, {}
-            for held in holders:
+            due, self.to_forward = self.to_forward, {}
+            for held in due:
                 held.forward()
             for _ in range(len(letters)):
                 host, queue, message, reason = letters.popleft()
@@ -395,24 +394,9 @@ class Broker:
         """The queues of all virtual hosts."""
         return (queue for host in self.virtual_hosts.values() for queue in host.queues.values())
 
-    def _holders(self) -> list[Queue]:
-        """Return everything in which messages wait: the queues, and their held dead letters."""
-        queues = list(self.all_queues())
-        return queues + [queue.held_letters for queue in queues if queue.held_letters is not None]
-
     def memory_bytes(self) -> int:
-        """The octets that messages hold in memory: waiting in queues, and delivered but not acknowledged.
-
-        Each queue counts a shared body.  Correcting that takes time, so it is done only if memory seems to be short.
-        """
-        queues = self._holders()
-        octets = sum(queue.memory_bytes for queue in queues)
-        if octets < self.alarms.paging_limit:
-            return octets
-        queues.sort(key=lambda queue: (queue.far_bytes - queue.ready_bytes) / (queue.ready or 1))  # large bodies first
-        waiting = (queue.in_memory() for queue in queues)
-        delivered = (channel.unacked.values() for session in self.sessions for channel in session.channels.values())
-        return octets - counted_twice(chain.from_iterable(chain(waiting, delivered)))
+        """The octets that messages hold in memory: waiting in queues, and delivered but not acknowledged."""
+        return memory_of_messages(self)
 
     def look_at_alarms(self, memory_used: int, disk_free: int | None) -> bool:
         """Update the alarms, and unblock publishers if the last one has ended.  Return whether the alarms changed."""
@@ -430,6 +414,6 @@ class Broker:
 
     def _page_out(self) -> None:
         """Take some waiting messages out of memory, unless the disk is full.  Go on until memory is no longer short."""
-        if self.store.refusing is None and DISK not in self.alarms and page_out(self._holders()):
+        if self.store.refusing is None and DISK not in self.alarms and page_out(holders(self)):
             self.alarms.look_at_paging(self.memory_bytes())
             self._page_out_soon()

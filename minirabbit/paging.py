@@ -11,22 +11,44 @@ Source: https://www.rabbitmq.com/docs/memory, and `reduce_memory_use` of RabbitM
 from __future__ import annotations
 
 from collections.abc import Iterable
-from itertools import islice
+from itertools import chain, islice
 from typing import TYPE_CHECKING
 
-from minirabbit.queues.queue import ENTRY_OCTETS
-
 if TYPE_CHECKING:
+    from minirabbit.broker import Broker
     from minirabbit.queues.entry import Entry
     from minirabbit.queues.queue import Queue
 
 PAGE_OCTETS = 8 * 1024 * 1024
-"""How much memory one turn frees.  With small messages, this limit also bounds the time that the turn takes."""
+"""How much one turn pages out.  Each message counts with its body and ENTRY_WORK, which bounds the time of the turn too."""
+ENTRY_WORK = 2048
 ENTRIES_COMPARED_MAX = 20_000
 """How many entries are searched for shared bodies.  The others count in full, which can only overstate the memory."""
 
 
-def counted_twice(entries: Iterable[Entry]) -> int:
+def holders(broker: Broker) -> list[Queue]:
+    """Return everything in which messages wait: the queues, and their held dead letters."""
+    queues = list(broker.all_queues())
+    return queues + [queue.held_letters for queue in queues if queue.held_letters is not None]
+
+
+def memory_of_messages(broker: Broker) -> int:
+    """Return the octets that waiting and unacknowledged messages hold in memory.
+
+    If queues share a body, each of them counts it.  Correcting that takes time, so it is done only if memory seems short.
+    """
+    queues = holders(broker)
+    octets = sum(queue.memory_bytes for queue in queues)
+    if octets < broker.alarms.paging_limit:
+        return octets
+    # Large bodies matter most, so their queues are searched first.
+    queues.sort(key=lambda queue: (queue.ready_bytes - queue.far_bytes) / (queue.ready or 1), reverse=True)
+    waiting = (queue.in_memory() for queue in queues)
+    delivered = (channel.unacked.values() for session in broker.sessions for channel in session.channels.values())
+    return octets - _counted_twice(chain.from_iterable(chain(waiting, delivered)))
+
+
+def _counted_twice(entries: Iterable[Entry]) -> int:
     """Return the octets that the queues count too much together, because several of these entries share one body."""
     seen: set[int] = set()
     octets = 0
@@ -54,6 +76,8 @@ def page_out(queues: Iterable[Queue]) -> bool:
             message = queue.page_out()
             if message is not None:
                 willing.append(queue)
-                octets += ENTRY_OCTETS + (0 if id(message.body) in seen else len(message.body))
+                octets += ENTRY_WORK + (0 if id(message.body) in seen else len(message.body))
                 seen[id(message.body)] = message.body
+                if octets > 4 * PAGE_OCTETS:  # with very many queues, even one round would take too long
+                    return True
     return bool(willing)

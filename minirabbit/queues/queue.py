@@ -166,7 +166,7 @@ class Queue:
         self.published += 1
         expires_at_ms = priority = 0
         if self.rules.limits_messages or not properties.plain:
-            if not self.has_room_for(message):
+            if self.rules.overflow != DROP_HEAD and not self.has_room_for(message):
                 if self.rules.overflow == REJECT_AND_DEAD_LETTER:
                     self._bury(message, "maxlen")
                 return False
@@ -370,8 +370,9 @@ class Queue:
 
     def _discard(self, entry: Entry, reason: str) -> None:
         """Drop a message, and hand it to the host as a dead letter if the queue has a dead-letter exchange."""
-        if not self.deleted:
+        if self.rules.dead_letter_exchange is not None and not self.deleted:
             self._bury(entry.message, reason)
+        if entry.number:
             self._forget(entry)
 
     def _bury(self, message: Message, reason: str) -> None:
