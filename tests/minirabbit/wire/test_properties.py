@@ -18,7 +18,7 @@ BY_NAME = {
     ),
     "delivery_mode": st.integers(1, 2),
     "priority": st.integers(0, 255),
-    "timestamp": st.integers(0, 2**32),
+    "timestamp": st.integers(0, 2**32 - 1),  # pamqp reads a larger one as milliseconds
 }
 SOME = st.fixed_dictionaries({}, optional=BY_NAME)
 
