@@ -27,7 +27,8 @@ was promised, and a bad record there counts as torn.  If the disk loses that nam
 
 Opening rewrites the whole records of the last segment with `replace_file`, so that everything read from it is durable.
 Otherwise a record might exist only in the page cache: the process may have been killed before its fsync, or an fsync
-may have failed and left pages that no later fsync writes.
+may have failed and left pages that no later fsync writes.  An owner that must start on a full disk can allow an fsync in
+place instead (`opens_when_full`).
 
 Records are never removed from the end.  To revoke a record, an owner appends another one (in Raft's storage, an entry
 replaces all entries from its index on).  Whole segments are removed from the front when nobody needs them

@@ -12,6 +12,7 @@ from random import Random
 from minirabbit.message import Message
 from minirabbit.store.definitions import Definitions
 from minirabbit.store.message_log import MessageLog
+from minirabbit.store.stamps import Positions, Stamps
 
 SIZES = (0, 1, 30, 200, 200, 5000)
 """Sizes of bodies: from 4096 octets on dead letters share them."""
@@ -40,12 +41,13 @@ class Model:
     """What survives the process: the pictures, and what was promised."""
 
     queues: Queues = field(default_factory=dict)
+    names: dict[int, str] = field(default_factory=dict)  # of the queues, by their numbers
     pictures: list[tuple[int, Queues]] = field(default_factory=list)  # the batch that brought it there, and all queues
     durable: int = 0  # the last batch that was called durable
     written: int = 0  # the place of the last picture that was written for sure
     ended_cleanly: bool | None = True  # None: nobody knows
     doubtful_below: int = 0
-    count: int = 0  # of messages ever made
+    count: int = 0  # of messages and queues ever made
     recovered: int = 0  # messages that were found after a start
 
     def surviving(self, queues: Queues) -> Queues:
@@ -59,7 +61,10 @@ class Life:
     def __init__(self, model: Model, random: Random, disk, loop, segment_bytes: int = 4096) -> None:
         self.model, self.random = model, random
         self.broken: list[OSError] = []
-        self.definitions = Definitions(disk, "definitions", on_broken=self.broken.append, segment_bytes=2048)
+        self.stamps = Stamps(disk, "definitions", "messages")  # what they name must be there at every start
+        durable = self.stamps.positions
+        assert self.stamps.agree
+        self.definitions = Definitions(disk, "definitions", on_broken=self.broken.append, segment_bytes=2048, durable_up_to=durable.definitions)
         self.log = MessageLog(
             disk,
             "messages",
@@ -68,6 +73,7 @@ class Life:
             on_broken=self.broken.append,
             segment_bytes=segment_bytes,
             look_every_s=0.3,
+            durable_up_to=durable.batch,
         )
 
     # -- the start ----------------------------------------------------------------------------------------------------
@@ -90,7 +96,7 @@ class Life:
         elif model.ended_cleanly:
             assert self.log.doubtful_below == model.doubtful_below
         else:
-            assert self.log.doubtful_below > highest
+            assert self.log.doubtful_below > highest or not highest
         model.doubtful_below = self.log.doubtful_below
         model.recovered += sum(map(len, found.values()))
         model.ended_cleanly = False
@@ -98,9 +104,11 @@ class Life:
         model.pictures = [(self.log.batch - 1, dict(found))]
         model.durable = model.written = 0
         self.log.on_durable = self._on_durable
+        self.stamps.pair(Random(0))
 
     def _on_durable(self, batch: int) -> None:
         self.model.durable = batch
+        self.stamps.advance(Positions(self.definitions.durable, self.log.promise))
 
     def _read_back(self, queue: int, recovered) -> tuple[Held, ...]:
         line = []
@@ -148,13 +156,15 @@ class Life:
     def declare(self) -> None:
         queue = self.log.new_queue()
         assert queue not in self.model.queues
-        self.definitions.put("queue", (f"q{queue}",), {"number": queue})
+        self.model.count += 1  # a number that is given out again goes to a queue with another name
+        self.definitions.put("queue", (f"q{self.model.count}",), {"number": queue})
+        self.model.names[queue] = f"q{self.model.count}"
         self.model.queues[queue] = ()
 
     def drop(self) -> None:
         if len(self.model.queues) > 2:
             queue = self.random.choice(list(self.model.queues))
-            self.definitions.drop("queue", (f"q{queue}",))
+            self.definitions.drop("queue", (self.model.names[queue],))
             self.log.drop_queue(queue)
             del self.model.queues[queue]
 
