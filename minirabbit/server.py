@@ -24,21 +24,16 @@ from random import Random
 from typing import Any
 
 from durable.disk import Disk
-from durable.replace_file import NO_ROOM
 from minirabbit.access import is_loopback
 from minirabbit.alarms import Alarms
 from minirabbit.broker import Broker
-from minirabbit.definitions_file import BadDefinitions
-from minirabbit.definitions_loading import read_definitions
 from minirabbit.errors import ConnectionForced
 from minirabbit.heartbeats import LOOK_SECONDS, Due, look
 from minirabbit.listening import endpoints_of
 from minirabbit.session import Session
 from minirabbit.sites import Site, open_sites, places_of
-from minirabbit.start_warnings import start_warnings
-from minirabbit.store.data_folder import DamagedFolder, DataFolder
+from minirabbit.starting import CannotStart, open_folder, restore_broker
 from minirabbit.store.no_log import NoLog
-from minirabbit.store.recovery import DamagedLog
 from minirabbit.wire.content import HEARTBEAT
 from serving.background import Background, report
 from serving.clock import Clock
@@ -205,7 +200,10 @@ class Server:
         self._empty: asyncio.Future[None] | None = None  # done when the last client has gone, during `stop`
         self._progressed = asyncio.Event()  # set when more batches are durable, or when none will be any more
         # The engine and its files.
-        self._folder = folder = self._open_folder()
+        try:
+            self._folder = folder = open_folder(settings, disk, self.loop.call_later, self._fail)
+        except CannotStart as error:
+            raise StartError(str(error)) from error
         self.broker = Broker(
             settings,
             clock=clock,
@@ -218,24 +216,6 @@ class Server:
 
     # -- life -------------------------------------------------------------------------------------------------------
 
-    def _open_folder(self) -> DataFolder | None:
-        """Open the folder that the settings name, if they name one.  Raises StartError."""
-        path = self.settings.dir
-        if not path:
-            return None
-        try:
-            return DataFolder(
-                self.disk,
-                path,
-                later=self.loop.call_later,
-                on_broken=self._fail,
-                accept_data_loss=self.settings.accept_data_loss,
-            )
-        except BlockingIOError:
-            raise StartError(f"the folder {path!r} is in use by another server") from None
-        except (OSError, DamagedFolder, DamagedLog) as error:
-            raise unusable(path, error) from error
-
     def addresses(self) -> Sequence[tuple[str, int] | str]:
         """Where clients connect, once started."""
         return self.listener.addresses
@@ -245,10 +225,10 @@ class Server:
         await self.listener.start(self.endpoints if self.endpoints is not None else endpoints_of(self.settings))
         self.begin_turn()
         try:
-            self._recover()
-        except StartError:
+            restore_broker(self.broker, self.disk, self._folder)
+        except CannotStart as error:
             self.over = True  # no part of a failed start is written
-            raise
+            raise StartError(str(error)) from error
         self.started = True
         for client in list(self.clients.values()):  # they connected during the start
             client.resume(STARTING)
@@ -257,31 +237,6 @@ class Server:
         logger.info("%s", kept_by(self.settings))
         for site in self.sites:
             logger.info("%s", site)
-
-    def _recover(self) -> None:
-        """Restore the state of earlier runs, apply `load_definitions`, and log the warnings.  Raises StartError."""
-        settings, broker, folder = self.settings, self.broker, self._folder
-        try:
-            warnings = broker.recover(read_definitions(self.disk, settings))
-        except (OSError, DamagedLog) as error:
-            raise unusable(settings.dir, error) from error
-        except BadDefinitions as error:
-            raise StartError(f"{settings.load_definitions}: {error}") from None
-        warnings = [f"{settings.load_definitions}: {line}" for line in warnings]
-        if folder is not None:
-            if settings.load_definitions and (error_of_disk := folder.write_definitions()):
-                raise StartError(
-                    f"cannot store the definitions of {settings.load_definitions} in {settings.dir!r}: {error_of_disk}.  "
-                    "Free some space, or start without load_definitions and drain the queues"
-                )
-            if folder.may_have_lost_users:
-                warnings.append(
-                    "Definitions may have been lost, so check the users, their passwords and their permissions.  "
-                    f"These users exist now: {', '.join(broker.users.by_name) or 'none'}"
-                )
-            folder.pair(broker.random)
-        for line in [*warnings, *start_warnings(broker)]:
-            logger.warning("%s", line)
 
     async def stop(self) -> None:
         """Tell clients why they are cut off, put back what they have not acknowledged, and close the log cleanly."""
@@ -474,12 +429,6 @@ class Server:
 
 def _nobody_to_stop(exit_code: int) -> None:
     """Do nothing: a server in a test has no process to stop."""
-
-
-def unusable(folder: str, error: Exception) -> StartError:
-    """Return the refusal to start with a folder."""
-    remedy = ".  Free some space on its disk" if getattr(error, "errno", None) in NO_ROOM else ""
-    return StartError(f"cannot use the folder {folder!r}: {error}{remedy}")
 
 
 def kept_by(settings: Any) -> str:

@@ -329,3 +329,37 @@ def test_what_a_crash_left_of_a_new_segment_is_swept_away(disk):
     disk.open(FIRST + ".new", "a").append(b"half")
     assert opened(disk)[1] == []
     assert disk.listdir("j") == ["0" * 20 + ".journal"]
+
+
+def test_a_cut_before_a_position_that_was_durable_is_corruption(disk):
+    journal, _ = opened(disk)
+    journal.append([b"one", b"two"])
+    cut = disk.read(FIRST)[:-1]
+    rewrite(disk, FIRST, cut)
+    with pytest.raises(CorruptJournal, match="durable bytes are missing"):
+        opened(disk, durable_up_to=journal.written)
+    assert disk.read(FIRST) == cut
+    assert opened(disk)[1] == [b"one"]
+    with pytest.raises(CorruptJournal, match="all segments are missing"):
+        opened(disk, "elsewhere", durable_up_to=1)
+
+
+def test_a_journal_opens_on_a_full_disk_only_if_asked_and_is_durable_then(disk):
+    opened(disk)[0].append([b"one"] * 50)
+    disk.crash()
+    disk.options.capacity = disk.used()
+    with pytest.raises(OSError, match="No space left"):
+        opened(disk)
+    opened(disk, opens_when_full=True)
+    disk.power_loss()
+    assert opened(disk, opens_when_full=True)[1] == [b"one"] * 50
+
+
+def test_an_fsync_in_place_that_failed_is_not_tried_again(disk):
+    opened(disk)[0].append([b"one"])
+    disk.options.capacity = disk.used()
+    disk.fail_next("fsync")
+    with pytest.raises(OSError, match="Input/output error"):
+        opened(disk, opens_when_full=True)
+    with pytest.raises(OSError, match="No space left"):
+        opened(disk, opens_when_full=True)

@@ -64,7 +64,9 @@ class Life:
         self.stamps = Stamps(disk, "definitions", "messages")  # what they name must be there at every start
         durable = self.stamps.positions
         assert self.stamps.agree
-        self.definitions = Definitions(disk, "definitions", on_broken=self.broken.append, segment_bytes=2048, durable_up_to=durable.definitions)
+        self.definitions = Definitions(
+            disk, "definitions", on_broken=self.broken.append, segment_bytes=2048, durable_up_to=durable.definitions
+        )
         self.log = MessageLog(
             disk,
             "messages",
