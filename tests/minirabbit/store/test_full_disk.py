@@ -82,11 +82,7 @@ def test_a_stop_that_cannot_write_says_so_and_fails(caplog):
 def test_definitions_that_the_disk_refuses_fail_the_start_unless_they_are_stored_already():
     def definitions_with(*queues):
         declared = [{"vhost": "/", "name": name, "durable": True} for name in queues]
-        return {
-            "files/load.json": json.dumps(
-                {"vhosts": [{"name": "/", "metadata": {"description": "", "tags": []}}], "queues": declared}
-            ).encode()
-        }
+        return {"files/load.json": json.dumps({"vhosts": [{"name": "/"}], "queues": declared}).encode()}
 
     async def scenario(machine):
         machine.replace("files", definitions_with("jobs"))
