@@ -38,7 +38,6 @@ from minirabbit.wire.content import HEARTBEAT
 from serving.background import Background, report
 from serving.clock import Clock
 from serving.connection import Connection, Limits
-from serving.fairness import SLICE_BYTES
 from serving.listener import Endpoint, Listener, shown
 from serving.open_connections import OpenConnections
 from serving.program import StartError
@@ -94,7 +93,7 @@ class Client(Connection):
         session.begin()
 
     def data_received(self, data: bytes) -> None:
-        if self.held or len(data) > SLICE_BYTES:
+        if self.held or len(data) > self.unsliced_bytes:
             self.receive_in_slices(data)
             return
         server = self.server

@@ -14,7 +14,6 @@ from miniredis.session import Session
 from miniredis.wire.replies import encode_error
 from miniredis.wire.requests import CrossProtocol, RequestReader
 from serving.connection import Connection
-from serving.fairness import SLICE_BYTES
 
 if TYPE_CHECKING:
     from miniredis.server import Server
@@ -70,7 +69,7 @@ class Client(Connection):
             self.close("protected mode")
 
     def data_received(self, data: bytes) -> None:
-        if self.held or len(data) > SLICE_BYTES:
+        if self.held or len(data) > self.unsliced_bytes:
             self.receive_in_slices(data)
             return
         counted = self.counted

@@ -35,7 +35,7 @@ import asyncio
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, cast
 
-from serving.fairness import SLICE_BYTES, TURN_SECONDS, BrokenTransport, input_left_in
+from serving.fairness import READ_BYTES, SLICE_BYTES, TURN_SECONDS, BrokenTransport, input_left_in
 
 if TYPE_CHECKING:
     from serving.open_connections import OpenConnections
@@ -508,7 +508,7 @@ class Connection(Link, asyncio.Protocol):
     """The base for small requests.  Override `data_received(data)`:
 
     def data_received(self, data):
-        if self.held or len(data) > SLICE_BYTES:
+        if self.held or len(data) > self.unsliced_bytes:
             self.receive_in_slices(data)
             return
         self.reader.receive(data)
@@ -522,26 +522,41 @@ class Connection(Link, asyncio.Protocol):
         self.write(b"".join(replies))
     """
 
+    unsliced_bytes = SLICE_BYTES
+    """The most input that `data_received` may work on without calling `receive_in_slices`."""
+    slice_bytes = SLICE_BYTES
+    """The size of the next slice.  It grows while slices take little time, as those of large values do."""
+
     def receive_in_slices(self, data: bytes) -> None:
         """Call `data_received` with one slice of `data` after the other.  Keep what is left when the connection is held."""
-        start, now = 0, self.loop.time()
+        start = 0
         while start < len(data) and not self.held:
-            self.data_received(data[start : start + SLICE_BYTES])
-            start += SLICE_BYTES
-            now = self.count_work(now)
+            piece = data[start : start + self.slice_bytes]
+            start += len(piece)
+            self._receive_slice(piece)
         if start < len(data) and not self.closing:
             self._keep_for_later(memoryview(data)[start:])
             self.backlog_grew(len(data) - start)
+
+    def _receive_slice(self, piece: bytes) -> None:
+        began = self.loop.time()
+        self.unsliced_bytes = len(piece)
+        self.data_received(piece)
+        self.unsliced_bytes = SLICE_BYTES
+        was_held = self.held
+        seconds = self.count_work(began) - began
+        if was_held or seconds >= TURN_SECONDS:
+            self.slice_bytes = max(SLICE_BYTES, self.slice_bytes // 4)
+        elif seconds < TURN_SECONDS / 4 and len(piece) == self.slice_bytes:
+            self.slice_bytes = min(READ_BYTES, self.slice_bytes * 2)
 
     def backlog_grew(self, size: int) -> None:
         """Called when `size` more bytes wait in `backlog`.  The default stops reading after READ_AHEAD bytes."""
         self.read_ahead(size)
 
     def _work_off_backlog(self) -> None:
-        now = self.loop.time()
         while self.backlog and not self.held:
-            self.data_received(self._from_backlog(SLICE_BYTES))
-            now = self.count_work(now)
+            self._receive_slice(self._from_backlog(self.slice_bytes))
 
     def _next_turn(self) -> None:
         super()._next_turn()

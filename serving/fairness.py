@@ -22,10 +22,11 @@ import os
 from contextlib import suppress
 
 SLICE_BYTES = 16 * 1024
-"""The most input that a server gets at once.  Even the smallest requests of this much input take only milliseconds."""
+"""The size of a connection's first slice.  Even the smallest requests of this much input take only milliseconds."""
 TURN_SECONDS = 0.002
 """How long one connection may work before it gives way.  Shorter turns would make the batches of a log too small."""
 READ_BYTES = 256 * 1024
+"""The size of the largest slice.  Cutting large values into small slices would halve their rate."""
 
 
 def plain_fd(transport: asyncio.Transport) -> int:

@@ -61,7 +61,7 @@ class Frames(Counting, FrameConnection):
 
 class Stream(Counting, Connection):
     def data_received(self, data):
-        if self.held or len(data) > SLICE_BYTES:
+        if self.held or len(data) > self.unsliced_bytes:
             self.receive_in_slices(data)
             return
         self.kept += data
