@@ -23,6 +23,7 @@ from miniredis.values.strings import STRING
 if TYPE_CHECKING:
     from miniredis.engine import Engine
     from miniredis.session import Session
+    from miniredis.values.stream_groups import Group
 
 Value = Any
 Kind = TypeVar("Kind")
@@ -284,14 +285,18 @@ class Database:
         if engine.notifying:
             engine.notify(event, key, self.index)
 
-    def metadata_changed(self, key: bytes, event: str | None = None, count: int = 1) -> None:
+    def metadata_changed(
+        self, key: bytes, event: str | None = None, count: int = 1, group: Group | None = None
+    ) -> None:
         """Note a change to the groups or counters of the stream at `key`.
 
         The change must be saved like any other.  But the entries are the same, so it concerns neither WATCH nor caches.
+        If `group` is given, no other group has changed, and so the others are not weighed again.
         """
         engine = self.engine
         engine.dirty += count
         if engine.weighing:
+            self.values[key].weigh_groups(group)
             engine.weigh(self, key)
         if engine.notifying and event is not None:
             engine.notify(event, key, self.index)

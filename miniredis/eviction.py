@@ -60,13 +60,16 @@ EMPTY_BYTES = 16  # the least that a server uses: `maxmemory 1` is the usual way
 STEPS = [step * 16 for step in range(4096)]
 
 
-def weight_of(key: bytes, value: Any, samples: int = SAMPLES) -> int:
-    """Return the bytes of `key` and `value`, rounded up to 16.  `samples` elements are measured; 0 means all."""
+def weight_of(key: bytes, value: Any, samples: int = SAMPLES, running: bool = False) -> int:
+    """Return the bytes of `key` and `value`, rounded up to 16.  `samples` elements are measured; 0 means all.
+
+    `running` says that a stream's own sum of its groups is up to date.  That is so while `maxmemory` is set.
+    """
     size = getsizeof(key) + KEY_OVERHEAD
     if isinstance(value, STRING):
         size += getsizeof(value)
     elif type(value) is Stream:
-        size += value.weight
+        size += value.running_weight if running else value.weight
     else:
         size += elements_weight(value, samples)
     step = (size + 15) >> 4
@@ -124,6 +127,9 @@ class Eviction:
     def _weigh_everything(self) -> None:
         self.booked = 0
         for database in self.engine.databases:
+            for value in database.values.values():
+                if type(value) is Stream:
+                    value.weigh_groups()
             database.weights = {key: weight_of(key, value) for key, value in database.values.items()}
             self.booked += sum(database.weights.values())
 
@@ -131,7 +137,7 @@ class Eviction:
         """Update the weight of a new or changed `key`.  `Database.delete` subtracts the weight of a removed key."""
         value = database.values.get(key)
         if value is not None:
-            weight = weight_of(key, value)
+            weight = weight_of(key, value, SAMPLES, True)
             self.booked += weight - database.weights.get(key, 0)
             database.weights[key] = weight
 

@@ -7,7 +7,8 @@ keeps them apart.
     entries     an acknowledged entry is there with its id, and no entry is there twice
     ids         an id is not given out twice, and a trimmed entry does not come back
     positions   a group's last id does not go back, so `>` delivers no entry twice
-    pending     an entry that the group has passed is pending until XACK, and not after it; every claim is counted
+    pending     an entry that the group has passed is pending until XACK, and not after it; every delivery is counted
+    consumers   a consumer that has asked is there, even if it got nothing
     functions   a loaded library is there, and the two writes of its function are both there or both missing
 
 A crash may take what the appendfsync window covers.  `must_stand` says whether a change is outside that window.
@@ -68,7 +69,8 @@ class StreamHistory:
     ticks: list[Fact] = field(default_factory=list)
     trimmed: list[Fact] = field(default_factory=list)  # every tick before this id was gone
     delivered: dict[bytes, list[Fact]] = field(default_factory=lambda: {WORKERS: [], AUDIT: []})
-    claimed: list[Fact] = field(default_factory=list)
+    claimed: list[Fact] = field(default_factory=list)  # claimed, or read again by their consumer
+    consumers: list[tuple[bytes, float]] = field(default_factory=list)  # name, time of the reply
     acks_sent: set[bytes] = field(default_factory=set)
     acked: list[Fact] = field(default_factory=list)
     libraries: list[tuple[bytes, int, float]] = field(default_factory=list)  # name, version, time of the reply
@@ -92,6 +94,7 @@ class StreamHistory:
             *self._check_position(WORKERS, groups.get(WORKERS, {}), must_stand),
             *self._check_position(AUDIT, groups.get(AUDIT, {}), must_stand),
             *self._check_pending(entries, groups.get(WORKERS, {}), must_stand),
+            *self._check_consumers(groups.get(WORKERS, {}), must_stand),
             *self._check_libraries(libraries, must_stand),
         ]
 
@@ -132,6 +135,12 @@ class StreamHistory:
             if entry_id in deliveries and deliveries[entry_id] <= claims:
                 yield f"a claim of {entry_id} is forgotten: {deliveries[entry_id]} deliveries after {claims} claims"
 
+    def _check_consumers(self, group: dict[bytes, Any], must_stand: MustStand) -> Iterator[str]:
+        names = {as_dict(consumer)[b"name"] for consumer in group.get(b"consumers", [])}
+        for name, at in self.consumers:
+            if must_stand(at) and name not in names:
+                yield f"the consumer {name!r} is lost"
+
     def _check_libraries(self, libraries: list[Any], must_stand: MustStand) -> Iterator[str]:
         functions = [as_dict(as_dict(library)[b"functions"][0]) for library in libraries]
         versions = {function[b"name"]: int(function[b"description"]) for function in functions}
@@ -154,7 +163,8 @@ class StreamWriter:
 
     async def act(self, unique: bytes) -> None:
         """Do one thing, and note its reply.  Raises ReplyError if the server refuses."""
-        deeds = [self._add, self._call, self._tick, self._read, self._read, self._ack, self._claim] * 3 + [self._load]
+        deeds = [self._add, self._call, self._tick, self._read, self._read, self._ack, self._claim] * 3
+        deeds += [self._load, self._read_again, self._join]
         await (self.random.choice(deeds) if self.version else self._begin)(unique)
 
     async def _begin(self, unique: bytes) -> None:
@@ -198,6 +208,15 @@ class StreamWriter:
         facts = [self._fact(id_text, fields[1]) for id_text, fields in reply[1]]
         self.history.claimed += facts
         self.holding += facts
+
+    async def _read_again(self, unique: bytes) -> None:
+        reply: Any = await self.client.call("XREADGROUP", "GROUP", WORKERS, self.name, "COUNT", 2, "STREAMS", JOBS, 0)
+        self.history.claimed += [self._fact(id_text, fields[1]) for id_text, fields in reply[0][1]]
+
+    async def _join(self, unique: bytes) -> None:
+        """Let a new consumer ask for its pending entries, of which it has none."""
+        await self.client.call("XREADGROUP", "GROUP", WORKERS, unique, "STREAMS", JOBS, 0)
+        self.history.consumers.append((unique, self.now()))
 
     async def _ack(self, unique: bytes) -> None:
         if self.holding:

@@ -4,6 +4,10 @@ What XREADGROUP, XCLAIM and XAUTOCLAIM do depends on the clock.  So the log does
 
     an entry is delivered or claimed    XCLAIM key group consumer 0 id TIME ms RETRYCOUNT n FORCE JUSTID LASTID id
     the group moves on without that     XGROUP SETID key group id ENTRIESREAD n
+    a consumer reads its entry again    XCLAIM key group consumer 0 id TIME ms RETRYCOUNT n JUSTID
+    a consumer is new                   XGROUP CREATECONSUMER key group consumer
+
+Redis 7.2 does not log the third effect, and logs the fourth only for NOACK.
 
 Source: Redis 7.2 `t_stream.c`.  Next: stream_reading.py.
 """
@@ -47,12 +51,18 @@ def group_of(stream: Stream, key: bytes, name: bytes) -> Group:
 
 
 def seen_consumer(db: Database, key: bytes, group: Group, name: bytes) -> Consumer:
-    """Return the consumer `name`, which is created if necessary, and note that it was seen now."""
+    """Return the consumer `name`, and note that it was seen now.  A new consumer is created and written to the log."""
     consumer = group.consumers.get(name)
     if consumer is None:
-        consumer = group.consumers[name] = Consumer(name, db.now_ms)
-        db.metadata_changed(key, "xgroup-createconsumer")
+        consumer = _add_consumer(db, key, group, name)
+        db.engine.propagate(db.index, (b"XGROUP", b"CREATECONSUMER", key, group.name, name))
     consumer.seen_ms = db.engine.now_ms
+    return consumer
+
+
+def _add_consumer(db: Database, key: bytes, group: Group, name: bytes) -> Consumer:
+    consumer = group.consumers[name] = Consumer(name, db.now_ms)
+    db.metadata_changed(key, "xgroup-createconsumer", 1, group)
     return consumer
 
 
@@ -62,6 +72,16 @@ def log_delivery(db: Database, key: bytes, group: Group, entry_id: StreamId, del
         request = (
             b"XCLAIM", key, group.name, delivery.consumer.name, b"0", format_id(entry_id), b"TIME", b"%d" % delivery.at_ms,
             b"RETRYCOUNT", b"%d" % delivery.count, b"FORCE", b"JUSTID", b"LASTID", format_id(group.last_id),
+        )  # fmt: skip
+        db.engine.propagate(db.index, request)
+
+
+def log_redelivery(db: Database, key: bytes, group: Group, entry_id: StreamId, delivery: Delivery) -> None:
+    """Write to the log the new time and count of a pending entry that its consumer has read again."""
+    if db.engine.propagate_to is not None:
+        request = (
+            b"XCLAIM", key, group.name, delivery.consumer.name, b"0", format_id(entry_id), b"TIME", b"%d" % delivery.at_ms,
+            b"RETRYCOUNT", b"%d" % delivery.count, b"JUSTID",
         )  # fmt: skip
         db.engine.propagate(db.index, request)
 
@@ -88,8 +108,8 @@ def xgroup_create(db: Database, key: bytes, name: bytes, id_text: bytes, *words:
         db.invalidate(key)
     if name in stream.groups:
         raise RedisError("BUSYGROUP Consumer Group name already exists")
-    stream.groups[name] = Group(name, last_id, entries_read)
-    db.metadata_changed(key, "xgroup-create")
+    group = stream.groups[name] = Group(name, last_id, entries_read)
+    db.metadata_changed(key, "xgroup-create", 1, group)
     return OK
 
 
@@ -103,7 +123,7 @@ def xgroup_setid(db: Database, key: bytes, name: bytes, id_text: bytes, *words: 
         raise _wrong_options(db)
     group.last_id = stream.last_id if id_text == b"$" else parse_bound(id_text)
     group.entries_read = entries_read
-    db.metadata_changed(key, "xgroup-setid")
+    db.metadata_changed(key, "xgroup-setid", 1, group)
     return OK
 
 
@@ -123,7 +143,7 @@ def xgroup_createconsumer(db: Database, key: bytes, name: bytes, consumer: bytes
     group = group_of(_existing_stream(db, key), key, name)
     if consumer in group.consumers:
         return 0
-    seen_consumer(db, key, group, consumer)
+    _add_consumer(db, key, group, consumer)
     return 1
 
 
@@ -134,7 +154,7 @@ def xgroup_delconsumer(db: Database, key: bytes, name: bytes, consumer: bytes) -
     if consumer not in group.consumers:
         return 0
     dropped = group.remove_consumer(consumer)
-    db.metadata_changed(key, "xgroup-delconsumer")
+    db.metadata_changed(key, "xgroup-delconsumer", 1, group)
     return dropped
 
 

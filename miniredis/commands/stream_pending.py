@@ -42,7 +42,7 @@ def xack(db: Database, key: bytes, name: bytes, *id_texts: bytes) -> int:
     else:  # an invalid id must stop the command before its first change
         acknowledged = sum(map(group.acknowledge, [*map(parse_id, id_texts)]))
     if acknowledged:
-        db.metadata_changed(key, None, acknowledged)
+        db.metadata_changed(key, None, acknowledged, group)
     return acknowledged
 
 
@@ -118,7 +118,7 @@ class Claim:
             consumer.active_ms = db.now_ms
             self.claimed.append(format_id(entry_id) if self.just_id else Encoded(entry))
         log_delivery(db, key, group, entry_id, delivery)
-        db.metadata_changed(key)
+        db.metadata_changed(key, None, 1, group)
 
 
 @command(
@@ -148,7 +148,9 @@ def xclaim(db: Database, key: bytes, name: bytes, consumer_name: bytes, min_idle
         claim.attempt(db, key, stream, group, consumer, entry_id)
     if moves and not claim.claimed and not claim.deleted:
         log_position(db, key, group)
-        db.metadata_changed(key)
+        db.metadata_changed(key, None, 1, group)
+    elif moves and claim.last_id in ids:  # in the log this claim looks like a read, which a replay would count
+        log_position(db, key, group)
     return claim.claimed
 
 

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any
 from miniredis.blocking import Wait
 from miniredis.command import BLOCKING, READONLY, WRITE, command
 from miniredis.commands.clients import milliseconds
-from miniredis.commands.stream_groups import log_delivery, log_position, read_group, seen_consumer
+from miniredis.commands.stream_groups import log_delivery, log_position, log_redelivery, read_group, seen_consumer
 from miniredis.errors import RedisError, SyntaxFault
 from miniredis.numbers import INT64_MAX, integer
 from miniredis.values.stream_blocks import Entry
@@ -173,7 +173,7 @@ def xreadgroup(session: Session, *words: bytes) -> Any:
     db.engine.replaced = True  # the log gets the effects and not the request
     db.engine.keyspace_hits += 1
     if entries := _deliver_new(db, key, stream, group, seen_consumer(db, key, group, reading.consumer), reading):
-        db.metadata_changed(key)
+        db.metadata_changed(key, None, 1, group)
         return encoded_nested_map(key, entries, session.protocol)
     return _nothing_new(reading)
 
@@ -193,15 +193,13 @@ def _read_groups(db: Database, reading: Reading) -> Any:
     db.engine.keyspace_hits += len(sources)  # Redis looks each key up a second time, and INFO shows it
     found = NestedMap()
     for key, stream, group, position in sources:
-        if reading.no_ack and reading.consumer not in group.consumers:
-            db.engine.propagate(db.index, (b"XGROUP", b"CREATECONSUMER", key, group.name, reading.consumer))
         consumer = seen_consumer(db, key, group, reading.consumer)
         if position != NEW_ENTRIES:
-            found.append((key, _deliver_again(db, stream, group, consumer, position, reading.count)))
-            db.metadata_changed(key)
+            found.append((key, _deliver_again(db, key, stream, group, consumer, position, reading.count)))
+            db.metadata_changed(key, None, 1, group)
         elif entries := _deliver_new(db, key, stream, group, consumer, reading):
             found.append((key, encoded_array(entries)))
-            db.metadata_changed(key)
+            db.metadata_changed(key, None, 1, group)
     return found or _nothing_new(reading)
 
 
@@ -245,7 +243,7 @@ def _deliver_new(
 
 
 def _deliver_again(
-    db: Database, stream: Stream, group: Group, consumer: Consumer, after: StreamId, count: int
+    db: Database, key: bytes, stream: Stream, group: Group, consumer: Consumer, after: StreamId, count: int
 ) -> list[Any]:
     """Return the pending entries of `consumer` after an id.  An entry that was deleted since has nil for its fields."""
     found: list[Any] = []
@@ -256,4 +254,5 @@ def _deliver_again(
         else:
             found.append(Encoded(entry))
             group.pending[entry_id] = Delivery(consumer, db.now_ms, min(group.pending[entry_id].count + 1, INT64_MAX))
+            log_redelivery(db, key, group, entry_id, group.pending[entry_id])
     return found

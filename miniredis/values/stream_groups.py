@@ -68,6 +68,7 @@ class Group:
     pending: dict[StreamId, Delivery] = field(default_factory=dict)
     _unsorted: set[StreamId] = field(default_factory=set)
     _sorted: SortedList = field(default_factory=SortedList)
+    counted_weight: int = 0  # its part of the sum that `Stream.weigh_groups` keeps
 
     @property
     def pending_ids(self) -> SortedList:

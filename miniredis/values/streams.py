@@ -43,6 +43,7 @@ class Stream:
     """The value of a key of the type `stream`."""
 
     __slots__ = (
+        "_groups_weight",
         "_read_last",
         "blocks",
         "blocks_weight",
@@ -65,6 +66,7 @@ class Stream:
         self.max_deleted_id: StreamId = 0  # the greatest id that XDEL has removed
         self.entries_added = 0  # in the whole life of the stream
         self.groups: dict[bytes, Group] = {}
+        self._groups_weight: int | None = None  # None until `weigh_groups` is called
         self._read_last = 0  # the index of the block where `after` has last read; it is only a hint
 
     @property
@@ -72,11 +74,30 @@ class Stream:
         """The bytes of memory that the stream takes, roughly."""
         return STREAM_BYTES + self.blocks_weight + sum(group.weight for group in self.groups.values())
 
+    @property
+    def running_weight(self) -> int:
+        """The same as `weight` in O(1), provided that `weigh_groups` is called after every change of a group."""
+        if self._groups_weight is None:
+            return STREAM_BYTES + self.blocks_weight + self.weigh_groups()
+        return STREAM_BYTES + self.blocks_weight + self._groups_weight
+
+    def weigh_groups(self, changed: Group | None = None) -> int:
+        """Update and return the sum of the groups' weights.  If only one group has `changed`, the others are skipped."""
+        if changed is None or self._groups_weight is None:
+            for group in self.groups.values():
+                group.counted_weight = group.weight
+            self._groups_weight = sum(group.counted_weight for group in self.groups.values())
+        else:
+            before, changed.counted_weight = changed.counted_weight, changed.weight
+            self._groups_weight += changed.counted_weight - before
+        return self._groups_weight
+
     def copy(self) -> Stream:
         """Return an equal stream that shares nothing that can change."""
         stream = copy.copy(self)
         stream.blocks = copy.deepcopy(self.blocks)
         stream.groups = {name: group.copy() for name, group in self.groups.items()}
+        stream._groups_weight = None
         return stream
 
     def sorted_groups(self) -> list[Group]:
@@ -257,12 +278,13 @@ class Stream:
     # -- how far behind a group is --------------------------------------------------------------------------------
     #
     # Ids are not consecutive, so the lag of a group is not a difference of ids.  It is the difference of two counters:
-    # `entries_added` of the stream and `entries_read` of the group.  A gap that XDEL has left ahead of the group spoils
-    # this, because nobody knows how many entries are missing.  The lag is then unknown until the group reaches the end.
+    # `entries_added` of the stream and `entries_read` of the group.  Entries that were removed before the group read them
+    # spoil this.  After a trim, the length of the stream says how many are left.  After an XDEL ahead of the group, nobody
+    # knows how many entries are missing, and the lag is unknown until the group reaches the end.
 
     def advance(self, group: Group, entry_id: StreamId) -> None:
         """Move `group` to `entry_id`, which is the next entry after its last id."""
-        if group.entries_read != UNKNOWN and not (self.max_deleted_id and self._has_gap_from(entry_id)):
+        if group.entries_read != UNKNOWN and group.last_id >= self.first_id and group.last_id > self.max_deleted_id:
             group.entries_read += 1
         elif self.entries_added:
             group.entries_read = self.entries_up_to(entry_id)
@@ -270,19 +292,21 @@ class Stream:
 
     def lag(self, group: Group) -> int | None:
         """Return how many entries `group` has not read yet, or None if that is unknown."""
+        if not self.length or max(group.last_id, self.max_deleted_id) < self.first_id:
+            return self.length
         read = group.entries_read
-        if read == UNKNOWN or not self.entries_added or self._has_gap_from(group.last_id):
+        if read == UNKNOWN or group.last_id <= self.max_deleted_id:
             read = self.entries_up_to(group.last_id)
         return None if read == UNKNOWN else self.entries_added - read
 
     def entries_up_to(self, entry_id: StreamId) -> int:
         """Return how many entries were ever added up to `entry_id`.  It is UNKNOWN except at both ends of the stream."""
-        if not self.entries_added or entry_id == self.last_id or (not self.length and entry_id < self.last_id):
+        if not self.entries_added or (not self.length and entry_id <= self.last_id):
             return self.entries_added
-        if entry_id <= self.first_id and not self._has_gap_from(0):
+        if 0 < entry_id < self.max_deleted_id:
+            return UNKNOWN
+        if entry_id == self.last_id:
+            return self.entries_added
+        if entry_id <= self.first_id and self.max_deleted_id < self.first_id:
             return self.entries_added - self.length + (entry_id == self.first_id)
         return UNKNOWN
-
-    def _has_gap_from(self, entry_id: StreamId) -> bool:
-        """Return whether XDEL has left a gap among the present entries, at `entry_id` or later."""
-        return self.length > 0 and self.max_deleted_id >= self.first_id and self.max_deleted_id >= entry_id

@@ -8,7 +8,7 @@ request: events, the log, and the counters of INFO.
     python -m tests.oracles.comparer strings --seed 1 --count 20000      shows the first difference and what led to it
 
 Streams, functions, ACL and tracking have changed too much since 7.0 for such a list.  Their generators set NEEDS_7_2,
-and need a redis-server 7.2.4 first on the PATH.  `make test` replays its recorded answers instead: recordings.py.  A
+and need a redis-server 7.2.11 first on the PATH.  `make test` replays its recorded answers instead: recordings.py.  A
 generator's `masked` removes the parts of a reply that depend on the clock or on the process.
 """
 
@@ -123,8 +123,8 @@ def judge(chapter: ModuleType) -> Iterator[RawClient]:
     that meets it.
     """
     with real_redis(*WITNESSED, *getattr(chapter, "OPTIONS", ())) as real:
-        if hasattr(chapter, "NEEDS_7_2") and b"redis_version:7.2.4\r" not in real.call(b"INFO", b"server"):
-            raise SystemExit("This chapter is compared with Redis 7.2.4: put its redis-server first on the PATH.")
+        if hasattr(chapter, "NEEDS_7_2") and b"redis_version:7.2.11\r" not in real.call(b"INFO", b"server"):
+            raise SystemExit("This chapter is compared with Redis 7.2.11: put its redis-server first on the PATH.")
         real.call(b"DEBUG", b"SET-ACTIVE-EXPIRE", b"0")
         real.pushes = hasattr(chapter, "PUSHES")
         yield real

@@ -3,7 +3,7 @@
 A recording is compressed JSON with a line for each request: its words, the reply, the events that it published, and what it
 wrote to the log.  The requests are in the file, so a recording stays valid when its generator changes.
 
-    python -m tests.oracles.recordings [chapter ...]      records again; redis-server 7.2.4 must be first on the PATH
+    python -m tests.oracles.recordings [chapter ...]      records again; redis-server 7.2.11 must be first on the PATH
 """
 
 import importlib
@@ -18,7 +18,7 @@ from pathlib import Path
 from random import Random
 
 from tests.oracles.comparer import Disagreement, Ours, judge, opening, requests_of, shown
-from tests.oracles.witnesses import EVENTS, Witnesses, events, log_of
+from tests.oracles.witnesses import EVENTS, Witnesses, events, in_both_logs, log_of
 
 FOLDER = Path(__file__).parents[1] / "golden" / "redis"
 RECORDED = ("streams", "functions", "acl", "tracking")
@@ -60,7 +60,7 @@ def replay(name: str, protocol: int) -> int:
         for request, *theirs in map(json.loads, file):
             words = [word.encode("latin-1") for word in request]
             reply = shown(chapter, words, ours.call(*words))
-            mine = as_text([reply], events(ours.redis.said(listener)), timeless(log_of(ours.redis)))
+            mine = as_text([reply], events(ours.redis.said(listener)), timeless(in_both_logs(list(log_of(ours.redis)))))
             if mine != theirs:
                 raise Disagreement(protocol, len(history), words, theirs, mine, history)
             history.append(words)

@@ -34,6 +34,8 @@ SINCE_BEFORE = {"rdb_changes_since_last_save"}
 """Counters that CONFIG RESETSTAT leaves alone."""
 
 
+ONLY_OURS = re.compile(rb"\d+ XGROUP CREATECONSUMER .*|\d+ XCLAIM .* RETRYCOUNT \d+ JUSTID", re.DOTALL)
+
 OWN = {"config", "debug", "info", "ping", "psubscribe"}
 """Commands that the witnesses call themselves, at one server more often than at the other."""
 
@@ -81,10 +83,10 @@ class Witnesses:
     def real_effects(self) -> tuple[list[bytes], list[bytes]]:
         """Return the events and the entries of the log that the real server has made since it was last asked."""
         self.listener.send([b"PING"])
-        return events(b"".join(iter(self.listener.reply, END))), list(self._real_log())
+        return events(b"".join(iter(self.listener.reply, END))), in_both_logs(list(self._real_log()))
 
     def our_effects(self) -> tuple[list[bytes], list[bytes]]:
-        return events(self.ours.said(self.our_listener)), list(log_of(self.ours))
+        return events(self.ours.said(self.our_listener)), in_both_logs(list(log_of(self.ours)))
 
     def _counted_differently(self) -> tuple[dict[str, str], dict[str, str]] | None:
         """The figures that differ: hits, misses, expired keys, errors, changes, keys, and calls of the commands seen."""
@@ -131,6 +133,18 @@ def log_of(ours: Redis) -> Iterator[bytes]:
     for unit in units:
         entries = [entry(database, words) for database, words in unit]
         yield from entries if len(entries) == 1 else [b"MULTI", *entries, b"EXEC"]
+
+
+def in_both_logs(log: Sequence[bytes]) -> list[bytes]:
+    """Return the entries of one request without those that only we write: a new consumer, a repeated delivery, and the
+    position of a group after a claim.
+
+    Redis 7.2 gets these wrong after a crash.  tests/miniredis/commands/test_stream_log.py checks what is left out here.
+    """
+    kept = [one for one in log if not ONLY_OURS.fullmatch(one)]
+    if any(b" XCLAIM " in one for one in kept):
+        kept = [one for one in kept if b" XGROUP SETID " not in one]
+    return kept[1:-1] if len(kept) < len(log) and kept[:1] == [b"MULTI"] and len(kept) <= 3 else kept
 
 
 def parsed(data: bytes) -> list[list[bytes]]:

@@ -63,6 +63,11 @@ def log_xadd_as_it_came(engine, database, *requests, honest=Engine.propagate_ins
         honest(engine, database, *requests)
 
 
+def log_no_consumers(engine, database, request, honest=Engine.propagate):
+    if b"CREATECONSUMER" not in request:
+        honest(engine, database, request)
+
+
 def end_unit_even_in_a_script(engine):
     if engine.pending:
         engine.hand_on()
@@ -81,6 +86,8 @@ BUGS = {
     "a delivery is not logged": ((stream_reading, "log_delivery", nothing), "b'workers' has gone back"),
     "a read with NOACK is not logged": ((stream_reading, "log_position", nothing), "b'audit' has gone back"),
     "a claim is not logged": ((stream_pending, "log_delivery", nothing), "is forgotten"),
+    "a repeated delivery is not logged": ((stream_reading, "log_redelivery", nothing), "is forgotten"),
+    "a new consumer is not logged": ((Engine, "propagate", log_no_consumers), "the consumer"),
     "XACK is not logged": ((COMMANDS[b"XACK"], "writes", False), "pending again"),
     "FUNCTION LOAD is not logged": ((COMMANDS[b"FUNCTION"].subcommands[b"LOAD"], "writes", False), "of the library"),
     "half of a function is kept at a shutdown": (

@@ -4,6 +4,7 @@ import tracemalloc
 
 import pytest
 
+from miniredis.values.stream_groups import Group
 from tests.miniredis.engine_fixtures import NOTHING, Redis
 from tests.oracles.real_redis import real_redis
 
@@ -167,3 +168,37 @@ def test_a_consumer_that_repeats_its_request_gets_what_redis_gives(protocol, key
         ours(b"HELLO", protocol), real.call(b"HELLO", protocol)
         for request in [*requests, (b"XPENDING", key, b"g")]:
             assert ours(*request) == real.call(*request)
+
+
+def lag(redis):
+    return redis.ask("XINFO GROUPS s")[0][-1]
+
+
+def test_the_lag_of_a_group_behind_a_capped_stream_counts_only_the_entries_that_are_left(redis):
+    redis.ask("XADD s * a 1")
+    redis.ask("XREADGROUP GROUP g c STREAMS s >")
+    for _ in range(1000):
+        redis.ask("XADD s MAXLEN 100 * a 1")
+    lags = [lag(redis)]
+    for count in (30, 70):
+        redis.ask(f"XREADGROUP GROUP g c COUNT {count} STREAMS s >")
+        lags.append(lag(redis))
+    assert lags == [100, 70, 0]
+
+
+def test_an_entry_that_was_deleted_unread_leaves_no_lag(redis):
+    for line in ("XADD s 1 a 1", "XREADGROUP GROUP g c STREAMS s >", "XADD s 2 a 1", "XADD s 3 a 1", "XDEL s 2"):
+        redis.ask(line)
+    assert lag(redis) is None
+    redis.ask("XREADGROUP GROUP g c STREAMS s >")
+    assert lag(redis) == 0
+
+
+def test_with_maxmemory_a_request_weighs_only_the_group_that_it_changes(redis, monkeypatch):
+    redis.ask("CONFIG SET maxmemory 1gb")
+    redis.ask("XGROUP CREATE s other 0")
+    weighed = set()
+    monkeypatch.setattr(Group, "weight", property(lambda group: weighed.add(group.name) or 0))
+    for line in ("XADD s 1 a 1", "XREADGROUP GROUP g c STREAMS s >", "XCLAIM s g d 0 1", "XACK s g 1"):
+        redis.ask(line)
+    assert weighed == {b"g"}
