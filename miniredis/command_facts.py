@@ -94,7 +94,8 @@ TIPS = {
         "object|refcount pttl spop srandmember sscan time ttl zrandmember zscan "
         "xadd xautoclaim xclaim xinfo|consumers xpending xtrim",
     "nondeterministic_output_order":
-        "command command|docs command|info command|list function|list hgetall hkeys hvals sdiff sinter smembers sunion",
+        "command command|docs command|info command|list function|list hgetall hkeys hvals sdiff sinter smembers sunion "
+        "module|list",
     "request_policy:all_nodes response_policy:all_succeeded":
         "acl|deluser acl|save acl|setuser client|setinfo config|set latency|reset script|flush script|load slowlog|reset",
     "request_policy:all_shards response_policy:agg_sum": "dbsize",

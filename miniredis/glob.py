@@ -27,6 +27,18 @@ def matches(pattern: bytes, text: bytes, ignore_case: bool = False) -> bool:
     return compiled(pattern, ignore_case).fullmatch(text) is not None
 
 
+class CompiledPatterns(dict[bytes, re.Pattern[bytes]]):
+    """Patterns that stay compiled from their first use until their owner removes them.
+
+    Subscriptions and permissions try all their patterns in turn.  The bounded cache of `compiled` is useless for that: with
+    one pattern more than it holds, it has always just dropped the pattern that is needed next.
+    """
+
+    def __missing__(self, pattern: bytes) -> re.Pattern[bytes]:
+        expression = self[pattern] = compiled(pattern)
+        return expression
+
+
 def _translate(pattern: bytes) -> list[bytes]:
     """Return the parts between the stars, each as a regular expression."""
     parts = [b""]

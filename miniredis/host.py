@@ -56,13 +56,19 @@ class Host(Protocol):
         """Cancel a waiting shutdown, for SHUTDOWN ABORT.  Return False if there is none."""
 
     def rewrite_config(self) -> None:
-        """Write the current settings to the configuration file.  Raises OSError."""
+        """Write the current settings to the configuration file.
+
+        Raises OSError, or ValueError if the next start would refuse the file.
+        """
 
     def read_acl_file(self) -> bytes:
         """Return the content of the file that `aclfile` names.  Raises OSError."""
 
     def write_acl_file(self, content: bytes) -> None:
-        """Replace the file that `aclfile` names, atomically and durably.  Raises OSError."""
+        """Replace the file that `aclfile` names, atomically and durably.
+
+        Raises OSError, or ValueError if the next start would refuse the file.
+        """
 
 
 class NoHost:

@@ -11,28 +11,45 @@ import os
 import platform
 import resource
 import sys
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Sequence
 from pathlib import Path
 
 from durable.real_disk import RealDisk
-from miniredis.acl.files import with_user_lines
+from miniredis.acl.files import PASSWORD_IGNORED, own_lines, users_of_file, with_user_lines
 from miniredis.host import ProcessFacts, ProcessUse, ShutdownWish
-from serving.config import Settings
+from serving.config import Given, SettingError, Settings
 from serving.encodings import decode_bytes
-from serving.program import StartError
+from serving.program import StartError, include_files
+from serving.readers import read_redis_conf
 
 PAGE = os.sysconf("SC_PAGE_SIZE")
 
 RESERVED_FILES = 32
 """Open files that are not clients: data files, listening sockets, pipes to children."""
+NEXT_START_FAILS = "the next start would fail"
 logger = logging.getLogger("miniredis")
 
 
 class Machine:
-    """The Host of a real process."""
+    """The Host of a real process.
 
-    def __init__(self, settings: Settings, config_file: str, shut_down: Callable[[ShutdownWish], bool]) -> None:
+    It writes no file of settings on which the next start would fail.  To find that out, it must know how this process
+    was started:
+
+    start_folder   the folder from which a relative `include` is found
+    overrides      the settings from the environment and the command line
+    """
+
+    def __init__(
+        self,
+        settings: Settings,
+        config_file: str,
+        shut_down: Callable[[ShutdownWish], bool],
+        start_folder: str = "",
+        overrides: Sequence[Given] = (),
+    ) -> None:
         self.settings = settings
+        self._start_folder, self._overrides = start_folder, overrides
         self._shut_down = shut_down
         self._written_users = settings.user  # the `user` lines stay as their owner wrote them until a user changes
         self.facts = ProcessFacts(
@@ -66,16 +83,21 @@ class Machine:
         return False
 
     def rewrite_config(self) -> None:
-        """Write the settings of this moment into the configuration file.  Raises OSError.
+        """Write the settings of this moment into the configuration file.
 
         The file keeps its permissions, since it may hold a password, and its line ends.
+        Raises OSError, or ValueError if the next start would refuse the file.
         """
         path = Path(self.facts.config_file).resolve()
         before = path.read_bytes()
         ending = "\r\n" if b"\r\n" in before else "\n"
         text = self.settings.rewrite(decode_bytes(before).replace("\r\n", "\n"))
         if self.settings.user != self._written_users:
-            text = with_user_lines(text, self.settings.user)
+            elsewhere = self._next_settings(with_user_lines(text, ()))
+            text = with_user_lines(text, own_lines(self.settings, elsewhere))
+        saved = self._next_settings(text)
+        if saved.aclfile:
+            self._check_acl_file(saved, self.read_acl_file(), "run ACL SAVE first")
         self._replace(path, text.replace("\n", ending).encode(errors="surrogateescape"))
         self._written_users = self.settings.user
 
@@ -83,7 +105,35 @@ class Machine:
         return Path(self.settings.aclfile).read_bytes()
 
     def write_acl_file(self, content: bytes) -> None:
+        """Replace the ACL file.  Raises OSError, or ValueError if it contradicts the saved `requirepass`."""
+        try:
+            text = decode_bytes(Path(self.facts.config_file).read_bytes()) if self.facts.config_file else ""
+            saved = self._next_settings(text)
+        except (OSError, ValueError):  # a mistake in the other file is no reason to lose the users
+            saved = self.settings
+        if saved.requirepass and not self.settings.requirepass:
+            self._check_acl_file(saved, content, "run CONFIG REWRITE first")
         self._replace(Path(self.settings.aclfile).resolve(), content)
+
+    def _next_settings(self, text: str) -> Settings:
+        """Return the settings of a start with the configuration `text`.  Raises ValueError if they would be refused."""
+
+        def include(pattern: str) -> list[tuple[str, str]]:
+            return include_files(os.path.join(self._start_folder, pattern))
+
+        lines = read_redis_conf(text, os.path.basename(self.facts.config_file), include)
+        try:
+            return self.settings.table.load(lines, self._overrides)
+        except SettingError as error:
+            raise ValueError(f"{NEXT_START_FAILS}: {error}") from None
+
+    def _check_acl_file(self, settings: Settings, content: bytes, remedy: str) -> None:
+        """Raise ValueError if a start with `settings` would refuse an ACL file with this `content`."""
+        try:
+            users_of_file(content, settings)
+        except ValueError as error:
+            reason = f"{PASSWORD_IGNORED}, or {remedy}" if PASSWORD_IGNORED in str(error) else error
+            raise ValueError(f"{NEXT_START_FAILS}: {reason}") from None
 
     def _replace(self, path: Path, content: bytes) -> None:
         """Give a file a new content, atomically and durably.  It keeps its permissions.  Raises OSError."""

@@ -3,7 +3,11 @@
 from __future__ import annotations
 
 import logging
+import os
 from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
 from random import Random
 
 from durable.real_disk import RealDisk
@@ -26,7 +30,7 @@ from serving.garbage import collect_seldom
 from serving.logs import LEVELS, Syslog
 from serving.program import Process, Program, StartError
 from serving.program import main as run
-from serving.readers import read_redis_conf
+from serving.readers import read_arguments, read_environment, read_redis_conf
 
 logger = logging.getLogger("miniredis")
 
@@ -41,9 +45,12 @@ machine can see the arguments of a program: write a password into a file.
 """
 
 
-def build(process: Process) -> Server:
-    """Create the server of this process.  Raises StartError."""
-    settings = process.settings
+def build(process: Process, arguments: Sequence[str] = ()) -> Server:
+    """Create the server of this process, which was started with `arguments`.  Raises StartError."""
+    settings, start_folder = process.settings, ""
+    with suppress(FileNotFoundError):  # a process may be started in a folder that was removed
+        start_folder = os.getcwd()
+    overrides = [*read_environment(os.environ, PROGRAM.environment, OPTIONS), *read_arguments(arguments).given]
     try:
         enter_folder(settings)
     except OSError as error:
@@ -62,7 +69,7 @@ def build(process: Process) -> Server:
         background=process.background,
     )
     server.request_stop = process.request_stop
-    server.use_host(Machine(settings, process.config_file, server.shut_down))
+    server.use_host(Machine(settings, process.config_file, server.shut_down, start_folder, overrides))
     follow_settings(process, server)
     if settings.admin_port:
         from miniredis.metrics import admin_of  # aiohttp, which takes a while to import
@@ -98,7 +105,7 @@ def follow_settings(process: Process, server: Server) -> None:
 def main(arguments: Sequence[str]) -> int:
     """Run a server as `arguments` say, until it ends."""
     collect_seldom()
-    return run(PROGRAM, arguments)
+    return run(replace(PROGRAM, build=partial(build, arguments=arguments)), arguments)
 
 
 PROGRAM = Program(

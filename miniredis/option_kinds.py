@@ -189,6 +189,7 @@ def known_variables(value: str) -> None:
 
 
 def no_defragmentation(value: bool) -> None:
+    """Raise ValueError for `yes`, as a Redis without jemalloc does.  Our own table accepts `activedefrag yes`."""
     if value:
         raise ValueError(
             "Active defragmentation cannot be enabled: it requires a Redis server compiled with a modified Jemalloc "

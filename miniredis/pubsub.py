@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from miniredis.glob import matches
+from miniredis.glob import CompiledPatterns
 from miniredis.wire.replies import Push
 
 if TYPE_CHECKING:
@@ -25,6 +25,7 @@ class PubSub:
         self.channels: dict[bytes, dict[Session, None]] = {}
         self.patterns: dict[bytes, dict[Session, None]] = {}
         self.shard_channels: dict[bytes, dict[Session, None]] = {}
+        self._compiled = CompiledPatterns()
 
     def publish(self, channel: bytes, message: bytes) -> int:
         """Send `message` to the listeners of `channel` and of patterns that match; returns how many."""
@@ -33,7 +34,7 @@ class PubSub:
             session.push(Push([b"message", channel, message]))
             receivers += 1
         for pattern, listeners in self.patterns.items():
-            if matches(pattern, channel):
+            if self._compiled[pattern].fullmatch(channel):
                 for session in listeners:
                     session.push(Push([b"pmessage", pattern, channel, message]))
                     receivers += 1
@@ -45,6 +46,12 @@ class PubSub:
         for session in listeners:
             session.push(Push([b"smessage", channel, message]))
         return len(listeners)
+
+    def unsubscribe(self, table: dict[bytes, dict[Session, None]], name: bytes, session: Session) -> None:
+        """Remove a subscription from one of the three tables.  A pattern without subscribers is forgotten."""
+        self.remove(table, name, session)
+        if name not in self.patterns:
+            self._compiled.pop(name, None)
 
     @staticmethod
     def add(table: dict[bytes, dict[Session, None]], name: bytes, session: Session) -> None:

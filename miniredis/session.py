@@ -618,7 +618,7 @@ class Session:
             (pubsub.shard_channels, self.shard_channels),
         ):
             for name in names:
-                pubsub.remove(table, name, self)
+                pubsub.unsubscribe(table, name, self)
             names.clear()
 
 

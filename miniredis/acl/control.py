@@ -58,9 +58,9 @@ class AccessControl:
         """Whether a new client must log in before it may do anything."""
         return not (self.default.enabled and self.default.no_password)
 
-    def lines(self) -> list[bytes]:
-        """Return the line of each user, in the order of their names."""
-        return [self.users[name].line() for name in sorted(self.users)]
+    def lines(self, *, for_file: bool = False) -> list[bytes]:
+        """Return the line of each user, in the order of their names.  `for_file` is as in `User.line`."""
+        return [self.users[name].line(for_file=for_file) for name in sorted(self.users)]
 
     # -- checking -------------------------------------------------------------------------------------------------
 
@@ -125,14 +125,16 @@ class AccessControl:
             users = users_of_file(self.engine.host.read_acl_file(), settings)
         except OSError as error:
             raise ValueError(f"Error loading ACLs, opening file '{settings.aclfile}': {error.strerror}") from None
-        for name in sorted(self.users.keys() - {DEFAULT}):
-            self.delete(name)
-        for user in users.values():
-            self.put(user)
+        for session in list(self.engine.sessions.values()):
+            if session.account is not self.default:
+                session.expel()
+        self.put(users[DEFAULT])
+        self.users = users
+        self._tables.clear()
 
     def save_file(self) -> None:
         """Write all users to `aclfile`.  Raises OSError, or ValueError if the next start would refuse the file."""
-        content = b"".join(line + b"\n" for line in self.lines())
+        content = b"".join(line + b"\n" for line in self.lines(for_file=True))
         users_of_file(content, self.engine.settings)
         self.engine.host.write_acl_file(content)
 
@@ -142,7 +144,8 @@ class AccessControl:
         if self.default.no_password:
             settings.requirepass = ""
         if not settings.aclfile and self.users != users_of_settings(settings):
-            settings.user = tuple(tuple(line.decode(errors="surrogateescape").split(" ")[1:]) for line in self.lines())
+            lines = [line.decode(errors="surrogateescape") for line in self.lines(for_file=True)]
+            settings.user = tuple(tuple(line.split(" ")[1:]) for line in lines)
 
     def _take_requirepass(self, settings: Any) -> None:
         self.set_user(DEFAULT, password_rules(settings))

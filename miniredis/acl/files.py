@@ -2,6 +2,8 @@
 
 Users are settings and not data, so they are in neither the log nor a snapshot.  CONFIG REWRITE or ACL SAVE writes them.
 
+Redis 7.2 refuses comments in an ACL file.  Here a line may begin with `#`, but ACL SAVE does not keep such lines.
+
 `requirepass` is the password of the user `default`, unless a line defines that user.  Redis silently ignores
 `requirepass` in two cases, and is then open to everybody.  This server differs in both.  An ACL file without the user
 `default` leaves the password in force.  And a line that opens `default` to everybody is refused while `requirepass` is
@@ -100,6 +102,24 @@ def with_user_lines(text: str, users: Lines) -> str:
     return "\n".join([*kept, *(f"user {Words().lines(words)[0]}" for words in users), ""])
 
 
+def own_lines(settings: Any, elsewhere: Any) -> Lines:
+    """Return the `user` lines of `settings` that belong into the configuration file itself.
+
+    The settings `elsewhere` hold the users of included files and of the command line, which must not be defined twice.
+    Raises ValueError if one of those users was changed or deleted.
+    """
+    now, defined = users_of_settings(settings), users_of_settings(elsewhere)
+    names = {line[0] for line in elsewhere.user}
+    for name in sorted(names):
+        user = now.get(_encoded(name))
+        if user is None or user.line() != defined[_encoded(name)].line():
+            raise ValueError(
+                f"the user '{name}' has changed, but an included file or the command line defines it: "
+                "move its line into the configuration file, or use an aclfile"
+            )
+    return tuple(line for line in settings.user if line[0] not in names)
+
+
 # -- the ACL file -----------------------------------------------------------------------------------------------------
 
 
@@ -110,7 +130,7 @@ def users_of_file(content: bytes, settings: Any) -> dict[bytes, User]:
     for number, line in enumerate(content.removeprefix(BOM_UTF8).split(b"\n"), 1):
         where = f"{settings.aclfile}:{number}"
         match line.strip().split(b" "):
-            case [b""]:
+            case [first, *_] if not first or first.startswith(b"#"):
                 pass
             case [b"user", name, *_] if name in users:
                 errors.append(f"WARNING: Duplicate user '{name.decode('latin-1')}' found on line {number}")

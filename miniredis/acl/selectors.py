@@ -15,14 +15,14 @@ from __future__ import annotations
 
 import enum
 import re
-from collections.abc import Iterable, Iterator
-from dataclasses import dataclass, field
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass, field, replace
 from functools import cache
 from typing import NamedTuple
 
 from miniredis.command import COMMANDS, Command, Flag, named
 from miniredis.command_facts import CATEGORIES, categories, keys_and_flags, names_keys
-from miniredis.glob import matches
+from miniredis.glob import CompiledPatterns
 from miniredis.wire.requests import Request
 
 READ, WRITE = 1, 2
@@ -38,8 +38,8 @@ ABSENT_COMMANDS = {
     b"asking", b"cluster", b"failover", b"migrate", b"module", b"psync", b"readonly", b"readwrite", b"replconf",
     b"replicaof", b"restore-asking", b"slaveof", b"sync",
 }  # fmt: skip
-"""Commands of Redis that this server does not have.  Rules may name them, so that the users of a real server can be
-loaded."""
+"""Commands of Redis that this server does not have, or has only in part.  Rules may name them and their subcommands, so
+that the users of a real server can be loaded."""
 
 SYNTAX_ERROR = "Syntax error"
 UNKNOWN_NAME = "Unknown command or category name in ACL"
@@ -78,6 +78,18 @@ class Selector:
     commands: dict[str, bool] = field(default_factory=dict)
     first_arguments: dict[str, set[bytes]] = field(default_factory=dict)
     command_rules: list[bytes] = field(default_factory=list)  # the rules since +@all or -@all, for `describe`
+    _compiled: CompiledPatterns = field(default_factory=CompiledPatterns, init=False, compare=False, repr=False)
+
+    def copy(self) -> Selector:
+        """Return an equal selector that shares nothing that can change."""
+        return replace(
+            self,
+            channels=dict(self.channels),
+            keys=dict(self.keys),
+            commands=dict(self.commands),
+            first_arguments={name: set(arguments) for name, arguments in self.first_arguments.items()},
+            command_rules=list(self.command_rules),
+        )
 
     # -- applying rules -------------------------------------------------------------------------------------------
 
@@ -117,10 +129,10 @@ class Selector:
         allow, name = rule.startswith(b"+"), rule[1:]
         head, _, argument = name.rpartition(b"|")
         if name.startswith(b"@") and (category := name[1:].decode("latin-1")) in CATEGORIES:
-            self._set(commands_in(category), allow)
+            self._set(_names_in(category), allow)
         elif (row := named(name)) is not None:
-            self._set([row], allow)
-        elif allow and (row := named(head)) is not None:
+            self._set(_names_of(row), allow)
+        elif allow and head not in ABSENT_COMMANDS and (row := named(head)) is not None:
             if row.parent is not None:
                 raise ValueError("Allowing first-arg of a subcommand is not supported")
             if not argument or row.subcommands:
@@ -132,11 +144,9 @@ class Selector:
         kept = [old for old in self.command_rules if not (old[1:] + b"|").startswith(name + b"|")]
         self.command_rules = [*kept, _one_word(rule)]
 
-    def _set(self, rows: Iterable[Command], allow: bool) -> None:
-        for row in rows:
-            self.first_arguments.pop(row.name, None)
-            for affected in (row, *row.subcommands.values()):
-                self.commands[affected.name] = allow
+    def _set(self, names: Collection[str], allow: bool) -> None:
+        self.commands.update(dict.fromkeys(names, allow))
+        self.first_arguments = {name: words for name, words in self.first_arguments.items() if name not in names}
 
     def describe(self) -> dict[str, bytes]:
         """Return rules that would give these permissions: those for commands, those for keys, and those for channels."""
@@ -177,14 +187,20 @@ class Selector:
         """Return whether a channel is allowed.  A pattern of PSUBSCRIBE must be equal to an allowed pattern."""
         if self.all_channels:
             return True
-        return channel in self.channels if is_pattern else any(_fits(pattern, channel) for pattern in self.channels)
+        return (
+            channel in self.channels if is_pattern else any(self._fits(pattern, channel) for pattern in self.channels)
+        )
 
     def _allows_command(self, command: Command) -> bool:
         """Return whether the rules allow `command`.  AUTH and the like cannot be forbidden."""
         return self.commands.get(command.name, self.all_commands) or bool(command.flags & Flag.NO_AUTH)
 
     def _allows_key(self, key: bytes, needed: int) -> bool:
-        return any(access & needed == needed and _fits(pattern, key) for pattern, access in self.keys.items())
+        return any(access & needed == needed and self._fits(pattern, key) for pattern, access in self.keys.items())
+
+    def _fits(self, pattern: bytes, name: bytes) -> bool:
+        """Return whether a key or channel matches a pattern.  As in Redis, the empty name matches only the empty pattern."""
+        return self._compiled[pattern].fullmatch(name) is not None if name else not pattern
 
 
 def commands_in(category: str) -> Iterator[Command]:
@@ -200,9 +216,15 @@ def has_spaces(word: bytes) -> bool:
     return re.search(rb"[\s\0]", word) is not None
 
 
-def _fits(pattern: bytes, name: bytes) -> bool:
-    """Return whether a key or channel matches a pattern.  As in Redis, the empty name matches only the empty pattern."""
-    return matches(pattern, name) if name else not pattern
+@cache
+def _names_in(category: str) -> tuple[str, ...]:
+    """Return the names of the commands that a rule for `category` allows or forbids."""
+    return tuple(name for row in commands_in(category) for name in _names_of(row))
+
+
+def _names_of(row: Command) -> list[str]:
+    """Return the name of a command and the names of its subcommands."""
+    return [row.name, *(subcommand.name for subcommand in row.subcommands.values())]
 
 
 def _one_word(word: bytes) -> bytes:

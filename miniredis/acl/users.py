@@ -11,10 +11,9 @@ Source: Redis 7.2 `acl.c`, ACLSetUser.  Next: control.py.
 
 from __future__ import annotations
 
-import copy
 import re
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from hashlib import sha256
 from hmac import compare_digest
 
@@ -56,7 +55,7 @@ class User:
 
         `all_channels` says whether a new or reset selector allows all channels, as `acl-pubsub-default` may ask.
         """
-        user = copy.deepcopy(self)
+        user = replace(self, passwords=list(self.passwords), selectors=[one.copy() for one in self.selectors])
         for rule in _join_selectors(words):
             try:
                 user._apply(rule, all_channels)
@@ -97,14 +96,20 @@ class User:
     def flags(self) -> list[bytes]:
         return [b"on" if self.enabled else b"off", *([b"nopass"] if self.no_password else []), self.payload_rule]
 
-    def line(self) -> bytes:
-        """Return the line that defines this user in ACL LIST and in files."""
+    def line(self, *, for_file: bool = False) -> bytes:
+        """Return the line that describes this user in ACL LIST.
+
+        A few of the lines that Redis shows cannot be read back.  With `for_file` these are spelled so that they can.
+        """
         words = [b"user", self.name, *self.flags(), *(b"#" + digest for digest in self.passwords)]
         for index, selector in enumerate(self.selectors):
-            rules = selector.describe()
-            reset = b"" if selector.all_channels else b"resetchannels"  # whatever the reader's acl-pubsub-default is
-            text = b" ".join(filter(None, [rules["keys"], reset, rules["channels"], rules["commands"]]))
-            words.append(b"(%b)" % text if index else text)
+            described = selector.describe()
+            keys = described["keys"].split()
+            if for_file:  # no pattern may follow `~*`
+                keys[:-1] = [b"%RW~*" if rule == b"~*" else rule for rule in keys[:-1]]
+            reset = [] if selector.all_channels else [b"resetchannels"]  # whatever the reader's acl-pubsub-default is
+            rules = [*keys, *reset, *described["channels"].split(), *described["commands"].split()]
+            words += [b"(%b)" % b" ".join(map(_quoted, rules) if for_file else rules)] if index else rules
         return b" ".join(words)
 
     # -- checking -------------------------------------------------------------------------------------------------
@@ -155,6 +160,13 @@ def _join_selectors(words: Iterable[bytes]) -> list[bytes]:
             parts.append(word)
         rules.append(b" ".join(parts))
     return rules
+
+
+def _quoted(rule: bytes) -> bytes:
+    """Return a rule as it must be written in parentheses: in quotes if it has quotes itself, or would end the selector."""
+    if rule.endswith(b")") or b'"' in rule or b"'" in rule:
+        return b'"%b"' % rule.replace(b"\\", b"\\\\").replace(b'"', b'\\"')
+    return rule
 
 
 def _hashed(password: bytes) -> bytes:

@@ -250,8 +250,11 @@ def client_kill(session: Session, *words: bytes) -> Any:
 def kill_filters(
     words: Sequence[bytes], users: Container[bytes] = (b"default",)
 ) -> tuple[list[Callable[[Session], bool]], bool]:
-    """Return the filters of CLIENT KILL, and whether the caller's own connection is spared."""
-    filters: list[Callable[[Session], bool]] = []
+    """Return the filters of CLIENT KILL, and whether the caller's own connection is spared.
+
+    If a filter is given twice, the last one counts.
+    """
+    wanted: dict[str, Any] = {}  # by the attribute of a session
     skip_me = True
     remaining = iter(words)
     for option in remaining:
@@ -260,22 +263,22 @@ def kill_filters(
         if value is None:
             raise SyntaxFault
         if name == b"ID":
-            filters.append(_is("id", integer_between(value, 1, INT64_MAX, "ERR client-id should be greater than 0")))
+            wanted["id"] = integer_between(value, 1, INT64_MAX, "ERR client-id should be greater than 0")
         elif name == b"TYPE":
-            filters.append(_is("type", client_type(value)))
+            wanted["type"] = client_type(value)
         elif name == b"ADDR":
-            filters.append(_is("address", text))
+            wanted["address"] = text
         elif name == b"LADDR":
-            filters.append(_is("local_address", text))
+            wanted["local_address"] = text
         elif name == b"USER":
             if value not in users:
                 raise RedisError(f"ERR No such user '{text}'")
-            filters.append(_is("user", value.decode(errors="surrogateescape")))
+            wanted["user"] = value.decode(errors="surrogateescape")
         elif name == b"SKIPME" and text.lower() in ("yes", "no"):
             skip_me = text.lower() == "yes"
         else:
             raise SyntaxFault
-    return filters, skip_me
+    return [_is(attribute, value) for attribute, value in wanted.items()], skip_me
 
 
 def _is(attribute: str, wanted: Any) -> Callable[[Session], bool]:

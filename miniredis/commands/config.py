@@ -91,6 +91,8 @@ def config_rewrite(session: Session) -> Status:
         host.rewrite_config()
     except OSError as error:
         raise RedisError(f"ERR Rewriting config file: {error.strerror}") from None
+    except ValueError as error:
+        raise RedisError(f"ERR Rewriting config file: {error}") from None
     return OK
 
 

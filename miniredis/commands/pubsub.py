@@ -50,7 +50,7 @@ def _unsubscribe(session: Session, kind: str, names: tuple[bytes, ...]) -> Any:
     for name in leaving:
         if name in mine:
             del mine[name]
-            session.engine.pubsub.remove(all_, name, session)
+            session.engine.pubsub.unsubscribe(all_, name, session)
         session.confirm(Push([word, name, _count(session, kind)]))
     session.settle()
     return NO_REPLY

@@ -22,6 +22,7 @@ from miniredis.command import (
     Flag,
     command,
 )
+from miniredis.command_help import add_help
 from miniredis.commands.clients import milliseconds
 from miniredis.errors import RedisError, SyntaxFault
 from miniredis.host import ShutdownWish
@@ -202,3 +203,12 @@ def waitaof(session: Session, numlocal: bytes, numreplicas: bytes, timeout: byte
     if not replicas:
         persistence.when_durable(offset, lambda: engine.waiting.fulfil(session, waiting))
     return waiting
+
+
+@command("MODULE LIST", ADMIN | NOSCRIPT, since="4.0.0", group="server")
+def module_list(session: Session) -> list[Any]:
+    """Return the loaded modules.  There are none, because this server cannot load any.  O(1)."""
+    return []
+
+
+add_help("MODULE", since="5.0.0")

@@ -44,6 +44,7 @@ class _Options:
         self.by: bytes | None = None
         self.get: list[bytes] = []
         self.destination: bytes | None = None
+        self.reading_keys: list[str] = []  # the options that name other keys, even a BY that a later one replaces
         remaining = iter(words)
         left = len(words)
         for word in remaining:
@@ -63,9 +64,12 @@ class _Options:
                     left -= 1
                 case b"BY" if left:
                     self.by = next(remaining)
+                    if b"*" in self.by:
+                        self.reading_keys.append("BY")
                     left -= 1
                 case b"GET" if left:
                     self.get.append(next(remaining))
+                    self.reading_keys.append("GET")
                     left -= 1
                 case _:
                     raise SyntaxFault
@@ -122,11 +126,10 @@ def sort_ro(session: Session, key: bytes, *words: bytes) -> list[bytes | None]:
 
 def _check_patterns(session: Session, options: _Options, request: Request) -> None:
     """Raise RedisError if BY or GET would read keys that `request` does not name, and the user may not read every key."""
-    option = "BY" if b"*" in (options.by or b"") else "GET" if options.get else None
-    if option is None or session.engine.loading:  # a command in the log was allowed when it was written
+    if not options.reading_keys or session.engine.loading:  # a command in the log was allowed when it was written
         return
     if not session.account.may_read_any_key(COMMANDS[request[0]], request):
-        raise RedisError(f"ERR {option} option of SORT denied due to insufficient ACL permissions.")
+        raise RedisError(f"ERR {options.reading_keys[0]} option of SORT denied due to insufficient ACL permissions.")
 
 
 def _store(db: Database, destination: bytes, elements: list[bytes]) -> int:

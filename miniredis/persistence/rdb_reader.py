@@ -132,6 +132,7 @@ class RdbReader:
         source, limits = self._source, self._limits
         self._read_header()
         database = 0
+        repairs: list[str] = []
         expires_at_ms = idle_seconds = frequency = None
         while True:
             kind = source.byte()
@@ -177,9 +178,13 @@ class RdbReader:
                     raise RdbError(f"a value or opcode of unknown type {kind}", position)
                 key = source.string()
                 if kind in rdb.REFUSED:
-                    name = f"database {database}, key {bytes(key)!r}"[:200]
-                    raise RdbRefused(f"{name}: {rdb.REFUSED[kind]}, which is not supported", position)
-                value = yield from read_value(kind, source, limits)
+                    raise RdbRefused(f"{_place(database, key)}: {rdb.REFUSED[kind]}, which is not supported", position)
+                try:
+                    value = yield from read_value(kind, source, limits, repairs)
+                except RdbError as error:
+                    raise type(error)(f"{_place(database, key)}: {error.reason}", error.position) from None
+                while repairs:
+                    yield Notice(f"{_place(database, key)}: {repairs.pop()}")
                 if value:
                     yield Entry(database, key, value, expires_at_ms, idle_seconds, frequency)
                 else:
@@ -219,13 +224,17 @@ class RdbReader:
             )
 
 
+def _place(database: int, key: bytes) -> str:
+    return f"database {database}, key {bytes(key)!r}"[:200]
+
+
 # -- values -----------------------------------------------------------------------------------
 
 
-def read_value(kind: int, source: Source, limits: Limits) -> Steps:
+def read_value(kind: int, source: Source, limits: Limits, repairs: list[str] | None = None) -> Steps:
     """Read the next value, of type `kind`, with pauses if it is large.  The result may be an empty collection.
 
-    `kind` must be in READABLE.  Raises RdbError.
+    `kind` must be in READABLE.  `repairs` is as in `read_stream`.  Raises RdbError.
     """
     if kind == rdb.STRING:
         return source.string()
@@ -234,7 +243,7 @@ def read_value(kind: int, source: Source, limits: Limits) -> Steps:
         if kind in BLOCKS:
             return BLOCKS[kind](source.string(), limits)
         if kind in STREAMS:
-            return (yield from read_stream(kind, source))
+            return (yield from read_stream(kind, source, repairs))
         return (yield from SERIES[kind](source, limits))
     except Damaged as damage:
         raise RdbError(str(damage), position) from None

@@ -92,8 +92,11 @@ def _time(ms: int) -> bytes:
 # -- reading ----------------------------------------------------------------------------------------------------------
 
 
-def read_stream(kind: int, source: Source) -> Generator[None, None, Stream]:
-    """Read a stream of the type `kind`, with a pause after each block.  Raises Damaged or RdbError."""
+def read_stream(kind: int, source: Source, repairs: list[str] | None = None) -> Generator[None, None, Stream]:
+    """Read a stream of the type `kind`, with a pause after each block.  Raises Damaged or RdbError.
+
+    Redis has written files that state a wrong length.  If `repairs` is given, the entries count, and a note is added to it.
+    """
     stream = Stream()
     newest_id = 0
     for _ in range(source.length()):
@@ -103,7 +106,10 @@ def read_stream(kind: int, source: Source) -> Generator[None, None, Stream]:
             newest_id = block.last_id
         yield
     stated_length, stream.last_id = source.length(), _read_id(source)
-    _require(stated_length == stream.length, "whose length is not the number of its entries")
+    if stated_length != stream.length:
+        if repairs is None:
+            raise Damaged("a stream whose length is not the number of its entries", 0)
+        repairs.append(f"the stream states a length of {stated_length}, and is loaded with its {stream.length} entries")
     _require(stream.last_id >= newest_id, "with an entry after its last id")
     stream.find_first_id()
     stream.entries_added = stream.length

@@ -2,7 +2,8 @@
 
 import pytest
 
-from miniredis.glob import matches
+from miniredis.glob import compiled, matches
+from tests.miniredis.engine_fixtures import Redis
 
 
 @pytest.mark.parametrize(
@@ -25,3 +26,26 @@ def test_a_pattern_made_to_backtrack_is_answered_at_once():
 
 def test_case_can_be_ignored():
     assert matches(b"MAX*", b"maxmemory", ignore_case=True)
+
+
+@pytest.mark.parametrize(
+    ("setup", "line"), [("PSUBSCRIBE", "PUBLISH other x"), ("ACL SETUSER default resetkeys", "GET other")]
+)
+def test_more_patterns_than_the_cache_holds_are_compiled_only_once(setup, line):
+    redis = Redis()
+    prefix = "~" * setup.startswith("ACL")
+    redis.ask(setup, *(f"{prefix}user:{number}:*" for number in range(600)), client=redis.connect())
+    first = redis.ask(line)
+    misses = compiled.cache_info().misses
+    assert (redis.ask(line), compiled.cache_info().misses) == (first, misses)
+
+
+def test_a_pattern_is_forgotten_with_its_last_subscriber():
+    redis = Redis()
+    one, other = redis.connect(), redis.connect()
+    for client in (one, other):
+        redis.ask("PSUBSCRIBE a*", client=client)
+    redis.ask("PUNSUBSCRIBE", client=one)
+    assert (redis.ask("PUBLISH ab x"), list(redis.engine.pubsub._compiled)) == (1, [b"a*"])
+    redis.ask("RESET", client=other)
+    assert not redis.engine.pubsub._compiled

@@ -219,3 +219,7 @@ def test_what_cannot_be_is_refused_with_its_line_and_reason(line, reason):
 def test_events_come_back_in_the_order_redis_prints_them():
     assert load("notify-keyspace-events EKx").text("notify-keyspace-events") == "xKE"
     assert load("notify-keyspace-events KEA").text("notify-keyspace-events") == "AKE"
+
+
+def test_active_defragmentation_is_accepted_and_named_as_without_effect():
+    assert OPTIONS.load(read_redis_conf("activedefrag yes")).without_effect == ["activedefrag"]

@@ -3,10 +3,12 @@
 import pytest
 
 from lab.peers import mini_redis
+from miniredis.acl import selectors
 from miniredis.machine import Machine
 from miniredis.options import OPTIONS
 from serving.config import SettingError
-from serving.readers import read_redis_conf
+from serving.program import include_files
+from serving.readers import read_arguments, read_redis_conf
 from tests.miniredis.engine_fixtures import Redis
 from tests.miniredis.test_main import started
 from tests.oracles.real_redis import RawClient, real_redis
@@ -14,11 +16,13 @@ from tests.oracles.real_redis import RawClient, real_redis
 RULES = "on >pw ~jobs:* %R~it's &news +@stream -xdel +select|1 (+get ~config:*)"
 
 
-def server_of(path):
-    """Return an engine that has started from the configuration file at `path`."""
-    loaded = OPTIONS.load(read_redis_conf(path.read_text()))
+def server_of(path, *arguments):
+    """Return an engine that has started in the folder of the configuration file at `path`."""
+    overrides = read_arguments(arguments).given
+    lines = read_redis_conf(path.read_text(), include=lambda name: include_files(str(path.parent / name)))
+    loaded = OPTIONS.load(lines, overrides)
     redis = Redis(user=loaded.user, requirepass=loaded.requirepass, aclfile=loaded.aclfile)
-    redis.engine.host = Machine(redis.engine.settings, str(path), lambda wish: False)
+    redis.engine.host = Machine(redis.engine.settings, str(path), lambda wish: False, str(path.parent), overrides)
     if loaded.aclfile:
         redis.engine.acl.load_file()
     return redis
@@ -107,3 +111,66 @@ def test_acl_load_takes_all_of_a_file_or_nothing_and_keeps_requirepass(tmp_path)
 def test_a_missing_acl_file_refuses_the_start(tmp_path):
     code, output = started("--dir", str(tmp_path), "--aclfile", "users.acl")
     assert (code, "opening file 'users.acl': No such file or directory" in output) == (1, True)
+
+
+@pytest.mark.parametrize("save", ["CONFIG REWRITE", "ACL SAVE"])
+@pytest.mark.parametrize(
+    "rules", [["%R~*", "%W~*", "~foo"], ["(%RW~* ~foo)"], ["(~bar))"], ['("~it\'s" "&a\\"\\\\)" +select|1))']]
+)
+def test_unusual_rules_are_saved_so_that_both_servers_read_them(tmp_path, save, rules):
+    path, users = tmp_path / "redis.conf", tmp_path / "users.acl"
+    users.touch()
+    path.write_text(f"aclfile {users}\n" if save == "ACL SAVE" else "")
+    redis = server_of(path)
+    assert (redis.ask("ACL SETUSER u", *rules), redis.ask(save)) == ("OK", "OK")
+    assert server_of(path).engine.acl.users == redis.engine.acl.users
+    with real_redis("--include", str(path)) as real:
+        assert b"\r\nu\r\n" in real.call(b"ACL", b"USERS")
+
+
+@pytest.mark.parametrize(
+    ("password", "line", "first", "then"),
+    [("", "nopass", "ACL SAVE", "CONFIG REWRITE"), ("old", ">old", "CONFIG REWRITE", "ACL SAVE")],
+)
+def test_a_password_is_not_saved_beside_an_open_default_user(tmp_path, caplog, password, line, first, then):
+    config, users = tmp_path / "redis.conf", tmp_path / "users.acl"
+    config.write_text(f'aclfile {users}\nrequirepass "{password}"\n')
+    users.write_text(f"user default on {line} ~* &* +@all\n")
+    before = config.read_text(), users.read_text()
+    redis = server_of(config)
+    redis.ask("AUTH default old")
+    redis.ask("CONFIG SET requirepass", "" if password else "new")
+    refusal = redis.ask(then)
+    assert refusal.startswith("ERR ") and f"run {first} first" in refusal + caplog.text
+    assert (config.read_text(), users.read_text()) == before
+    assert (redis.ask(first), redis.ask(then)) == ("OK", "OK")
+    assert server_of(config).engine.acl.lines() == redis.engine.acl.lines()
+
+
+@pytest.mark.parametrize("included", [True, False])
+@pytest.mark.parametrize("change", ["ACL SETUSER u off", "ACL DELUSER u"])
+def test_a_user_that_is_defined_elsewhere_is_not_written_twice_and_may_not_change(tmp_path, included, change):
+    path, arguments = tmp_path / "redis.conf", () if included else ("--user", "u", "on", ">x", "+get")
+    (tmp_path / "users.conf").write_text("user u on >x +get\n" * included)
+    path.write_text("include users.conf\n")
+    redis = server_of(path, *arguments)
+    assert (redis.ask("ACL SETUSER v on >x +get"), redis.ask("CONFIG REWRITE")) == ("OK", "OK")
+    saved = redis.engine.acl.lines()
+    redis.ask(change)
+    assert "the user 'u' has changed" in redis.ask("CONFIG REWRITE")
+    assert server_of(path, *arguments).engine.acl.lines() == saved
+
+
+def test_an_acl_file_may_have_comments(tmp_path):
+    config, users = tmp_path / "redis.conf", tmp_path / "users.acl"
+    config.write_text(f"aclfile {users}\n")
+    users.write_text("# the worker\n  #user old on\nuser bob on +module|load -module|unload +module|list\n")
+    assert server_of(config).ask("ACL USERS") == ["bob", "default"]
+
+
+def test_the_commands_of_a_category_are_looked_up_once_for_all_users(monkeypatch):
+    redis = Redis()
+    redis.ask("ACL SETUSER first +@read -@dangerous")
+    monkeypatch.delattr(selectors, "commands_in")
+    assert redis.ask("ACL SETUSER second ~* +@read -@dangerous") == "OK"
+    assert [redis.ask(f"ACL DRYRUN second {line}") == "OK" for line in ("GET k", "KEYS *")] == [True, False]

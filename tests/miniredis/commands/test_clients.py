@@ -149,3 +149,9 @@ def test_help_lists_the_subcommands_and_itself_last():
     lines = Redis()("CLIENT", "HELP").split(b"\r\n")
     assert lines[1] == b"+CLIENT <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"
     assert lines[-3:] == [b"+HELP", b"+    Print this help.", b""]
+
+
+def test_of_two_filters_of_one_kind_the_last_one_counts():
+    redis = Redis()
+    victim = redis.connect()
+    assert (redis.ask(f"CLIENT KILL ID 99999 ID {victim.id}"), victim.closing) == (1, "CLIENT KILL")

@@ -209,3 +209,8 @@ def test_waitaof_complains():
     assert redis("WAITAOF", 1, 0, 0) == (
         b"-ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.\r\n"
     )
+
+
+def test_the_list_of_modules_is_empty():
+    redis = Redis()
+    assert redis("MODULE", "LIST") == b"*0\r\n"

@@ -187,3 +187,9 @@ def test_the_keys_are_the_source_and_the_last_destination():
     request = ["SORT", "l", "BY", "store", "GET", "store", "STORE", "c", "LIMIT", "0", "store", "STORE", "d"]
     assert redis("COMMAND", "GETKEYS", *request) == array("l", "d")
     assert redis("COMMAND", "GETKEYS", "SORT_RO", "l", "BY", "w*") == array("l")
+
+
+def test_a_restricted_user_may_not_name_other_keys_even_in_a_by_that_is_replaced():
+    redis = Redis()
+    redis.ask("ACL SETUSER default resetkeys ~l")
+    assert redis.ask("SORT l BY s:* BY nosort").startswith("ERR BY option of SORT denied")

@@ -356,7 +356,8 @@ def test_reading_stops_exactly_behind_the_file():
 def test_each_kind_of_damage_has_its_place_and_name(data, position, reason):
     with pytest.raises(RdbError) as error:
         events(data)
-    assert (error.value.position, error.value.reason.partition(" (byte")[0]) == (position, reason)
+    place = "database 0, key b'k': " if data[10:12] == b"\x01k" and data[9] != 0 else ""
+    assert (error.value.position, error.value.reason.partition(" (byte")[0]) == (position, place + reason)
 
 
 def test_an_announced_length_allocates_nothing():

@@ -12,6 +12,7 @@ from miniredis.persistence.dump import dump
 from miniredis.persistence.rdb_writer import Encoding
 from tests.lab.waiting import until
 from tests.miniredis.engine_fixtures import Redis, decoded
+from tests.miniredis.persistence import old_encodings as old
 from tests.miniredis.persistence.kept_engine import killed_and_started, new_disk, started
 from tests.oracles.generators import streams
 from tests.oracles.real_redis import RawClient, real_redis
@@ -132,3 +133,17 @@ async def test_a_crash_keeps_the_lag_of_a_group_and_the_last_id_of_an_empty_stre
         await server.child_ends()
     server = await killed_and_started(server, appendonly=True)
     assert (server.ask("XINFO STREAM s FULL"), server.ask("XADD empty 7-* a 1")) == (before, "7-8")
+
+
+def test_a_snapshot_that_misstates_the_length_of_a_stream_is_loaded_with_a_warning(tmp_path):
+    redis = Redis()
+    for line in SAMPLE:
+        redis.ask(line)
+    stream = redis.client.database.values[b"s"]
+    stream.length += 2
+    payload = dump(stream)
+    assert redis.ask("RESTORE copy 0", payload) == "ERR Bad data format"
+    (tmp_path / "dump.rdb").write_bytes(old.file(10, old.key(payload[0], b"events", payload[1:-10])))
+    with mini_redis("--dir", str(tmp_path)) as peer:
+        assert RawClient(peer.port).call(b"XLEN", b"events") == b":2\r\n"
+        assert "key b'events': the stream states a length of 4" in peer.child.last_lines()
