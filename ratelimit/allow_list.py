@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 
 from .callers import Request
-from .paths import Where, spellings
+from .paths import Where, readings
 from .who import Network, pack
 
 ADDRESSES_MOST = 8192
@@ -32,7 +32,12 @@ class AllowList:
             return True
         if self.api_keys and request.headers.get(self.api_key_header) in self.api_keys:
             return True
-        return self.where is not None and self.where.matches(request.method, *spellings(request.path, request.root))
+        if self.where is None:
+            return False
+        for paths in readings(request.path, request.root, request.target):
+            if not self.where.matches(request.method, *paths):
+                return False
+        return True
 
     def _has(self, address: str) -> bool:
         if len(self._addresses) >= ADDRESSES_MOST:

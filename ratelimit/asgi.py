@@ -32,6 +32,7 @@ from .headers import Field, added
 from .late_start import fail_the_start, in_a_loop
 from .limiter import AsyncStore, Store, awaits, check_functions
 from .memory_store import MemoryStore
+from .paths import if_ambiguous
 from .problem import Denial, answer, denial, never
 from .reload import RulesFile, Source, rules_of
 from .rules import Asked, RuleSet
@@ -48,6 +49,7 @@ SCOPE_KEY = "mini.ratelimit"
 """The key of the Verdict in the scope."""
 
 DENIAL_EXTENSION = "websocket.http.response"
+PERCENT = ord("%")
 
 
 class RateLimitMiddleware:
@@ -210,8 +212,10 @@ def request_of(rules: RuleSet, scope: Scope, user: str | None = None) -> Request
     client = scope.get("client")
     peer = client[0] if client else ""
     method, root = scope.get("method", "GET"), scope.get("root_path", "")  # a handshake is a GET, and has no method
+    path, sent = scope["path"], scope.get("raw_path")
+    target = if_ambiguous(sent.decode("utf-8", "replace")) if sent and PERCENT in sent else ""
     if not (reads := rules.reads_raw):
-        return Request(method, scope["path"], peer or UNIX_SOCKET, {}, user, root)
+        return Request(method, path, peer or UNIX_SOCKET, {}, user, root, target)
     headers: dict[str, str] = {}
     for name, value in scope["headers"]:
         if (known := reads.get(name)) is not None:
@@ -219,4 +223,4 @@ def request_of(rules: RuleSet, scope: Scope, user: str | None = None) -> Request
             headers[known] = f"{headers[known]}, {text}" if known in headers else text
     if rules.proxies.trusted:
         peer = rules.proxies.client(peer, headers.get(rules.proxies.field, ""))
-    return Request(method, scope["path"], peer or UNIX_SOCKET, headers, user, root)
+    return Request(method, path, peer or UNIX_SOCKET, headers, user, root, target)

@@ -32,6 +32,7 @@ class Request(NamedTuple):
     headers    names in lower case; those in `RuleSet.reads` suffice
     user       the signed-in user, as the application names it
     root       the prefix below which the application is served, or ""
+    target     the path as it was sent, if it has several readings (`paths.if_ambiguous`), or ""
     """
 
     method: str
@@ -40,6 +41,7 @@ class Request(NamedTuple):
     headers: Mapping[str, str] = {}
     user: str | None = None
     root: str = ""
+    target: str = ""
 
 
 def short(value: str) -> str:
@@ -61,6 +63,9 @@ class WhoIsCounted:
 
     names     the parts that together identify a caller, from `ip user api_key method path header:NAME`; none: everyone
     absent    what to do if a request lacks a part: count its address, skip the rule, or count all such requests together
+
+    `address_header` is the field in which trusted proxies write the client's address.  A client can write there too, so a
+    rule that counts by this field gets only the address that is believed.
     """
 
     def __init__(
@@ -71,6 +76,7 @@ class WhoIsCounted:
         *,
         user_header: str = "",
         api_key_header: str = "x-api-key",
+        address_header: str = "",
     ) -> None:
         """Prepare a reader for each name.  Raises ValueError for an unknown name."""
         self.names, self.absent, self.prefixes = tuple(names), absent, prefixes
@@ -79,9 +85,11 @@ class WhoIsCounted:
             for name in names
             if (header := {"user": user_header, "api_key": api_key_header}.get(name, header_of(name)))
         )
-        self._parts = [self._reader(name, user_header, api_key_header) for name in names]
+        self._parts = [self._reader(name, user_header, api_key_header, address_header) for name in names]
 
-    def _reader(self, name: str, user_header: str, api_key_header: str) -> Callable[[Request], str]:
+    def _reader(
+        self, name: str, user_header: str, api_key_header: str, address_header: str
+    ) -> Callable[[Request], str]:
         """Return a function that reads the part `name` from a request, or gives "" if the request lacks it."""
         prefixes = self.prefixes
         if name == "ip":
@@ -95,6 +103,8 @@ class WhoIsCounted:
         if name == "path":
             return lambda request: short(normal_path(request.path))
         if header := header_of(name):
+            if header == address_header:
+                return lambda request: request.headers.get(header, "") and prefixes.of(request.client)
             return lambda request: short(request.headers.get(header, ""))
         raise ValueError(f"unknown: {name!r}")
 

@@ -36,7 +36,7 @@ from .callers import Request
 from .decision import Ask, CostTooHigh, Decision
 from .limit import DAY_MS, HOUR_MS, MINUTE_MS, SECOND_MS, Limit
 from .limiter import AsyncStore
-from .paths import normal_path, path_of
+from .paths import if_ambiguous, path_of
 from .protobuf import Bytes, DecodeError, Integer, Message, Text
 from .questions import BadQuestion, asked_by_request
 from .rules import NOTHING, Asked, Policy, RuleSet
@@ -188,7 +188,7 @@ def asked_by_descriptor(rules: RuleSet, entries: Sequence[Mapping[str, str]], co
     method, path = said.pop("method", "GET"), said.pop("path", "/")
     user, rule = said.pop("user", None), said.pop("rule", "")
     headers = {name.lower(): value for name, value in said.items()}
-    request = Request(method.upper(), normal_path(path_of(path)), client, headers, user)
+    request = Request(method.upper(), path_of(path), client, headers, user, target=if_ambiguous(path))
     return asked_by_request(rules, request, rule, cost)
 
 

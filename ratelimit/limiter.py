@@ -18,7 +18,7 @@ import functools
 import inspect
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import aclosing, asynccontextmanager, contextmanager
 from typing import Any, ParamSpec, Protocol, TypeVar, cast
 
 from .decision import Ask, Decision
@@ -270,11 +270,20 @@ class AsyncLimiter:
     ) -> Callable[[Callable[P, Awaitable[R] | R]], Callable[P, Awaitable[R]]]:
         """Decorate a function, which becomes a coroutine function; `key` is as in `Limiter.limited`.
 
-        A plain function runs on the event loop, not in a thread.
+        A plain function runs on the event loop, not in a thread.  An async generator stays one, and counts as one hit when
+        its first item is asked for.
         """
 
         def decorate(function: Callable[P, Awaitable[R] | R]) -> Callable[P, Awaitable[R]]:
             name_of = key_of_call(key, function)
+
+            @functools.wraps(function)
+            async def limited_items(*args: P.args, **kwargs: P.kwargs) -> AsyncIterator[Any]:
+                name = name_of(*args, **kwargs)
+                admitted = self.waiting(name, cost) if wait else self.at_once(name, cost)
+                async with admitted, aclosing(cast(Any, function(*args, **kwargs))) as items:
+                    async for item in items:
+                        yield item
 
             @functools.wraps(function)
             async def limited(*args: P.args, **kwargs: P.kwargs) -> R:
@@ -283,6 +292,6 @@ class AsyncLimiter:
                     result: Any = function(*args, **kwargs)
                     return cast(R, await result if inspect.isawaitable(result) else result)
 
-            return limited
+            return cast(Any, limited_items) if inspect.isasyncgenfunction(function) else limited
 
         return decorate

@@ -7,6 +7,13 @@
 An application below a prefix (uvicorn's `--root-path`, a `Mount`, WSGI's SCRIPT_NAME) has two names for each page: with the
 prefix and without it.  Frameworks disagree about which of them a middleware gets, so a rule may be written with either.
 
+Servers also disagree about which page a target means.  These are its *readings*:
+
+    /search/../health        /health if `..` is resolved;  a page below /search in Starlette, Flask and Express
+    /projects/g%2Fa/keys     four segments in Starlette and Flask;  three in Express, where %2F stays within its segment
+
+A limiter cannot know which reading counts.  So a rule applies if any reading matches, and an exemption only if all do.
+
 Sources: RFC 3986 §5.2.4 (`.` and `..`), §6.2.2 (escapes); UAX #15 (NFC); ASGI specification 3.0, `root_path`.
 """
 
@@ -18,6 +25,7 @@ from unicodedata import normalize
 from urllib.parse import unquote
 
 PART = re.compile(r"(/\*\*)|(\*\*)|(\*|\{\w+\})")
+AMBIGUOUS = re.compile(r"/\.|#|%2[ef]|%3f", re.IGNORECASE)
 
 
 class Where:
@@ -35,7 +43,7 @@ class Where:
             self.methods |= {"HEAD"}
 
     def matches(self, method: str, *spellings: str) -> bool:
-        """Return whether `method` and one of the `spellings` of a path match.  They must come from `normal_path`."""
+        """Return whether `method` and one of the `spellings` of a path match.  They must be normalised."""
         if self.methods and method not in self.methods:
             return False
         return self._path is None or any(self._path.fullmatch(path) is not None for path in spellings)
@@ -61,8 +69,12 @@ def normal_path(path: str) -> str:
         path = normalize("NFC", path)
     if "//" not in path and "/." not in path and not path.endswith("/"):
         return path or "/"
+    return _resolved(path.split("/"))
+
+
+def _resolved(segments: Iterable[str]) -> str:
     kept: list[str] = []
-    for segment in path.split("/"):
+    for segment in segments:
         if segment == "..":
             del kept[-1:]
         elif segment not in ("", "."):
@@ -72,12 +84,41 @@ def normal_path(path: str) -> str:
 
 def path_of(target: str) -> str:
     """Return the decoded path of a request target.  Proxies pass the target on as it was in the request line."""
-    return unquote(target.partition("?")[0])
+    return unquote(target.partition("?")[0].partition("#")[0])
+
+
+def if_ambiguous(target: str) -> str:
+    """Return a request target without its query if it may have several readings, and otherwise ""."""
+    path = target.partition("?")[0]
+    return path if ("%" in path or "/." in path or "#" in path) and AMBIGUOUS.search(path) else ""
+
+
+def readings(path: str, root: str = "", target: str = "") -> list[Sequence[str]]:
+    """Return the `spellings` of each page that a request may mean.  Most requests have one reading.
+
+    path     the decoded path
+    target   the path as it was sent, if it is known; only this shows an escaped slash or question mark
+    """
+    if not target and "/." not in path:
+        return [spellings(path, root)]
+    # An escaped slash may end a segment or not, and a fragment may be cut off or not.
+    splits = [path.partition("?")[0].split("/")]
+    for sent in {target, target.partition("#")[0]} - {""}:
+        splits.append(unquote(sent).split("/"))
+        splits.append([unquote(segment).replace("/", "%2F") for segment in sent.split("/")])
+    # Segments of dots may be resolved or kept.
+    pages = {_resolved(segments) for segments in splits}
+    pages |= {"/" + "/".join(filter(None, segments)) for segments in splits}
+    return [_with_and_without(normalize("NFC", page), root) for page in sorted(pages)]
 
 
 def spellings(path: str, root: str = "") -> Sequence[str]:
     """Return the normal forms of `path` with and without the application's prefix `root`.  The given form comes first."""
-    normal, prefix = normal_path(path), normal_path(root)
+    return _with_and_without(normal_path(path), root)
+
+
+def _with_and_without(normal: str, root: str) -> Sequence[str]:
+    prefix = normal_path(root) if root else "/"
     if prefix == "/":
         return (normal,)
     if normal == prefix or normal.startswith(prefix + "/"):

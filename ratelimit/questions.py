@@ -9,13 +9,13 @@ The first describes a request, which is matched against the rules.  The second n
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from difflib import get_close_matches
 from typing import Any
 
 from .callers import Request, hashed, short
 from .decision import Ask
-from .paths import path_of
+from .paths import if_ambiguous, path_of
 from .rules import Asked, Rule, RuleSet, key_of
 from .who import pack
 
@@ -110,6 +110,7 @@ def asked_by(rules: RuleSet, value: Any) -> Asked:
         said.get("ip", ""),
         said.get("headers", {}),
         said.get("user"),
+        if_ambiguous(said.get("path", "/")),
     )
     return rules.asks(request, said.get("cost", 1))
 
@@ -167,11 +168,11 @@ def who_of(rule: Rule, key: str) -> str:
 
 
 def request_of(
-    rules: RuleSet, method: str, path: str, peer: str, headers: Mapping[str, str], user: str | None
+    rules: RuleSet, method: str, path: str, peer: str, headers: Mapping[str, str], user: str | None, target: str = ""
 ) -> Request:
     """Return the Request that a question describes.  `peer` is the address from which the asker received it."""
     client = rules.proxies.client(peer, headers.get(rules.proxies.field, ""))
-    return Request(method.upper(), path, client, headers, user)
+    return Request(method.upper(), path, client, headers, user, target=target)
 
 
 METHOD_FIELDS = ("x-original-method", "x-forwarded-method")
@@ -182,13 +183,29 @@ def forwarded_request(rules: RuleSet, peer: str, headers: Mapping[str, str]) -> 
     """Return the request that a proxy asks about, from nginx's X-Original-* or Traefik's and Caddy's X-Forwarded-*.
 
     The asker is a proxy (nginx's auth_request), so its own entry in X-Forwarded-For is trusted.  Earlier entries are
-    checked as usual.
+    checked as usual.  Raises BadQuestion if the fields contradict each other.
     """
-    method = next((headers[name] for name in METHOD_FIELDS if name in headers), "GET")
-    target = next((headers[name] for name in TARGET_FIELDS if name in headers), "/")
-    if "://" in target:
-        target = "/" + target.partition("://")[2].partition("/")[2]
-    path = path_of(target)
+    method = _agreed(headers, METHOD_FIELDS, str.upper) or "GET"
+    target = _agreed(headers, TARGET_FIELDS, _sent_path) or "/"
     field = rules.proxies.field if rules.proxies.field != "none" else "x-forwarded-for"
     client = rules.proxies.client(peer, headers.get(field, ""), believe_peer=True)
-    return Request(method.upper(), path, client, headers)
+    return Request(method, path_of(target), client, headers, target=if_ambiguous(target))
+
+
+def _agreed(headers: Mapping[str, str], names: Sequence[str], read: Callable[[str], str]) -> str:
+    """Return what the fields `names` say, or "" if there is none of them.  Raises BadQuestion if they disagree.
+
+    A proxy writes one of these fields, and passes the others on from its client.  Nothing shows which one is the proxy's.
+    """
+    said = {name: read(headers[name]) for name in names if name in headers}
+    if len(set(said.values())) > 1:
+        raise BadQuestion(f"{' and '.join(said)} disagree: let the proxy remove the fields that it does not write")
+    return next(iter(said.values()), "")
+
+
+def _sent_path(target: str) -> str:
+    """Return the path of a target or of a whole URL, with its escapes."""
+    path = target.partition("?")[0]
+    if not path.startswith("/") and "://" in path:
+        return "/" + path.partition("://")[2].partition("/")[2]
+    return path

@@ -28,7 +28,7 @@ from .headers import HeaderWriter, Spoken, limit_prefix, policy_item
 from .limit import Limit
 from .limiter import AsyncStore, Store
 from .memory_store import MemoryStore, Table
-from .paths import Where, normal_path, spellings
+from .paths import Where, normal_path, readings
 from .verdicts import PASS, Verdict, strictness
 from .who import Proxies
 
@@ -152,7 +152,7 @@ class RuleSet:
         """Headers that rules look at, in lower case."""
         self.reads_raw = {name.encode("latin-1"): name for name in reads}
         """Maps each name in `reads` from bytes, as ASGI has it, to text."""
-        self._rows: dict[tuple[str, str, str], tuple[Row, ...]] = {}
+        self._rows: dict[tuple[str, str, str, str], tuple[Row, ...]] = {}
 
     def policies(self) -> list[Policy]:
         """Return every policy of every rule and route."""
@@ -168,10 +168,10 @@ class RuleSet:
         """Return what to ask the store about `request`.  `cost` multiplies the rules' own cost."""
         if self.allow is not None and self.allow.lets(request):
             return NOTHING
-        # The key is (method, path, root).
-        rows = self._rows.get((request[0], request[1], request[5]))
+        # The key is (method, path, root, target).
+        rows = self._rows.get((request[0], request[1], request[5], request[6]))
         if rows is None:
-            rows = self._rows_of(request.method, request.path, request.root)
+            rows = self._rows_of(request.method, request.path, request.root, request.target)
         policies: list[Policy] = []
         asks: list[Ask] = []
         shadows: list[tuple[Sequence[Policy], list[Ask]]] = []
@@ -192,25 +192,34 @@ class RuleSet:
             asks += its_asks
         return Asked(policies, asks, shadows, silent)
 
-    def _rows_of(self, method: str, path: str, root: str) -> tuple[Row, ...]:
+    def _rows_of(self, method: str, path: str, root: str, target: str) -> tuple[Row, ...]:
+        """Return the rows of all readings of a path, and remember them.  If two rows share a key, the higher cost counts."""
         if len(self._rows) >= MATCHES_MOST:
             self._rows.clear()
-        paths, upper = spellings(path, root), method.upper()
+        found: dict[str, Row] = {}
+        for paths in readings(path, root, target):
+            for row in self._matching(method.upper(), paths):
+                if row.key_end not in found or row.cost > found[row.key_end].cost:
+                    found[row.key_end] = row
+        rows = tuple(found.values())
+        if len(path) <= PATH_KNOWN_MOST and len(target) <= PATH_KNOWN_MOST:
+            self._rows[method, path, root, target] = rows
+        return rows
+
+    def _matching(self, method: str, paths: Sequence[str]) -> list[Row]:
+        """Return a row for each rule that applies to a page with the spellings `paths`."""
         found = []
         for rule in self.rules:
-            if not rule.where.matches(upper, *paths):
+            if not rule.where.matches(method, *paths):
                 continue
-            route = next((route for route in rule.routes if route.where.matches(upper, *paths)), None)
+            route = next((route for route in rule.routes if route.where.matches(method, *paths)), None)
             if route is None:
                 found.append(Row(rule, rule.policies, "}:" + rule.name, rule.cost))
             elif not route.exempt:
                 name = route.name if route.policies else rule.name
                 cost = rule.cost if route.cost is None else route.cost
                 found.append(Row(rule, route.policies or rule.policies, "}:" + name, cost))
-        rows = tuple(found)
-        if len(path) <= PATH_KNOWN_MOST:
-            self._rows[method, path, root] = rows
-        return rows
+        return found
 
     def asks_about(self, who: str, rule_name: str = "") -> list[tuple[Policy, Ask]]:
         """Return every policy that may have counted `who`, each with an ask of cost 1, for a peek or a reset."""

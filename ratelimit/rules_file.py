@@ -33,6 +33,7 @@ five of them is answered with five lines, each with its place and, for a misspel
 
 from __future__ import annotations
 
+import logging
 import re
 import tomllib
 from collections.abc import Iterable, Mapping, Sequence
@@ -54,6 +55,9 @@ COST_MOST = 1_000_000
 NAME = re.compile(r"[A-Za-z0-9_.*-]{1,64}")
 HEADER = re.compile(r"header:(?!NAME$)[A-Za-z0-9!#$%&'*+.^_`|~-]+")
 WHO = ("ip", "user", "api_key", "method", "path", "header:NAME")
+ADDRESS_HEADERS = frozenset({"x-forwarded-for", "forwarded", "x-real-ip", "cf-connecting-ip", "true-client-ip"})
+
+logger = logging.getLogger("ratelimit")
 
 
 class RulesError(Exception):
@@ -263,6 +267,11 @@ class _Reading(Reading):
             api_key_header=self.client.get("api_key_header", "x-api-key"),
         )
 
+    def address_header(self) -> str:
+        """Return the field in which trusted proxies write the client's address, or "" if there is none."""
+        field = Proxies((), self.client.get("forwarded", "x-forwarded-for")).field
+        return field if self.client.get("trusted_proxies") and field != "none" else ""
+
     def rule(self, place: Place, value: Any) -> Rule | None:
         found = self.section(place, value, RULE)
         if not isinstance(value, dict):
@@ -279,7 +288,13 @@ class _Reading(Reading):
             said.get("absent", "ip"),
             user_header=self.client.get("user_header", ""),
             api_key_header=self.client.get("api_key_header", "x-api-key"),
+            address_header=self.address_header(),
         )
+        for claimed in sorted(ADDRESS_HEADERS.intersection(map(header_of, counted.names)) - {self.address_header()}):
+            logger.warning(
+                'rule %s counts by the field %s, which any client can write unless a proxy replaces it: use who = "ip" '
+                "with trusted_proxies", said["name"], claimed,
+            )  # fmt: skip
         rule = Rule(
             said["name"],
             counted,

@@ -21,6 +21,7 @@ from __future__ import annotations
 import re
 import socket
 from collections.abc import Callable, Iterable, Sequence
+from itertools import takewhile
 from typing import Literal
 
 FORWARDED_MOST = 64
@@ -198,18 +199,23 @@ FOR = re.compile(rf'(?:^|;)\s*for\s*=\s*({QUOTED}|[^\s;,"]*)', re.IGNORECASE)
 def forwarded_for(value: str) -> Sequence[str]:
     """Return the `for` of each element of a Forwarded field, the nearest hop first, or "" where there is none.
 
-    An unclosed quote makes the whole field unreadable, and the result is empty.
+    A client may leave a quote open, which would swallow the elements that proxies append.  So such a field is cut at every
+    comma, and only the elements after the last broken one are read.
     """
-    if ELEMENT.sub("", value).strip(", "):
-        return []
+    elements = ELEMENT.findall(value) if _is_whole(value) else value.split(",")
     found = []
-    for element in reversed(ELEMENT.findall(value)[-FORWARDED_MOST:]):
+    for element in takewhile(_is_whole, reversed(elements[-FORWARDED_MOST:])):
         if not element.strip():
             continue
         match = FOR.search(element)
         node = match[1] if match else ""
         found.append(re.sub(r"\\(.)", r"\1", node[1:-1]) if node.startswith('"') else node)
     return found
+
+
+def _is_whole(text: str) -> bool:
+    """Return whether every quote in a part of a Forwarded field is closed."""
+    return not ELEMENT.sub("", text).strip(", ")
 
 
 def one_address(value: str) -> list[str]:

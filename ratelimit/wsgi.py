@@ -14,6 +14,7 @@ import time
 from collections.abc import Callable, Iterable, Sequence
 from http import HTTPStatus
 from typing import Any
+from urllib.parse import quote
 
 from .callers import Request
 from .circuit_breaker import CircuitBreaker
@@ -128,7 +129,8 @@ def request_of(rules: RuleSet, environ: Environ, user: str | None = None) -> Req
         peer = rules.proxies.client(peer, headers.get(rules.proxies.field, ""))
     root = decoded(environ.get("SCRIPT_NAME", ""))
     path = root + decoded(environ.get("PATH_INFO", ""))
-    return Request(environ["REQUEST_METHOD"], path, peer or UNIX_SOCKET, headers, user, root)
+    target = quote(path) if "?" in path else ""  # this question mark was sent as %3F, and begins no query
+    return Request(environ["REQUEST_METHOD"], path, peer or UNIX_SOCKET, headers, user, root, target)
 
 
 def decoded(text: str) -> str:

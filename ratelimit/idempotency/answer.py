@@ -64,6 +64,9 @@ MISSING = Problem(
     400, "Idempotency-Key is missing", "This operation is executed once for each Idempotency-Key; send one."
 )
 MALFORMED = Problem(400, "Idempotency-Key is malformed", "{why}.")
+NO_OWNER = Problem(
+    400, "Idempotency-Key has no owner", "A key belongs to a user, and this request does not say whose it is; sign in."
+)
 TOO_LARGE = Problem(413, "The request is too large", "With an Idempotency-Key a request may have {size} bytes.")
 IN_PROGRESS = Problem(
     409,

@@ -187,6 +187,9 @@ def user_of(scope: Scope) -> str:
     user = scope.get("user")
     if user is None:
         return ""
+    with suppress(NotImplementedError):
+        if not getattr(user, "is_authenticated", True):  # all guests may have one name
+            return ""
     for attribute in ("identity", "username"):
         with suppress(NotImplementedError):  # Starlette's classes raise this for a missing attribute
             if name := getattr(user, attribute, ""):

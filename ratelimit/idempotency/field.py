@@ -48,7 +48,10 @@ class Request(NamedTuple):
 
 
 Who = Callable[[Request], bytes]
-"""Returns the owner of a request's key: any bytes that differ between users and stay the same in a retry."""
+"""Returns the owner of a request's key: any bytes that differ between users and stay the same in a retry.
+
+Empty bytes mean that the request has no owner, and the handler refuses it.
+"""
 
 
 class KeyMissing(Exception):
@@ -107,19 +110,19 @@ def fingerprint_of(request: Request, content: Content = content_of) -> bytes:
 
 
 def header(name: str) -> Who:
-    """Identify users by the header `name`.  All requests without it count as one user."""
+    """Identify users by the header `name`."""
     wanted = name.lower().encode()
-    return lambda request: b"\n".join(value for field, value in request.headers if field == wanted)
+    return lambda request: b"\n".join(value for field, value in request.headers if field == wanted and value)
 
 
 def cookie(name: str) -> Who:
-    """Identify users by the cookie `name`.  All requests without it count as one user."""
+    """Identify users by the cookie `name`.  If it comes twice, both count, as frameworks disagree which one they take."""
     wanted = name.encode()
 
     def who(request: Request) -> bytes:
         pairs = (pair for field, value in request.headers if field == b"cookie" for pair in value.split(b";"))
         split = (pair.strip().partition(b"=") for pair in pairs)
-        return next((value for cookie_name, _, value in split if cookie_name == wanted), b"")
+        return b";".join(value for cookie_name, _, value in split if cookie_name == wanted and value)
 
     return who
 
@@ -130,5 +133,8 @@ def user(request: Request) -> bytes:
 
 
 def anyone(_: Request) -> bytes:
-    """Treat all requests as one user's.  That is right with only one client, or if keys are secret and answers are not."""
+    """Treat all requests as one user's, so whoever knows a key gets its answer, with the cookies that it sets.
+
+    That is right with only one client, or if keys are secret and answers are not.
+    """
     return b""

@@ -25,7 +25,7 @@ from functools import partial
 from random import Random, SystemRandom
 
 from ..outage import Outage
-from ..paths import path_of, spellings
+from ..paths import if_ambiguous, path_of, readings
 from . import answer as answers
 from . import field
 from .answer import Answer, Problem, problem
@@ -44,7 +44,8 @@ class Handler:
     """The idempotency handler of one application.
 
     who      returns the owner of a key.  There is no default, since a wrong guess does harm.  If it is too wide, users
-             read each other's answers.  If it is too narrow, a retry counts as another user's request
+             read each other's answers.  If it is too narrow, a retry counts as another user's request.  A request
+             for which it returns nothing gets a 400, unless `who` is `anyone`
     random   generates the holders' names; forked workers must not share its state, and SystemRandom has none
     counts   how often each outcome occurred
     """
@@ -71,8 +72,9 @@ class Handler:
         try:
             return field.key_of(request.headers)
         except KeyMissing:
-            path = path_of(request.target.decode("latin-1"))
-            required = any(map(self.policy.requires, spellings(path, request.root)))
+            target = request.target.decode("latin-1")
+            pages = readings(path_of(target), request.root, if_ambiguous(target))
+            required = any(self.policy.requires(path) for paths in pages for path in paths)
             return self.problem(answers.MISSING) if required else None
         except KeyMalformed as error:
             return self.problem(answers.MALFORMED, detail=answers.MALFORMED.detail.format(why=error))
@@ -95,12 +97,15 @@ class Handler:
 
     async def acquire(self, request: Request, key: bytes) -> "Execution | Answer | None":
         """Try to acquire `key`.  This is the second half of `begin`, for a caller that read the key before the body."""
+        owner = self.who(request)
+        if not owner and self.who is not field.anyone:  # otherwise all strangers would get each other's answers
+            return self.problem(answers.NO_OWNER)
         claim = Claim(
             holder=b"%016x" % self._random.getrandbits(64),
             fingerprint=field.fingerprint_of(request, self.policy.fingerprint),
             lease_ms=self.policy.lease_ms,
         )
-        execution = Execution(self, field.name_of(self.who(request), key), key, claim)
+        execution = Execution(self, field.name_of(owner, key), key, claim)
         try:
             outcome = await self.store.begin(execution.name, claim, self.policy.takeover)
         except StoreUnavailable as error:

@@ -147,3 +147,14 @@ async def test_a_plain_function_becomes_a_coroutine_function():
 def test_what_could_never_work_is_refused_when_it_is_made(make):
     with pytest.raises(TypeError):
         make()
+
+
+async def test_an_async_generator_stays_one_and_counts_as_one_hit():
+    @AsyncLimiter("1 per hour").limited(key="feed")
+    async def numbers(count):
+        for number in range(count):
+            yield number
+
+    assert [number async for number in numbers(3)] == [0, 1, 2]
+    with pytest.raises(RateLimited):
+        await anext(numbers(3))

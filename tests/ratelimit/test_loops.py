@@ -70,6 +70,6 @@ def test_starlettes_test_client_makes_a_loop_for_each_request(link):
         ],
     )
     client = TestClient(app)
-    answers = [client.post("/", headers={"idempotency-key": "k"}) for _ in range(3)]
+    answers = [client.post("/", headers={"idempotency-key": "k", "authorization": "anna"}) for _ in range(3)]
     assert [answer.status_code for answer in answers] == [201, 201, 429]
     assert "idempotent-replayed" in answers[1].headers

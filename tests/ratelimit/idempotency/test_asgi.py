@@ -13,7 +13,7 @@ from starlette.responses import PlainTextResponse, StreamingResponse
 from starlette.routing import Route
 
 from ratelimit.idempotency.asgi import SCOPE_KEY, IdempotencyMiddleware, request_of
-from ratelimit.idempotency.field import header
+from ratelimit.idempotency.field import anyone, cookie, header, user
 from ratelimit.idempotency.memory_store import MemoryStore
 from ratelimit.idempotency.policy import Policy
 from serving.clock import SystemClock
@@ -124,7 +124,7 @@ async def test_the_application_is_handed_its_fence_and_no_way_around_the_store()
         "method": "POST",
         "path": "/orders",
         "query_string": b"",
-        "headers": [(b"idempotency-key", b'"k"')],
+        "headers": [(b"idempotency-key", b'"k"'), (b"authorization", b"anna")],
         "extensions": {"http.response.pathsend": {}},
     }
     await guarded(shop)(scope, giving(b""), ignoring)
@@ -149,7 +149,12 @@ async def ignoring(_):
     pass
 
 
-SCOPE = {"type": "http", "method": "POST", "path": "/", "headers": [(b"idempotency-key", b'"k"')]}
+SCOPE = {
+    "type": "http",
+    "method": "POST",
+    "path": "/",
+    "headers": [(b"idempotency-key", b'"k"'), (b"authorization", b"anna")],
+}
 
 
 async def test_the_body_reaches_the_application_in_one_piece():
@@ -441,3 +446,35 @@ async def test_fastapi_stands_behind_it():
     assert [answer.status_code for answer in invalid] == [422, 422]
     assert [answer.headers.get("idempotent-replayed") for answer in invalid] == [None, "true"]
     assert orders == [{"book": 1}]
+
+
+@pytest.mark.parametrize(
+    ("who", "refused"), [(header("authorization"), True), (cookie("login"), True), (user, True), (anyone, False)]
+)
+async def test_callers_without_an_identity_share_answers_only_if_that_was_asked_for(who, refused):
+    shop = Shop()
+    async with client_of(IdempotencyMiddleware(shop, MemoryStore(SystemClock().now_ms), who)) as client:
+        answers = [
+            await client.post("/orders", headers={"idempotency-key": "1", "cookie": f"session={name}; login="})
+            for name in ("ann", "bob")
+        ]
+    assert [answer.status_code == 400 and "no owner" in answer.text for answer in answers] == [refused] * 2
+    assert shop.executed == (0 if refused else 1)
+
+
+def test_a_guest_with_a_name_is_not_a_user():
+    class Guest(UnauthenticatedUser):
+        username = "guest"
+
+    assert request_of({"method": "POST", "path": "/", "headers": [], "user": Guest()}).user == ""
+
+
+def test_a_cookie_that_all_callers_share_does_not_hide_a_second_one_of_that_name():
+    scopes = [{"method": "POST", "path": "/", "headers": [(b"cookie", b"s=old; s=" + name)]} for name in (b"a", b"b")]
+    assert len({cookie("s")(request_of(scope)) for scope in scopes}) == 2
+
+
+@pytest.mark.parametrize("path", ["/orders/x%2F..%2F..%2Fy", "/orders/%2e%2e/y"])
+async def test_a_key_is_required_if_any_reading_of_the_path_requires_one(path):
+    async with client_of(guarded(Shop(), required="/orders")) as client:
+        assert (await client.post(path)).status_code == 400
