@@ -70,10 +70,10 @@ class StreamHistory:
     trimmed: list[Fact] = field(default_factory=list)  # every tick before this id was gone
     delivered: dict[bytes, list[Fact]] = field(default_factory=lambda: {WORKERS: [], AUDIT: []})
     claimed: list[Fact] = field(default_factory=list)  # claimed, or read again by their consumer
-    consumers: list[tuple[bytes, float]] = field(default_factory=list)  # name, time of the reply
     acks_sent: set[bytes] = field(default_factory=set)
     acked: list[Fact] = field(default_factory=list)
     libraries: list[tuple[bytes, int, float]] = field(default_factory=list)  # name, version, time of the reply
+    consumers: list[tuple[bytes, float]] = field(default_factory=list)  # name, time of the reply
 
     @property
     def acknowledged(self) -> int:

@@ -124,7 +124,7 @@ async def test_the_application_is_handed_its_fence_and_no_way_around_the_store()
         "method": "POST",
         "path": "/orders",
         "query_string": b"",
-        "headers": [(b"idempotency-key", b'"k"'), (b"authorization", b"anna")],
+        "headers": [(b"idempotency-key", b'"k"'), (b"authorization", b"Bearer anna")],
         "extensions": {"http.response.pathsend": {}},
     }
     await guarded(shop)(scope, giving(b""), ignoring)
@@ -153,7 +153,7 @@ SCOPE = {
     "type": "http",
     "method": "POST",
     "path": "/",
-    "headers": [(b"idempotency-key", b'"k"'), (b"authorization", b"anna")],
+    "headers": [(b"idempotency-key", b'"k"'), (b"authorization", b"Bearer anna")],
 }
 
 
@@ -286,7 +286,7 @@ async def test_an_application_that_is_cancelled_was_stopped_half_way():
     with pytest.raises(asyncio.CancelledError):
         await running
     async with client_of(app) as client:
-        assert (await client.post("/", headers={"idempotency-key": "k"})).status_code == 409
+        assert (await client.post("/", headers=KEY | {"idempotency-key": "k"})).status_code == 409
     assert len(asyncio.all_tasks()) == 1
 
 
