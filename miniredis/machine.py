@@ -6,6 +6,7 @@ The one file of miniredis that asks the operating system about itself; simulatio
 from __future__ import annotations
 
 import contextlib
+import glob
 import logging
 import os
 import platform
@@ -33,7 +34,7 @@ logger = logging.getLogger("miniredis")
 class Machine:
     """The Host of a real process.
 
-    It writes no file of settings on which the next start would fail.  To find that out, it must know how this process
+    It writes no file whose lines the next start would refuse.  To find that out, it must know how this process
     was started:
 
     start_folder   the folder from which a relative `include` is found
@@ -119,7 +120,7 @@ class Machine:
         """Return the settings of a start with the configuration `text`.  Raises ValueError if they would be refused."""
 
         def include(pattern: str) -> list[tuple[str, str]]:
-            return include_files(os.path.join(self._start_folder, pattern))
+            return include_files(os.path.join(glob.escape(self._start_folder), pattern))
 
         lines = read_redis_conf(text, os.path.basename(self.facts.config_file), include)
         try:

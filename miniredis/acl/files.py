@@ -103,7 +103,7 @@ def with_user_lines(text: str, users: Lines) -> str:
 
 
 def own_lines(settings: Any, elsewhere: Any) -> Lines:
-    """Return the `user` lines of `settings` that belong into the configuration file itself.
+    """Return the `user` lines of `settings` that belong in the configuration file itself.
 
     The settings `elsewhere` hold the users of included files and of the command line, which must not be defined twice.
     Raises ValueError if one of those users was changed or deleted.
