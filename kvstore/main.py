@@ -1,5 +1,6 @@
 """The program: from a command line to a running node, and to an exit code.  The real disk and clock are chosen here."""
 
+import os
 from collections.abc import Sequence
 from random import Random
 
@@ -23,21 +24,27 @@ USAGE = """Usage: mini kv start [kv.toml] [--option value ...]
 One node of a key-value store after Amazon's Dynamo.  `mini kv cluster` starts
 five.  Every option can also be set in the file (n_val = 3) or in the
 environment (MINI_KV_N_VAL=3)."""
+SWITCHES = ("--allow-mult", "--accept-loss")
 
 
 def build(process: Process) -> Server:
     """Return the node of this process."""
     allow_many_files()
-    return Server(process.settings, RealDisk(), SystemClock(), Random(), process.request_stop)
+    return Server(process.settings, RealDisk(), SystemClock(), Random(), process.request_stop, place_of)
+
+
+def place_of(folder: str) -> str:
+    """Return the path and the inode of a folder.  A copy differs in at least one of them.  Raises OSError."""
+    return f"{os.path.realpath(folder)} {os.stat(folder).st_ino}"
 
 
 def normalised(argv: Sequence[str]) -> list[str]:
-    """Return `argv` as `serving` reads it: the file first, no `--name=value`, and a value after `--allow-mult`."""
+    """Return `argv` as `serving` reads it: the file first, no `--name=value`, and a value after each switch."""
     words = [part for word in argv for part in (word.split("=", 1) if word.startswith("--") else [word])]
-    if len(words) > 1 and words[-1].endswith(".toml") and (words[-2] == "--allow-mult" or words[-2][:2] != "--"):
+    if len(words) > 1 and words[-1].endswith(".toml") and (words[-2] in SWITCHES or words[-2][:2] != "--"):
         words.insert(0, words.pop())
     for index in reversed(range(len(words))):
-        if words[index] == "--allow-mult" and (index + 1 == len(words) or words[index + 1].startswith("--")):
+        if words[index] in SWITCHES and (index + 1 == len(words) or words[index + 1].startswith("--")):
             words.insert(index + 1, "true")
     return words
 

@@ -13,6 +13,7 @@ import asyncio
 import logging
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
 from random import Random
 from typing import Any
 
@@ -21,12 +22,13 @@ from serving.background import Background
 from serving.clock import Clock
 from serving.config import Settings
 
-from .cluster.buckets import n_finder
+from .cluster.buckets import keeps_siblings, n_finder
 from .cluster.changes import Changes
 from .cluster.gossip import Gossip
 from .cluster.seeds import ask_seeds, check_options
 from .cluster.view import View
-from .errors import Conflict, Unavailable, UnusableFolder
+from .errors import Conflict, KvError, Unavailable, UnusableFolder
+from .keys import DEFAULT_TYPE, bucket_prefix_of, prefix_of
 from .network.peers import PATIENCE_S, Peers
 from .network.route import TICK_S
 from .repair.anti_entropy import AntiEntropy
@@ -34,49 +36,58 @@ from .repair.hints import Hints
 from .repair.on_command import Repairs
 from .repair.tombstones import Tombstones
 from .repair.transfer import Transfer
+from .repair.withheld import check_withheld
 from .replica import Replica
 from .requests.coordinator import Coordinator
 from .requests.listing import Listing
 from .storage import merge
-from .storage.bitcask import Bitcask
+from .storage.bitcask import Bitcask, Damaged
 
 logger = logging.getLogger("kvstore")
 
 DISMISSED = "{name} has left its cluster or was removed.  To join as a new node, start it with an empty --dir"
+LOST = (
+    "Records are lost, and no other node has them: {what}.  "
+    "Restore the folder, or start once with --accept-loss to go on with what is left; that deletes nothing"
+)
+FOUND_WITHIN_S = 10.0
+"""A running cluster finds a member with a new folder within this time.  Later, the data in it counts as its own."""
 
 
 class Node:
     """A node on its data folder.  `request_stop` gets an exit code when the node has left or cannot go on."""
 
     def __init__(
-        self, settings: Settings, disk: Disk, clock: Clock, random: Random, request_stop: Callable[[int], None]
+        self,
+        settings: Settings,
+        disk: Disk,
+        clock: Clock,
+        random: Random,
+        request_stop: Callable[[int], None],
+        place: str = "",
     ) -> None:
-        """Load the folder.  Raises UnusableFolder, Conflict or OSError."""
+        """Load the folder.  `place` tells it from its copies.  Raises UnusableFolder, Conflict or OSError."""
         self.settings, self.random, self._request_stop = settings, random, request_stop
         self.background = Background(on_vital_failure=lambda error: request_stop(1))
         self.counts: dict[str, int] = defaultdict(int)
 
         # What the folder holds.
-        self.view = view = View(settings, disk, random)
+        self.view = view = View(settings, disk, random, place)
         check_options(settings, view.ring)
         if view.is_dismissed:
             raise UnusableFolder(DISMISSED.format(name=view.name))
-        folder = f"{settings.dir}/bitcask"
-        if view.ring.version and not (disk.exists(folder) and disk.listdir(folder)):
-            self._on_loss()
-        self.store = Bitcask(disk, folder, settings.file_size, self._on_broken_disk)
-        if len(self.store) and not view.ring.version:
-            raise UnusableFolder(f"{settings.dir} has data but no node.state: restore that, or use an empty folder")
-        if self.store.damaged:
-            self._on_loss()
+        self._open_store(disk)
+        self._live_bytes_when_full = -1
         self._n_values, process = view.n_values, 1 + random.getrandbits(63)
         self.replica = replica = Replica(
-            self.store, n_finder(view.n_values), process, settings.max_siblings, self._on_loss
+            self.store, n_finder(view.n_values), process, settings.max_siblings, self._on_loss, self._last_write_wins
         )
         view.listeners.append(self._on_news)
 
         # The parts that talk to other nodes.
         self.peers = peers = Peers(view, settings, process, self.background, self.counts)
+        new_until = peers.now() + (0 if self._has_data() else FOUND_WITHIN_S)
+        peers.is_new = lambda: peers.now() < new_until or not self._has_data()
         self.coordinator = Coordinator(peers, replica, clock, settings.sync == "always")
         self.listing = Listing(self.coordinator, replica)
         transfer = Transfer(peers, replica)
@@ -87,8 +98,63 @@ class Node:
         self.gossip = Gossip(peers)
         self.changes = Changes(peers, self.gossip, self.anti_entropy, self.hints)
 
+    def _open_store(self, disk: Disk) -> None:
+        """Load the data files.  If records are lost, a member of a cluster refills, and a single node refuses to start."""
+        settings, view, folder = self.settings, self.view, f"{self.settings.dir}/bitcask"
+        refuses_loss = view.is_alone and not settings.accept_loss
+        is_gone = bool(view.ring.version) and not (disk.exists(folder) and disk.listdir(folder))
+        try:
+            if is_gone and refuses_loss:
+                raise Damaged(f"{folder} is missing or empty")
+            if is_gone and not view.inventory:  # without an inventory, the next start could not notice it again
+                logger.error("Records are lost on this node: %s is missing or empty", folder)
+                self._on_loss()
+            self.store = store = Bitcask(
+                disk, folder, settings.file_size, self._on_broken_disk, view.inventory, refuses_loss
+            )
+        except Damaged as error:
+            raise UnusableFolder(LOST.format(what=error)) from None
+        if len(store) and not view.ring.version:
+            raise UnusableFolder(f"{settings.dir} has data but no node.state: restore that, or use an empty folder")
+
+        # One save notes the loss together with the new inventory, so a crash cannot hide it.
+        if store.trusted_from:
+            self.counts["damaged_records"] += 1
+            view.refilling, view.trusted_from = True, max(view.trusted_from, store.trusted_from)
+        elif view.stopped and store.total_bytes > sum(listed.size for listed in view.inventory):
+            logger.warning("node.state is older than the data files, so it may lack changes of buckets and members")
+        if view.is_alone or settings.accept_loss:
+            view.trusted_from = 0
+        if view.trusted_from:
+            store.withhold(view.trusted_from)
+            logger.warning("Withholding %d copies until the other members have confirmed them", len(store.withheld))
+        self._save_inventory()
+
+    def _save_inventory(self, stopped: bool = False) -> None:
+        view = self.view
+        with suppress(OSError):  # the former inventory is still true
+            view.inventory, view.stopped = self.store.inventory(), stopped
+            if view.ring.version:
+                view.save()
+                if not view.unsaved:
+                    self.store.remove_markers()
+
+    def _has_data(self) -> bool:
+        return len(self.store) > 0 or self.view.has_properties
+
+    def _last_write_wins(self, key: bytes) -> bool:
+        """Return whether no client can see the older siblings of `key`.  KV.GET shows them whatever the bucket says."""
+        bucket = bucket_prefix_of(key)
+        try:
+            is_for_redis = bucket == prefix_of(DEFAULT_TYPE, self.settings.resp_bucket.encode())
+            return not is_for_redis and not keeps_siblings(self.view.properties(bucket))
+        except KvError:
+            return False
+
     async def find_cluster(self) -> None:
         """Greet the seeds and the known members, and give them a moment to answer.  The peer port must be open."""
+        if self.view.ring.version and self.view.last_address != self.view.membership.table[self.view.name].address:
+            self.view.save()
         self.background.every(lambda: TICK_S, self._tick, "tick")
         await asyncio.wait([self.background.start(self._ask_seeds(), "seeds")], timeout=PATIENCE_S)
         await self.gossip.spread(self.view.others, PATIENCE_S)
@@ -100,6 +166,8 @@ class Node:
         self.background.every(lambda: 1.0, self._make_durable, "fsync")
         self.background.start(self.changes.run(), "ring changes", vital=True)
         self.background.start(self._watch_seeds(), "seeds", vital=True)
+        if self.view.trusted_from:
+            self.background.start(self._check_withheld(), "withheld copies", vital=True)
         for name, seconds, work in (
             ("anti-entropy", settings.anti_entropy_interval, self.anti_entropy.round),
             ("hinted handoff", settings.hint_interval, self.hints.round),
@@ -113,6 +181,8 @@ class Node:
         """End the background work and the connections to other nodes, and make the files durable."""
         await self.peers.connections.stop(PATIENCE_S)
         await self.background.stop()
+        self.store.sync_for_stop()
+        self._save_inventory(stopped=True)
         self.store.close()
 
     async def set_properties(self, prefix: bytes, changes: Mapping[str, Any], n: int) -> None:
@@ -140,8 +210,19 @@ class Node:
         self.store.sync()
         if error := self.store.write_error:
             self.peers.warn_once(f"Cannot write {error.filename}: {error.strerror}")
-        if self.view.unsaved:
-            self.view.save()
+        if self.view.unsaved or self.store.files.keys() != {listed.number for listed in self.view.inventory}:
+            self._save_inventory()
+
+    async def _check_withheld(self) -> None:
+        while True:
+            with suppress(KvError, OSError):  # if the disk is full, the next round tries again
+                await check_withheld(self.peers, self.replica)
+            if not self.store.withheld:
+                break
+            await asyncio.sleep(1.0)
+        await self.anti_entropy.until_durable()
+        self.view.trusted_from = 0
+        self.view.save()
 
     async def _watch_seeds(self) -> None:
         view = self.view
@@ -157,16 +238,27 @@ class Node:
             self._fail(str(error))
 
     async def _merge_files(self) -> None:
+        store = self.store
+        if store.withheld:  # the merge would take those records for dead ones
+            return
         try:
-            while merge.is_due(self.store):
-                oldest = min(self.store.files)
-                for _ in merge.move_live_records(self.store, oldest, self.replica.read):
-                    await asyncio.sleep(0)
-                await self.anti_entropy.until_durable()
-                self.store.remove_file(oldest)
-                self.counts["files_merged"] += 1
+            # Finding the emptiest files reads the whole directory.  So it is repeated only if something has changed.
+            if store.write_error and store.live_bytes != self._live_bytes_when_full:
+                self._live_bytes_when_full = store.live_bytes
+                for number in merge.emptiest_files(store):
+                    with suppress(OSError):  # another file may need less room
+                        await self._merge_file(number)
+            while merge.is_due(store):
+                await self._merge_file(min(store.files))
         except OSError as error:
             self.peers.warn_once(f"Cannot merge the data files: {error.strerror}")
+
+    async def _merge_file(self, number: int) -> None:
+        for _ in merge.move_live_records(self.store, number, self.replica.read):
+            await asyncio.sleep(0)
+        await self.anti_entropy.until_durable()
+        self.store.remove_file(number)
+        self.counts["files_merged"] += 1
 
     # Events
 
@@ -180,6 +272,8 @@ class Node:
             self._request_stop(0)
         elif view.is_dismissed:
             self._fail(DISMISSED.format(name=view.name))
+        elif view.refusal:
+            self._fail(view.refusal)
 
     def _on_loss(self) -> None:
         """Note that this node has lost records, so that its "not found" does not count until it is refilled."""

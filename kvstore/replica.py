@@ -11,6 +11,7 @@ Next: requests/write.py sends a new version to the other owners.
 import logging
 from collections import defaultdict
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from functools import partial
 from itertools import count
 from typing import NamedTuple
@@ -54,9 +55,10 @@ def digest_in(entry: bytes | None) -> int:
 class Replica:
     """The keys of one node, whether it owns them or holds them as a fallback.
 
-    n_of           returns the N of a key
-    first_actor    a random number, drawn at each start
-    on_loss        called when a record turns out to be damaged
+    n_of               returns the N of a key
+    first_actor        a random number, drawn at each start
+    on_loss            called when a record turns out to be damaged
+    last_write_wins    returns whether no client can see the older siblings of a key
     """
 
     def __init__(
@@ -66,7 +68,9 @@ class Replica:
         first_actor: int,
         siblings_max: int,
         on_loss: Callable[[], None],
+        last_write_wins: Callable[[bytes], bool] = lambda key: False,
     ) -> None:
+        self._last_write_wins = last_write_wins
         self.store, self._n_of, self._siblings_max, self._on_loss = store, n_of, siblings_max, on_loss
         self.trees: defaultdict[Range, Tree] = defaultdict(Tree)
         self.tombstones: dict[bytes, int] = {}  # the digest of each deleted key
@@ -129,6 +133,8 @@ class Replica:
         if self.digest(key) != made_from:
             held = self.read(key)
             copy = versions.merge_encoded(held, copy)
+            if versions.NIL in copy and self._last_write_wins(key):  # or the hidden value would stay for ever
+                copy = versions.without_deleted_values(copy)
             if copy == held:
                 return
         self._put(key, copy)
@@ -139,6 +145,18 @@ class Replica:
             return False
         self._put(key, b"")
         return True
+
+    def restore(self, key: bytes) -> None:
+        """Hold the withheld copy of `key` again, if there is one.  Raises Unavailable if the disk refuses."""
+        if (entry := self.store.withheld.get(key)) is None:
+            return
+        if not self.digest(key):
+            self.store.restore(key)
+            self._changed(key, position_of(key), entry[0], 0, digest_in(entry))
+            return
+        with suppress(Damaged):  # another copy has arrived meanwhile
+            self.merge(key, self.store.read(key, entry))
+        del self.store.withheld[key]
 
     def regroup(self, n_of: Callable[[bytes], int], prefixes: tuple[bytes, ...]) -> None:
         """Use `n_of` from now on.  The keys that begin with one of `prefixes` move to the tree of their new N."""

@@ -23,6 +23,7 @@ from .api.redis_commands import Keyspace
 from .api.redis_connection import RedisConnection
 from .cluster.membership import Address
 from .errors import Conflict, UnusableFolder
+from .network.copies import look_for_original
 from .network.peer_link import Answering
 from .node import Node
 
@@ -35,9 +36,16 @@ class Server:
     node: Node
 
     def __init__(
-        self, settings: Settings, disk: Disk, clock: Clock, random: Random, request_stop: Callable[[int], None]
+        self,
+        settings: Settings,
+        disk: Disk,
+        clock: Clock,
+        random: Random,
+        request_stop: Callable[[int], None],
+        place_of: Callable[[str], str] = lambda folder: "",
     ) -> None:
-        self._settings, self._disk = settings, disk
+        """Prepare the node.  `place_of` returns a text that differs between a folder and its copies."""
+        self._settings, self._disk, self._place_of = settings, disk, place_of
         self._make_node = partial(Node, settings, disk, clock, random, request_stop)
         self._to_stop = AsyncExitStack()
         self.places: dict[str, Address] = {}
@@ -64,7 +72,7 @@ class Server:
         try:
             self._disk.mkdir(folder)
             self._to_stop.callback(self._disk.lock(f"{folder}/lock").close)
-            self.node = self._make_node()
+            self.node = self._make_node(self._place_of(folder))
         except BlockingIOError:
             raise StartError(f"Another node is using {folder}: give this one its own --name and --dir") from None
         except OSError as error:
@@ -76,9 +84,12 @@ class Server:
 
     async def _open_ports(self) -> None:
         settings, node = self._settings, self.node
+        await look_for_original(node.peers, settings.advertise or settings.peer)
         await self._listen("peer", settings.peer, lambda: Answering(node.peers))
         node.view.membership.listen_at(settings.advertise or self.places["peer"])
         await node.find_cluster()
+        if node.view.refusal:  # the node is about to stop, and no client may write to it meanwhile
+            return
         clients = OpenConnections(settings.max_connections, b"-ERR max number of clients reached\r\n")
         if settings.resp:
             keyspace = Keyspace(node)

@@ -26,6 +26,8 @@ ACTORS_MAX = 50
 UNSEEN = (0, 0)
 LIVE, DELETED = b"v", b"t"
 """The first byte of an encoded copy.  It identifies a deleted key without decoding."""
+NIL = b"\xc0"
+"""How msgpack encodes None.  An encoded copy without this byte has no tombstone."""
 
 
 class Sibling(NamedTuple):
@@ -159,6 +161,29 @@ def merge_encoded(one: bytes, other: bytes) -> bytes:
     if one == other or not one or not other:
         return one or other
     return encode(merge(decode(one), decode(other)))
+
+
+def may_have_siblings(start: bytes) -> bool:
+    """Return False if the first bytes of an encoded copy show that it has only one sibling."""
+    unpacker = msgpack.Unpacker(max_buffer_size=len(start) + 1)
+    unpacker.feed(start[1:])
+    try:
+        unpacker.read_array_header()
+        unpacker.skip()  # the vector
+        return bool(unpacker.read_array_header() != 1)
+    except (msgpack.OutOfData, ValueError):
+        return True
+
+
+def without_deleted_values(copy: bytes) -> bytes:
+    """Return an encoded copy without its values if its last write is a delete, and otherwise unchanged.
+
+    The vector still covers those values, so every node that merges the result drops them too.
+    """
+    held = decode(copy)
+    if not held.exists or held.last_write().exists:
+        return copy
+    return encode(Versions(held.vector, tuple(sibling for sibling in held.siblings if sibling.value is None)))
 
 
 def overwrite(copy: bytes, context: Vector, actor: int, stamp_us: int, headers: Headers, value: bytes | None) -> bytes:

@@ -37,15 +37,30 @@ class SimulatedCluster:
         self.nodes: dict[str, Node] = {}  # the newest Node of each host, even if it is dead
         self.exit_codes: dict[str, int] = {}
         self._serving: set[str] = set()
+
+        # By default a node is called like its host, its folder's place is the host's name, and it has `seeds`.
+        self.member_names: dict[str, str] = {}
+        self.places: dict[str, str] = {}
+        self.own_seeds: dict[str, list[str]] = {}
         for name in names:
             world.start(name, self._serve)
 
     async def _serve(self, host: Host) -> None:
         name, ended = host.name, asyncio.Queue[int]()
-        places = ["--name", name, "--http", "", "--resp", f"{name}:{RESP_PORT}", "--peer", f"{name}:{PEER_PORT}"]
-        joins = ["--join", ",".join(f"{seed}:{PEER_PORT}" for seed in self.seeds)]
+        places = [
+            "--name",
+            self.member_names.get(name, name),
+            "--http",
+            "",
+            "--resp",
+            f"{name}:{RESP_PORT}",
+            "--peer",
+            f"{name}:{PEER_PORT}",
+        ]
+        joins = ["--join", ",".join(f"{seed}:{PEER_PORT}" for seed in self.own_seeds.get(name, self.seeds))]
         settings = OPTIONS.load(read_arguments([*places, *joins, "--dir", "data", *self.options]).given)
-        server = Server(settings, host.disk, host.clock, host.random, ended.put_nowait)
+        place = self.places.get(name, name)
+        server = Server(settings, host.disk, host.clock, host.random, ended.put_nowait, lambda folder: place)
         starting = asyncio.create_task(server.start())
         await asyncio.sleep(0)  # the folder is loaded now, and no other node has been heard yet
         if not starting.done():

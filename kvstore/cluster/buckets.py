@@ -37,6 +37,11 @@ Row = tuple[bytes, str, int, str]
 """The prefix of a bucket or type, the name of a property, its logical clock, and its value as JSON (null if reset)."""
 
 
+def member_prefix(name: str) -> bytes:
+    """Return the prefix of the rows in which a member describes itself.  No bucket type begins with a zero byte."""
+    return b"\0" + name.encode()
+
+
 class Quorum(NamedTuple):
     """How many replicas one request asks, and how many it waits for.  `pr` and `pw` count owners only."""
 
@@ -92,7 +97,7 @@ def keeps_siblings(properties: Mapping[str, Any]) -> bool:
 
 
 class Catalog:
-    """The properties that clients have set."""
+    """The properties that clients have set, and what each member says about itself."""
 
     def __init__(self) -> None:
         self._set: dict[bytes, dict[str, tuple[int, str]]] = {}

@@ -21,9 +21,11 @@ from ..repair.anti_entropy import AntiEntropy
 from ..repair.hints import Hints
 from ..wire.peer import CHANGE, PROGRESS, REFILLING
 from .gossip import Gossip
-from .ring import REMOVAL_STEP, Names, Ring
+from .ring import REMOVAL_STEP, Names, Ring, without
 
 PAUSE_MIN_S, PAUSE_MAX_S = 0.02, 0.5
+VERDICT_S = 15.0
+"""How long a removal waits for gossip to declare a silent member dead."""
 
 
 class Changes:
@@ -52,21 +54,55 @@ class Changes:
         view.save()
         self._woken.set()
 
-    async def remove(self, names: Names) -> None:
-        """Take dead members out of the ring.  Their ranges are filled from the other replicas.  Raises KvError."""
-        ring = self._view.ring
+    async def remove(self, names: Names, force: bool = False) -> None:
+        """Take dead members out of the ring.  Their ranges are filled from the other replicas.  Raises KvError.
+
+        force    whether to go on although acknowledged writes may be lost; a member that is up is never removed
+        """
         for name in names:
-            if name not in ring.members:
-                raise NotFound(f"{name} is not a member")
-            if await self._gossip.ping(name):
-                raise Conflict(f"{name} is up: let it leave, so that it hands over its keys")
+            await self._until_dead(name)
+        answering = 1 + len(await self._gossip.spread())
+        ring = self._view.ring
+        if unknown := without(names, ring.members):
+            raise NotFound(f"{unknown[0]} is not a member")
         if set(names) >= set(ring.members):
             raise Conflict("the last member cannot be removed")
+        if not force and (danger := self._danger_of_removing(names, answering)):
+            raise Conflict(f'{danger}.  To remove all the same, add --force, or "force": true over HTTP')
         claimant = ring.without(names).claimant
         try:
             self._view.learn(await self._peers.ask(claimant, CHANGE, "remove", names, {}))
         except Unavailable as error:
             raise Unavailable(f"{error}; start {claimant}, or remove it in the same command") from None
+
+    async def _until_dead(self, name: str) -> None:
+        """Return when gossip says that a member is dead.  Raises Conflict if it is up, or NotFound."""
+        view, deadline = self._view, self._peers.now() + VERDICT_S
+        if name not in view.ring.members:
+            raise NotFound(f"{name} is not a member")
+        while not await self._gossip.ping(name) and not await self._gossip.ping_through_others(name):
+            if not view.membership.is_up(name):
+                return
+            if self._peers.now() > deadline:
+                raise Conflict(f"{name} does not answer, but gossip has not declared it dead: try again later")
+            await asyncio.sleep(PAUSE_MAX_S)
+        raise Conflict(f"{name} is up: let it leave, so that it hands over its keys")
+
+    def _danger_of_removing(self, names: Names, answering: int) -> str | None:
+        """Return how removing `names` could lose acknowledged writes while `answering` members answer, or None."""
+        ring = self._view.ring
+        if (
+            2 * answering <= len(ring.members) > 2
+        ):  # of two members, each has every write that a quorum has acknowledged
+            return (
+                f"only {answering} of {len(ring.members)} members answer, "
+                "so the others may be alive behind a broken network, and have writes that these lack"
+            )
+        staying = set(without(ring.members, names))
+        for n in sorted(set(self._view.n_values.values())):
+            if any(staying.isdisjoint(ring.preference(partition, n).owners) for partition in range(PARTITIONS)):
+                return f"no owner would be left of some keys with n_val {n}, so those keys would be lost"
+        return None
 
     # Every node
 

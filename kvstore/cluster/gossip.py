@@ -54,8 +54,15 @@ class Gossip:
 
     async def _probe(self, target: str, incarnation: int) -> None:
         """Ping a member, then through others, and suspect it if nobody gets an answer."""
-        if await self.ping(target) or not self._membership.is_up(target):
-            return
+        if (
+            not await self.ping(target)
+            and self._membership.is_up(target)
+            and not await self.ping_through_others(target)
+        ):
+            self._membership.suspect(target, incarnation)
+
+    async def ping_through_others(self, target: str) -> bool:
+        """Ask some members to ping `target`, and return whether it has answered any of them."""
         helpers, answers = self._membership.helpers_for(target), asyncio.Queue[Any]()
         for helper in helpers:
             self._peers.call(helper, PING_REQ, 0, (target,), lambda _, result: answers.put_nowait(result))
@@ -63,10 +70,10 @@ class Gossip:
             async with asyncio.timeout(2 * PATIENCE_S):
                 for _ in helpers:
                     if await answers.get() is True:
-                        return
+                        return True
         except TimeoutError:
             pass
-        self._membership.suspect(target, incarnation)
+        return False
 
     def _on_ping(self, rumours: dict[str, Any], fingerprint: int) -> tuple[dict[str, Any], News | None]:
         self._membership.hear(rumours, self._view.ring.members)

@@ -14,7 +14,7 @@ from serving.config import Settings
 
 from ..errors import Conflict, Unavailable
 from ..network.peers import Peers
-from ..wire.peer import PROTOCOL, Greeting
+from ..wire.peer import PROTOCOLS, Greeting
 from .membership import Address, Rumour
 from .ring import Ring
 
@@ -47,10 +47,8 @@ async def ask_seeds(peers: Peers, settings: Settings) -> None:
                 await _check_name(peers, seed)
             if view.is_unattached and ring.cluster != view.ring.cluster:  # another seed may have been quicker
                 view.enter(seed.news)
-            elif objection := peers.objection_to(seed):
-                peers.warn_once(f"The seed {objection}")
-            else:
-                view.learn(seed.news)
+            elif objection := await peers.meet(seed, is_named=True):
+                peers.warn_once(f"The seed at {address[0]}:{address[1]} is not used: {objection}")
         return seed
 
     seeds = await asyncio.gather(*map(ask, settings.join))
@@ -65,7 +63,7 @@ async def _greeting_at(peers: Peers, address: Address) -> Greeting | None:
     except Unavailable:
         return None
     channel.close()
-    return greeting if greeting.protocol == PROTOCOL else None
+    return greeting if greeting.protocol in PROTOCOLS else None
 
 
 async def _check_name(peers: Peers, seed: Greeting) -> None:

@@ -1,7 +1,8 @@
 """What one node knows of its cluster, how it learns more, and the file in which that survives a restart.
 
     news = (ring, rumours about the members, catalog of buckets)
-    node.state = | CRC-32 u32 | msgpack map: format, name, since, ring, addresses, catalog, leaving, refilling |
+    node.state = | CRC-32 u32 | msgpack map: format, name, since, ring, addresses, catalog, leaving, refilling,
+                                             place, generation, inventory, trusted_from, stopped |
 
 Each part of the news merges in any order and any number of times.  So nodes send it at every opportunity: in a greeting,
 in gossip, and ahead of the first request after a change.  Source: Dynamo §4.8.1.
@@ -23,9 +24,12 @@ from durable.replace_file import replace_file
 from serving.config import Settings
 
 from ..errors import Unavailable, UnusableFolder
-from .buckets import Catalog, Row
-from .membership import ALIVE, DEAD, Membership, Rumour
+from ..storage.inventory import Listed
+from .buckets import Catalog, Row, member_prefix
+from .identity import REPLACED, generation_in, lineage_in, next_lineage, outranks
+from .membership import ALIVE, DEAD, Address, Membership, Rumour
 from .ring import NO_RING, Ring
+from .shared_options import announcement, disagreements
 
 logger = logging.getLogger("kvstore")
 
@@ -39,6 +43,12 @@ class View:
     since          the version of the ring at which this node's folder began
     leaving        whether an operator has asked this node to leave
     refilling      whether this node has lost data and has not compared its trees with all members since
+    generation     how often the folder was found in a new place; identity.py explains it
+    last_address   where this node listened before this start, unless its folder is in a new place
+    refusal        why this node must not go on as a member, or None
+    inventory      the data files as they were last listed
+    trusted_from   the data file before which copies are withheld, or 0
+    stopped        whether the inventory was made at an orderly stop
     version        the version of the ring
     is_alone       whether this node is the only member, and so needs no votes
     fingerprint    a hash of ring and catalog
@@ -46,12 +56,18 @@ class View:
     listeners      called after the ring or the catalog has changed
     """
 
-    def __init__(self, settings: Settings, disk: Disk, random: Random) -> None:
-        """Load the view from the node's folder, if it has one.  Raises UnusableFolder or OSError."""
+    def __init__(self, settings: Settings, disk: Disk, random: Random, place: str = "") -> None:
+        """Load the view from the node's folder, which is at `place`, if it has one.  Raises UnusableFolder or OSError."""
         self.name: str = settings.name
         self._settings, self._disk, self._random, self._path = settings, disk, random, f"{settings.dir}/node.state"
         self.ring, self.catalog, self.since = NO_RING, Catalog(), 0
         self.leaving = self.refilling = self.unsaved = self._is_failing = False
+        self._place, self.generation, self.trusted_from, self.stopped = place, 0, 0, False
+        self.last_address: Address | None = None
+        self.refusal: str | None = None
+        self._may_return: bool = settings.accept_loss
+        self.inventory: tuple[Listed, ...] = ()
+        self._disagreements: set[tuple[str, str]] = set()
         rounds = max(2, math.ceil(settings.failure_timeout / settings.gossip_interval))
         self.membership = Membership(self.name, random, rounds, self._on_rumour)
         self.listeners: list[Callable[[], None]] = []
@@ -75,6 +91,11 @@ class View:
         return self.ring.version <= 1 and not self.others
 
     @property
+    def has_properties(self) -> bool:
+        """Whether a client has set properties of any bucket or type."""
+        return any(row[0] != member_prefix(self.name) for row in self._rows)
+
+    @property
     def is_dismissed(self) -> bool:
         return self.ring.has_dismissed(self.name, self.since)
 
@@ -93,22 +114,31 @@ class View:
         """Begin a new cluster with this node as its only member."""
         alone, settings = (self.name,), self._settings
         self.since = 1
-        self.change(Ring(1, self._random.randbytes(16), settings.n_val, settings.virtual_nodes, alone, alone, alone))
+        ring = Ring(1, self._random.randbytes(16), settings.n_val, settings.virtual_nodes, alone, alone, alone)
+        self.change(ring, [next_lineage((), self.name, self._place)])
 
     def enter(self, news: News) -> None:
         """Take an existing cluster as ours.  If its ring names this node already, the node has lost its disk."""
         ring = Ring(*news[0])
         self.since, self.refilling = ring.version, self.name in ring.members
         if self.refilling:
-            logger.warning("%s is a member, but its folder is new: anti-entropy will fill it again", self.name)
+            logger.warning(
+                "%s is a member, and this folder replaces its former one: anti-entropy will fill it", self.name
+            )
+        self.generation, self.catalog = generation_in(news), Catalog()
+        properties = [row for row in self._rows if row[0] != member_prefix(self.name)]
         self.membership.hear(news[1], ring.members)
-        self.change(ring, news[2])
+        self.change(ring, [*properties, *news[2], next_lineage(news[2], self.name, self._place)])
 
     def learn(self, news: News) -> None:
         """Merge what another node of this cluster knows."""
         ring = Ring(*news[0])
-        if ring.version and ring.cluster == self.ring.cluster:
-            ring = max(ring, self.ring)
+        if not ring.version or ring.cluster != self.ring.cluster or self.refusal:
+            return
+        ring = max(ring, self.ring)
+        if self.is_replaced_in(news) and not ring.has_dismissed(self.name, self.since):
+            self.on_replaced(news)
+        else:
             self.membership.hear(news[1], ring.members)
             self.change(ring, news[2])
 
@@ -126,8 +156,41 @@ class View:
         for listener in self.listeners:
             listener()
 
+    # The identity of the folder
+
+    def is_replaced_in(self, news: News) -> bool:
+        """Return whether `news` says that a later folder has this node's name."""
+        return outranks(lineage_in(news[2], self.name), lineage_in(self._rows, self.name))
+
+    def on_replaced(self, news: News) -> None:
+        """Stop, since `news` names another folder as this member.  With `--accept-loss`, replace that folder instead."""
+        if not self._may_return:
+            self.refuse(REPLACED.format(name=self.name))
+            return
+        logger.warning("This folder was replaced, and is the member %s again.  Deleted keys can return", self.name)
+        self._may_return, self.refilling = False, True  # only once, or two running nodes could take turns for ever
+        self.change(self.ring, [next_lineage(news[2], self.name, self._place)])
+
+    def become_copy(self, place: str) -> None:
+        """Note that this folder, which is at `place`, is not the one that the other members know."""
+        logger.info("%s is a copy, or was moved", self._settings.dir)
+        self.generation, self.last_address, self.unsaved = self.generation + 1, None, True
+        self.catalog.merge([next_lineage(self.catalog.rows(), self.name, place)])
+        self._derive()
+
+    def refuse(self, reason: str) -> None:
+        """Tell the listeners that this node must stop, because another has its place in the cluster."""
+        if not self.refusal:
+            self.refusal = reason
+            for listener in self.listeners:
+                listener()
+
+    # What follows from the news
+
     def _derive(self) -> None:
         """Compute what follows from the ring and the catalog."""
+        if self.ring.version:
+            self.catalog.merge(announcement(self.catalog, self._settings))
         self.version, self.is_alone = self.ring.version, self.ring.members == (self.name,)
         self.preference = cache(self.ring.preference)
         self._rows = self.catalog.rows()
@@ -135,6 +198,11 @@ class View:
         self.n_values = self.catalog.n_values(self.ring.n_val)
         options = {name: getattr(self._settings, name) for name in ("r", "w", "dw", "pr", "pw", "allow_mult")}
         self._defaults = {"n_val": self.ring.n_val, **options}
+        known, self._disagreements = self._disagreements, set(disagreements(self.catalog, self._settings, self.others))
+        for _, warning in sorted(self._disagreements - known):
+            logger.warning("%s", warning)
+        if any(option == "allow-mult" for option, _ in self._disagreements):
+            self._defaults["allow_mult"] = True
 
     def _on_rumour(self, name: str, old: Rumour | None, new: Rumour) -> None:
         if old is None or old.address != new.address:
@@ -155,6 +223,11 @@ class View:
             "catalog": self._rows,
             "leaving": self.leaving,
             "refilling": self.refilling,
+            "place": self._place.encode(errors="surrogateescape"),
+            "generation": self.generation,
+            "inventory": self.inventory,
+            "trusted_from": self.trusted_from,
+            "stopped": self.stopped,
         }
         body = msgpack.packb(state)
         try:
@@ -178,3 +251,12 @@ class View:
         self.leaving, self.refilling = state["leaving"], state["refilling"]
         self.catalog.merge(state["catalog"])
         self.membership.hear({name: (0, ALIVE, address) for name, address in state["addresses"].items()}, self.others)
+        self.last_address = state["addresses"].get(self.name)
+
+        # An older version has not written the following fields.
+        self.generation, self.trusted_from = state.get("generation", 0), state.get("trusted_from", 0)
+        self.inventory, self.stopped = tuple(map(Listed._make, state.get("inventory", ()))), state.get("stopped", False)
+        if "place" in state and state["place"].decode(errors="surrogateescape") != self._place:
+            self.become_copy(self._place)
+        elif not lineage_in(state["catalog"], self.name):
+            self.catalog.merge([next_lineage((), self.name, self._place)])

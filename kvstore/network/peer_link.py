@@ -119,9 +119,10 @@ class Asking(Channel):
 
 
 class Answering(Channel):
-    """The end that has accepted.  It serves a node that has greeted, belongs to this cluster, and was not removed."""
+    """The end that has accepted.  It serves a node that has greeted, belongs to this cluster, and is still a member."""
 
     _sender: Greeting | None = None
+    _accepted_under = 0  # the fingerprint of the news under which the sender was last checked
 
     def frame_received(self, time: float, content: Any) -> None:
         peers = self.peers
@@ -130,10 +131,10 @@ class Answering(Channel):
         elif self.loop.time() - time > peers.request_timeout:
             peers.counts["late_frames"] += 1
             self.abort("a frame is too old")
-        elif peers.view.ring.gone and peers.objection_to(self._sender):
+        elif self._accepted_under != peers.view.fingerprint and peers.objection_to(self._sender):
             self.abort("a node is no longer a member")
         else:
-            reply = self._reply
+            reply, self._accepted_under = self._reply, peers.view.fingerprint
             for number, message, version, arguments in content:
                 if self.is_crowded:
                     reply(number, Unavailable(f"{peers.name} is overloaded"))
@@ -146,7 +147,7 @@ class Answering(Channel):
             raise ValueError("the first request must be a greeting")
         sender = Greeting(*arguments)
         self.peers.greeted_by(sender)
-        self._reply(number, self.peers.greeting())
+        self._reply(number, self.peers.greeting(to=sender))
         if not self.peers.objection_to(sender):
             self._sender, self.reader.size_max = sender, FRAME_BYTES_MAX
 

@@ -14,11 +14,26 @@ from serving.background import Background
 from serving.config import Settings
 from serving.open_connections import OpenConnections
 
+from ..cluster.identity import folder_objection, generation_in, lineage_in
 from ..cluster.membership import Address
-from ..cluster.ring import Ring
+from ..cluster.ring import NO_RING, Ring
 from ..cluster.view import View
 from ..errors import BadRequest, KvError, StaleRing, Unavailable
-from ..wire.peer import BULK, FRAME_BYTES_MAX, GOSSIP, HELLO, LEARN, NUDGE, PROTOCOL, REQUESTS, Greeting, Message
+from ..wire.peer import (
+    BULK,
+    FRAME_BYTES_MAX,
+    GOSSIP,
+    HELLO,
+    LEARN,
+    NUDGE,
+    PROTOCOL,
+    PROTOCOL_WITH_FOLDERS,
+    PROTOCOLS,
+    REQUESTS,
+    Greeting,
+    Message,
+)
+from .copies import has_same_addresses, replace_original
 from .peer_link import Asking, Callback, Channel
 from .route import IDLE_S, Route, ignore
 
@@ -46,6 +61,7 @@ class Peers:
     down       the nodes that clients' requests are not sent to
     slow       the nodes that have been silent for PATIENCE_S
     seekers    the nodes without a ring that have greeted this one while it had none either
+    is_new     returns whether this node's folder is new enough to be taken by a cluster that it has not asked to join
     """
 
     def __init__(
@@ -61,6 +77,7 @@ class Peers:
         self.down: set[str] = set()
         self.slow: list[str] = []
         self.seekers: set[str] = set()
+        self.is_new: Callable[[], bool] = lambda: True
         self._dial: dict[str, Address] = dict(settings.dial)
         self._routes: dict[str, dict[str, Route]] = {GOSSIP: {}, REQUESTS: {}, BULK: {}}
         self._answered_at_once: dict[str, Callable[..., Any]] = {}
@@ -157,41 +174,95 @@ class Peers:
 
     # Greetings
 
-    def greeting(self) -> Greeting:
-        return Greeting(PROTOCOL, self.name, self.process, self.view.since, self.view.news())
+    def greeting(self, to: Greeting | None = None) -> Greeting:
+        """Return this node's greeting, or its answer to the greeting `to`."""
+        view = self.view
+        keeps_apart = view.generation or (to and self.is_of_this_cluster(to) and self._folder_objection(to))
+        protocol = PROTOCOL_WITH_FOLDERS if keeps_apart else PROTOCOL
+        return Greeting(protocol, self.name, self.process, view.since, (*view.news(), view.generation))
 
     def objection_to(self, other: Greeting) -> str | None:
         """Return why this node must not exchange data with the one that has greeted, or None if it may."""
         ring = self.view.ring
-        if other.protocol != PROTOCOL:
+        if other.protocol not in PROTOCOLS:
             return f"{other.name} speaks protocol {other.protocol}, and this node speaks {PROTOCOL}"
-        if not ring.version or Ring(*other.news[0]).cluster != ring.cluster:
+        if not self.is_of_this_cluster(other):
             return f"{other.name} is not in this cluster"
         if ring.has_dismissed(other.name, other.since) or self.view.is_dismissed:
             return f"{self.name if self.view.is_dismissed else other.name} is no longer a member"
-        return None
+        if other.name == self.name and other.process != self.process:
+            return f"Another process runs as {self.name}, on a copy of this folder or on its original"
+        return self.view.refusal or self._folder_objection(other)
+
+    def is_of_this_cluster(self, other: Greeting) -> bool:
+        """Return whether a greeting comes from this node's cluster, or from a copy of it."""
+        ring = self.view.ring
+        return other.protocol in PROTOCOLS and bool(ring.version) and Ring(*other.news[0]).cluster == ring.cluster
+
+    def _folder_objection(self, other: Greeting) -> str | None:
+        return folder_objection(self.name, self.greeting().news, other.name, other.news)
 
     def greeted_by(self, other: Greeting) -> None:
         """Learn from a node that has connected to this one."""
-        if other.protocol != PROTOCOL or other.name == self.name:
+        if other.protocol not in PROTOCOLS or other.name == self.name:
             return
         ring, view = Ring(*other.news[0]), self.view
         if not ring.version and not view.ring.version:
             self.seekers.add(other.name)
         if view.is_unattached and self.name in ring.members and ring.cluster != view.ring.cluster:
-            view.enter(other.news)
-        if not self.objection_to(other):
-            view.learn(other.news)
+            if self.is_new():
+                view.enter(other.news)
+            else:
+                self.warn_once(
+                    f"Another cluster takes this node for its member {self.name}, but this node has data of its own.  "
+                    "Give it another --peer port, or use --join to merge its data into that cluster"
+                )
+        if not (objection := self._learn_from(other)):
             if other.name in self.down:
                 self.route(other.name).connect()
+        elif self.is_of_this_cluster(other):
+            self.warn_once(objection)
 
-    async def greet(self, address: Address, name: str = "") -> tuple[Asking, Greeting]:
+    def _learn_from(self, other: Greeting) -> str | None:
+        """Take the news in a greeting, unless there is an objection to its sender.  Return that objection."""
+        view = self.view
+        if not (objection := self.objection_to(other)):
+            view.learn(other.news)
+            return self.objection_to(other)
+
+        # Only a member on the folder that this node knows is believed.  So a copy cannot stop its original.
+        if self.is_of_this_cluster(other) and generation_in(other.news) == view.generation and other.name != self.name:
+            is_known = lineage_in(other.news[2], other.name) == lineage_in(view.news()[2], other.name)
+            if is_known and view.is_replaced_in(other.news):
+                view.learn(other.news)
+        return objection
+
+    async def meet(self, other: Greeting, is_named: bool) -> str | None:
+        """Learn from a node that this one has connected to, and return the objection to it, if there is one.
+
+        is_named    whether the operator has given that node's address, with `--join` or `--dial`
+        """
+        is_original = self.is_of_this_cluster(other) and generation_in(other.news) < self.view.generation
+        if is_original and (is_named or has_same_addresses(self.view, other)):
+            await replace_original(self, other)
+        return self._learn_from(other)
+
+    async def look_at(self, address: Address) -> Greeting | None:
+        """Return the greeting of the node at `address`, or None.  That node learns nothing about this one."""
+        try:
+            channel, other = await self.greet(address, ours=Greeting(PROTOCOL, "", self.process, 0, (NO_RING, {}, ())))
+        except Unavailable:
+            return None
+        channel.close()
+        return other
+
+    async def greet(self, address: Address, name: str = "", ours: Greeting | None = None) -> tuple[Asking, Greeting]:
         """Connect to `address`, and exchange greetings with whatever node is there.  Raises Unavailable."""
         channel, greeting = Asking(self, name), None
         try:
             async with asyncio.timeout(self.silence_max):
                 await asyncio.get_running_loop().create_connection(lambda: channel, *address)
-                hello = partial(channel.request, HELLO.name, 0, self.greeting())
+                hello = partial(channel.request, HELLO.name, 0, ours or self.greeting())
                 greeting = Greeting(*await result_of(lambda reply: hello(lambda _, answer: reply(answer))))
                 return channel, greeting
         except (OSError, KvError, TypeError):
@@ -205,10 +276,14 @@ class Peers:
         """Return a new connection to the member `name`.  `--dial` wins over gossip.  Raises Unavailable."""
         if name not in self.view.membership.table:
             raise Unavailable(f"{name} is not a member")
+        generation = self.view.generation
         channel, other = await self.greet(self._dial.get(name) or self.view.membership.table[name].address, name)
-        if not self.objection_to(other):
-            self.view.learn(other.news)
-        objection = self.objection_to(other) if other.name == name else f"{other.name} has the address of {name}"
+        objection = await self.meet(other, is_named=name in self._dial)
+        if self.view.generation != generation:  # the other node has refused the greeting, and will accept the next
+            channel.abort()
+            return await self.connect(name)
+        if other.name != name:
+            objection = f"{other.name} has the address of {name}"
         if objection:
             channel.abort()
             self.warn_once(objection)

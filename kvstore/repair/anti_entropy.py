@@ -42,10 +42,11 @@ class AntiEntropy:
         async with self._one_round:
             view, counts, differed = self._view, self._peers.counts, {}
             began_with = view.fingerprint, counts["damaged_records"]
+            withholds = bool(self._replica.store.withheld)
             for name in filter(view.membership.is_up, view.others):
                 with suppress(KvError):
                     differed[name] = await self.exchange(name, view.ring.version)
-            if view.refilling and list(differed) == view.others:
+            if view.refilling and not withholds and list(differed) == view.others:
                 await self.until_durable()
                 if began_with == (view.fingerprint, counts["damaged_records"]):
                     logger.info("This node holds all that the others have for it")

@@ -8,8 +8,8 @@ mistakes the value for a write that the others have missed.  So the first owner 
     3  It asks again, since such a message may have left a hint somewhere.
     4  It tells all members to drop the tombstone.
 
-While a member is away, no tombstone is removed.  Riak and Cassandra wait for a fixed time instead, and a node that is away
-for longer revives deleted keys.
+While a member is away, no tombstone is removed.  Riak waits for the owners only, so a fallback that is away can revive a
+deleted key.  Cassandra waits for a fixed time, so any node that is away for longer can.
 """
 
 import asyncio

@@ -171,6 +171,8 @@ class Coordinator:
     # The requests of other coordinators
 
     def _on_get(self, key: bytes, known_digest: int) -> tuple[bytes | None, bool]:
+        if self.view.refilling and key in self.replica.store.withheld:
+            raise Unavailable(f"{self.peers.name} has lost records, and withholds its copy")
         is_known = known_digest and known_digest == self.replica.digest(key)
         return None if is_known else self.replica.read(key), self.view.refilling
 

@@ -5,18 +5,22 @@ Other requests go on in between, and the client can read the first names before 
 """
 
 from collections.abc import AsyncIterator, Sequence
-from functools import partial
+from functools import cache, partial
+from itertools import product
 
 from ..cluster.buckets import keeps_siblings, quorum_of
-from ..errors import NoQuorum
+from ..errors import NoQuorum, Unavailable
 from ..keys import PARTITIONS, bucket_prefix_of, type_prefix_of
 from ..network.peers import result_of
 from ..replica import Replica
 from ..storage.record import VALUE
-from ..wire.peer import LIST
+from ..versions import decode, may_have_siblings
+from ..wire.peer import LIST, REFILLING
 from .coordinator import Coordinator
 
 PAGE_PARTITIONS = 16
+START_BYTES = 2048
+"""So much of a copy holds its vector and the number of its siblings."""
 
 
 class Listing:
@@ -30,19 +34,22 @@ class Listing:
     async def pages(self, prefix: bytes, local: bool) -> AsyncIterator[list[bytes]]:
         """Yield the names below the prefix of a bucket or type, each once.  `local` asks this node alone.
 
-        Raises NoQuorum if no owner of a partition answers, since the list would silently lack its keys.
+        Raises NoQuorum if the list could silently lack keys, because their owners are down or have lost data.
         """
         properties = self._view.properties(prefix)
         failed: set[str] = set()
         buckets_seen: set[bytes] = set()
+        refilling = {} if local else await self._peers.ask_all(self._view.up, REFILLING)
+        complete = {name for name, is_refilling in refilling.items() if not is_refilling}
         for first in range(0, PARTITIONS, PAGE_PARTITIONS):
             partitions = tuple(range(first, first + PAGE_PARTITIONS))
             asked = [self._view.name] if local else [name for name in self._view.up if name not in failed]
             answers = await self._peers.ask_all(asked, LIST, prefix, partitions)
             failed.update(asked - answers.keys())
-            for partition in () if local else partitions:
-                if answers.keys().isdisjoint(self._view.ring.preference(partition, properties["n_val"]).owners):
-                    raise NoQuorum(f"no owner of partition {partition} answers, so the list would be incomplete")
+            if not local:
+                self._check_owners(prefix, partitions, set(answers), complete)
+            elif not answers:
+                raise NoQuorum("this node has lost records and withholds copies, so the list would be incomplete")
 
             # If one replica has a value and another a tombstone, a read decides.
             names = {name for answer in answers.values() for name, has_value in answer.items() if has_value}
@@ -57,14 +64,44 @@ class Listing:
             if names:
                 yield sorted(names)
 
+    def _check_owners(self, prefix: bytes, partitions: Sequence[int], answered: set[str], complete: set[str]) -> None:
+        """Raise NoQuorum unless each range was listed by an owner that has lost nothing, or by all its owners."""
+        view = self._view
+        n_values = {
+            view.properties(prefix)["n_val"],
+            *(n for each, n in view.n_values.items() if each.startswith(prefix)),
+        }
+        for partition, n in product(partitions, n_values):
+            owners = view.preference(partition, n).owners
+            if (answered & complete).isdisjoint(owners) and not answered.issuperset(owners):
+                raise NoQuorum(
+                    f"no owner with all keys of partition {partition} answers, so the list would be incomplete"
+                )
+
+    def _has_value(self, key: bytes, entry: bytes, shows_siblings: bool) -> bool:
+        """Return whether a read of this node's copy would find a value.  A later delete may hide a sibling."""
+        if entry[0] != VALUE:
+            return False
+        if shows_siblings or not may_have_siblings(self._replica.store.read_start(key, entry, START_BYTES)):
+            return True
+        return decode(self._replica.read(key)).last_write().exists
+
     def _on_list(self, prefix: bytes, partitions: Sequence[int]) -> dict[bytes, bool]:
-        directory = self._replica.store.directory
-        keys = {
-            key: entry[0] == VALUE
+        store, directory = self._replica.store, self._replica.store.directory
+        if any(key.startswith(prefix) for key in store.withheld):
+            raise Unavailable(f"{self._view.name} has lost records, and withholds copies")
+        entries = {
+            key: entry
             for partition in partitions
             for key, entry in directory[partition].items()
             if key.startswith(prefix)
         }
-        if prefix == type_prefix_of(prefix):
-            return {bucket_prefix_of(key)[len(prefix) : -1]: True for key, has_value in keys.items() if has_value}
-        return {key[len(prefix) :]: has_value for key, has_value in keys.items()}
+        shows_siblings = cache(lambda bucket: keeps_siblings(self._view.properties(bucket)))
+        if prefix != type_prefix_of(prefix):
+            shows = shows_siblings(prefix)
+            return {key[len(prefix) :]: self._has_value(key, entry, shows) for key, entry in entries.items()}
+        buckets: set[bytes] = set()
+        for key, entry in entries.items():
+            if (bucket := bucket_prefix_of(key)) not in buckets and self._has_value(key, entry, shows_siblings(bucket)):
+                buckets.add(bucket)
+        return {bucket[len(prefix) : -1]: True for bucket in sorted(buckets)}

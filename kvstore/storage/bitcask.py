@@ -7,7 +7,7 @@ A write is one append and a read is one pread.  A record is *written* when `put`
 *durable*, and survives a power failure, after the next fsync.  A file is durable before the next one begins, so only the
 active file can have a torn tail.
 
-Next: merge.py frees the space of old records.
+Next: inventory.py notices lost files, and merge.py frees the space of old records.
 """
 
 import asyncio
@@ -22,11 +22,13 @@ from durable.disk import Disk, File
 
 from ..keys import partition_of
 from . import record
+from .inventory import Listed, differences, tail_crc_of
 from .record import DROPPED, ENTRY, HEADER_BYTES, digest_of, pack_entry, unpack_entry
 
 logger = logging.getLogger("kvstore")
 
 DATA_FILE = re.compile(r"([0-9]{8,})\.data")
+MERGED_FILE = re.compile(r"([0-9]{8,})\.merged")
 NO_ENTRY = bytes(ENTRY.size)
 
 
@@ -37,29 +39,42 @@ class Damaged(Exception):
 class Bitcask:
     """The data files in one folder.
 
-    directory    for each partition, the entry of each key, packed as `record.ENTRY` to save memory
-    damaged      whether the start has found that records are lost
-    on_broken    called if an fsync fails; nothing is written after that
+    directory       for each partition, the entry of each key, packed as `record.ENTRY` to save memory
+    withheld        the entries that `withhold` has taken out of the directory
+    damaged         whether records are lost, even if an earlier start has reported that
+    trusted_from    the number of the first file after a newly found loss, or 0 if there is no such loss
+    on_broken       called if an fsync fails; nothing is written after that
     """
 
-    def __init__(self, disk: Disk, folder: str, file_bytes: int, on_broken: Callable[[OSError], None]) -> None:
-        """Open the folder and build the directory.  Raises OSError."""
+    def __init__(
+        self,
+        disk: Disk,
+        folder: str,
+        file_bytes: int,
+        on_broken: Callable[[OSError], None],
+        inventory: Iterable[Listed] = (),
+        refuses_loss: bool = False,
+    ) -> None:
+        """Open the folder, compare it with `inventory`, and build the directory.  Raises OSError.
+
+        With `refuses_loss`, it raises Damaged if durable records are lost, and then no data file has changed.
+        """
         self._disk, self._folder, self.file_bytes, self._on_broken = disk, folder, file_bytes, on_broken
         self.directory: defaultdict[int, dict[bytes, bytes]] = defaultdict(dict)
         self.files: dict[int, File] = {}
-        self.damaged = False
+        self.withheld: dict[bytes, bytes] = {}
+        self.damaged, self.trusted_from, self._refuses_loss = False, 0, refuses_loss
+        self._listed = {listed.number: listed for listed in inventory}
+        self._damaged_bytes = {number: listed.damaged for number, listed in self._listed.items()}
         self._waiting: deque[tuple[int, Callable[[], None]]] = deque()
 
-        disk.mkdir(folder)
-        numbers = sorted(int(match[1]) for name in disk.listdir(folder) if (match := DATA_FILE.fullmatch(name))) or [1]
-        if numbers[-1] - numbers[0] >= len(numbers):
-            self._report_damage(f"a data file between {numbers[0]} and {numbers[-1]} is missing in {folder}")
-        for count, number in enumerate(numbers[:-1], 1):
-            self.files[number] = disk.open(self._path(number))
-            self._load(self.entries_in(number))
-            if count % 10 == 0:
-                logger.info("Loaded %d of %d data files", count, len(numbers))
-        self._activate(numbers[-1])
+        try:
+            self._load_files()
+        except (OSError, Damaged):
+            for file in self.files.values():
+                file.close()
+            raise
+        self._refuses_loss = False
         self.total_bytes = sum(file.size() for file in self.files.values())
         self.live_bytes = sum(unpack_entry(entry)[3] for keys in self.directory.values() for entry in keys.values())
 
@@ -80,6 +95,15 @@ class Bitcask:
             raise Damaged(f"the record at byte {position} of {self._path(number)} has a wrong checksum")
         return value
 
+    def read_start(self, key: bytes, entry: bytes, size_max: int) -> bytes:
+        """Return the first bytes of the value that an entry points to, unchecked, or none if they cannot be read."""
+        _, number, position, size, _ = unpack_entry(entry)
+        skipped = HEADER_BYTES + len(key)
+        try:
+            return self.files[number].pread(min(size - skipped, size_max), position + skipped)
+        except OSError:
+            return b""
+
     def put(self, partition: int, key: bytes, kind: int, value: bytes) -> tuple[int, int]:
         """Append a record.  Return the key's old and new digest, where 0 stands for no copy.
 
@@ -97,6 +121,7 @@ class Bitcask:
         self.live_bytes += size - old_size
         if kind == DROPPED:
             self.forget(partition, key)
+            self.withheld.pop(key, None)
             return old_digest, 0
         return old_digest, digest
 
@@ -109,6 +134,26 @@ class Bitcask:
     def write_error(self) -> OSError | None:
         """The reason why the last append has failed, or None."""
         return self._appender.error
+
+    # Withheld entries, which repair/withheld.py explains
+
+    def withhold(self, trusted_from: int) -> None:
+        """Move the entries that point into files before the number `trusted_from` out of the directory."""
+        for partition, entries in self.directory.items():
+            for key in [key for key, entry in entries.items() if unpack_entry(entry)[1] < trusted_from]:
+                self.withheld[key] = entries[key]
+                self.forget(partition, key)
+
+    def restore(self, key: bytes) -> None:
+        """Put a withheld entry back into the directory, which must not have the key."""
+        self.directory[partition_of(key)][key] = entry = self.withheld.pop(key)
+        self.live_bytes += unpack_entry(entry)[3]
+
+    def discard(self, key: bytes) -> None:
+        """Give up a withheld entry, so that no later start loads it.  Raises OSError."""
+        if key in self.withheld and key not in self.directory[partition_of(key)]:
+            self.put(partition_of(key), key, DROPPED, b"")
+        self.withheld.pop(key, None)
 
     # Durability
 
@@ -131,35 +176,97 @@ class Bitcask:
 
     def close(self) -> None:
         """Make everything durable and close the files.  A failure is reported to `on_broken`."""
+        self.sync_for_stop()
+        for file in self.files.values():
+            file.close()
+
+    def sync_for_stop(self) -> None:
+        """Make everything durable, without calling those who wait for that.  A failure is reported to `on_broken`."""
         self._waiting.clear()
         with suppress(OSError):
             self._appender.sync_now()
-        for file in self.files.values():
-            file.close()
 
     # Files
 
     def entries_in(self, number: int) -> Iterable[tuple[bytes, bytes]]:
         """Return each key of a closed file with its entry.  A hint file that is missing or torn is rebuilt."""
-        size = self.files[number].size()
+        size, hint_file = self.files[number].size(), b""
         with suppress(OSError):
-            if columns := record.decode_hint_file(self._disk.read(self._path(number, "hint")), size):
-                return zip(*columns, strict=True)
+            hint_file = self._disk.read(self._path(number, "hint"))
+        if columns := record.decode_hint_file(hint_file, size):
+            return zip(*columns, strict=True)
         index = record.scan(self._disk.read(self._path(number)), number)
-        if lost := index.damaged + size - index.end:
-            self._report_damage(f"{lost} bytes of {self._path(number)} are damaged")
+        if lost := index.damaged + max(size, record.size_in_hint_file(hint_file)) - index.end:
+            self.damaged = True
+            if lost > self._damaged_bytes.get(number, 0):
+                self._damaged_bytes[number] = lost
+                self._report_loss(number, f"has {lost} damaged or missing bytes")
         else:
             self._write_hint_file(number, index.entries)
         return index.entries.items()
 
     def remove_file(self, number: int) -> None:
         """Delete a closed file that the directory no longer points into.  Raises OSError."""
+        self._disk.open(self._path(number, "merged"), "w").close()
+        self._disk.fsync_dir(self._folder)
         for suffix in ("hint", "data"):
             with suppress(FileNotFoundError):
                 self._disk.unlink(self._path(number, suffix))
         self._disk.fsync_dir(self._folder)
         with closing(self.files.pop(number)) as file:
             self.total_bytes -= file.size()
+
+    def inventory(self) -> tuple[Listed, ...]:
+        """Return the list of the data files, for the next start.  Raises OSError."""
+        sizes = {number: file.size() for number, file in self.files.items()} | {self.active: self._appender.durable}
+        return tuple(
+            Listed(number, size, tail_crc_of(self.files[number], size), self._damaged_bytes.get(number, 0))
+            for number, size in sizes.items()
+        )
+
+    def remove_markers(self) -> None:
+        """Delete the markers of merged files.  The present inventory must be durable.  Raises OSError."""
+        for number in self._numbers(MERGED_FILE):
+            if number not in self.files:
+                self._disk.unlink(self._path(number, "merged"))
+
+    def _numbers(self, pattern: re.Pattern[str]) -> list[int]:
+        names = self._disk.listdir(self._folder) if self._disk.exists(self._folder) else []
+        return sorted(int(match[1]) for name in names if (match := pattern.fullmatch(name)))
+
+    def _load_files(self) -> None:
+        """Load all data files.  After a loss, writes go to a new file, and the damaged ones stay as they are."""
+        numbers = self._numbers(DATA_FILE)
+        for number in numbers:
+            self.files[number] = self._disk.open(self._path(number))
+        for number, what in differences(self._listed, self.files, self._numbers(MERGED_FILE)):
+            self._report_loss(number, what)
+        for count, number in enumerate(numbers, 1):
+            if number == numbers[-1] and number >= self.trusted_from and (index := self._scan_newest(number)):
+                self.files.pop(number).close()
+                self._activate(number, index)
+                return
+            self._load(self.entries_in(number))
+            if count % 10 == 0:
+                logger.info("Loaded %d of %d data files", count, len(numbers))
+        if numbers:
+            self.files[numbers[-1]].fsync_now()  # it counts as closed from now on, so all of it must be durable
+        self._disk.mkdir(self._folder)
+        self._activate(max(self.trusted_from, max(numbers, default=0) + 1), record.Index())
+
+    def _scan_newest(self, number: int) -> record.Index | None:
+        """Return the index of the newest data file, or None if it has more damage than a torn tail."""
+        data = self._disk.read(self._path(number))
+        durable = self._listed[number].size if number in self._listed else 0
+        index = record.scan(data, number)
+        if not index.damaged and index.end >= durable:
+            return index
+        known = record.scan(data[:durable], number)
+        if (
+            not known.damaged and known.end == durable
+        ):  # a power failure can leave a hole in bytes that were not durable
+            self._refuses_loss = False
+        return None
 
     def _load(self, entries: Iterable[tuple[bytes, bytes]]) -> None:
         for key, entry in entries:
@@ -168,11 +275,10 @@ class Bitcask:
             else:
                 self.directory[partition_of(key)][key] = entry
 
-    def _activate(self, number: int) -> None:
-        """Open or create the file that writes go to, load it, and cut off a torn tail."""
+    def _activate(self, number: int, index: record.Index) -> None:
+        """Open or create the file that writes go to, load its index, and cut off a torn tail."""
         file = self._disk.open(self._path(number), "a")
         try:
-            index = record.scan(self._disk.read(file.path), number)
             if torn := file.size() - index.end:
                 logger.warning("Cutting %d bytes of an unfinished write off %s", torn, file.path)
                 file.truncate(index.end)
@@ -181,8 +287,6 @@ class Bitcask:
         except OSError:
             file.close()
             raise
-        if index.damaged:
-            self._report_damage(f"{index.damaged} bytes of {file.path} are damaged")
         self._load(index.entries.items())
         self.active, self.files[number] = number, file
         self._active_keys, self._active_entries = list(index.entries), list(index.entries.values())  # for the hint file
@@ -191,16 +295,18 @@ class Bitcask:
     def _begin_next_file(self) -> None:
         self._appender.sync_now()
         self._write_hint_file(self.active, dict(zip(self._active_keys, self._active_entries, strict=True)))
-        self._activate(self.active + 1)
+        self._activate(self.active + 1, record.Index())
 
     def _write_hint_file(self, number: int, entries: dict[bytes, bytes]) -> None:
         """Write a hint file if the disk allows.  It needs no fsync, since the data file can replace it."""
         with suppress(OSError), closing(self._disk.open(self._path(number, "hint"), "w")) as file:
             file.append(record.encode_hint_file(entries, self.files[number].size()))
 
-    def _report_damage(self, what: str) -> None:
-        logger.error("Records are lost on this node: %s", what)
-        self.damaged = True
+    def _report_loss(self, number: int, what: str) -> None:
+        if self._refuses_loss:
+            raise Damaged(f"{self._path(number)} {what}")
+        logger.error("Records are lost on this node: %s %s", self._path(number), what)
+        self.damaged, self.trusted_from = True, max(self.trusted_from, number + 1)
 
     def _path(self, number: int, suffix: str = "data") -> str:
         return f"{self._folder}/{number:08}.{suffix}"

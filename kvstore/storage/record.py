@@ -77,10 +77,18 @@ def encode_hint_file(entries: dict[bytes, bytes], data_size: int) -> bytes:
     return crc32(body).to_bytes(4) + body
 
 
+def size_in_hint_file(content: bytes) -> int:
+    """Return the size that the data file had when its hint file was written, or 0 if the hint file is torn."""
+    return int(msgpack.unpackb(content[4:])[0]) if _is_whole(content) else 0
+
+
+def _is_whole(hint_file: bytes) -> bool:
+    return len(hint_file) > 4 and crc32(hint_file[4:]).to_bytes(4) == hint_file[:4]
+
+
 def decode_hint_file(content: bytes, data_size: int) -> tuple[list[bytes], list[bytes]] | None:
     """Return the keys and the entries of a hint file, or None if it is torn or does not fit its data file."""
-    body = content[4:]
-    if not body or crc32(body).to_bytes(4) != content[:4]:
+    if not _is_whole(content):
         return None
-    size, keys, entries = msgpack.unpackb(body)
+    size, keys, entries = msgpack.unpackb(content[4:])
     return (keys, entries) if size == data_size else None

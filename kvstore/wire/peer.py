@@ -15,6 +15,9 @@ from typing import Any, NamedTuple
 import msgpack
 
 PROTOCOL = 1
+PROTOCOL_WITH_FOLDERS = 2
+"""The same messages.  A node names it to keep away the nodes of older versions, which cannot tell folders apart."""
+PROTOCOLS = (PROTOCOL, PROTOCOL_WITH_FOLDERS)
 HEADER = Struct(">Id")
 HEADER_AND_ARRAY = Struct(">IdBI")
 HEADER_BYTES, ARRAY_BYTES = HEADER.size, HEADER_AND_ARRAY.size - HEADER.size
@@ -64,6 +67,7 @@ class Greeting(NamedTuple):
 
     process    a random number that tells two processes of one name apart
     since      the version of the ring at which the node's folder began
+    news       what the node knows of its cluster, followed by the generation of its folder
     """
 
     protocol: int

@@ -83,6 +83,21 @@ def test_data_without_its_state_is_refused(tmp_path):
     assert "has data but no node.state" in refused(state.parent)[1]
 
 
+def test_a_copied_folder_does_not_join_its_running_original(tmp_path):
+    with Cluster(tmp_path, 1) as cluster:
+        shutil.copytree(tmp_path / "n1", tmp_path / "copy")
+        code, log = refused(tmp_path / "copy", f"--join={cluster.ports['n1'].peer}")
+        assert (code, "This folder is a copy, and the original n1 runs" in log) == (1, True), log
+
+
+def test_an_old_folder_that_lacks_a_data_file_is_refused_with_the_flag_that_opens_it(tmp_path):
+    (shutil.copytree(FORMAT_1, tmp_path / "n1") / "bitcask" / "00000002.data").unlink()
+    code, log = refused(tmp_path / "n1")
+    assert (code, "00000002.data is missing" in log, "--accept-loss" in log) == (1, True, True)
+    with Cluster(tmp_path, 1, ["--accept-loss"]) as cluster:
+        assert cluster.stats("n1")["damaged_records"] == 1
+
+
 def test_a_folder_of_format_1_opens_whole_and_its_node_can_hand_everything_over(tmp_path):
     shutil.copytree(FORMAT_1, tmp_path / "n1")
     cluster, admin = Cluster(tmp_path, 2), free_port()

@@ -18,8 +18,8 @@ def disk():
     return SimulatedDisk(Random(1))
 
 
-def opened(disk, file_bytes=300):
-    return Bitcask(disk, "d", file_bytes, lambda error: pytest.fail(str(error)))
+def opened(disk, file_bytes=300, inventory=()):
+    return Bitcask(disk, "d", file_bytes, lambda error: pytest.fail(str(error)), inventory)
 
 
 def put(store, key, value):
@@ -100,6 +100,18 @@ def test_a_missing_data_file_is_noticed(disk):
     assert opened(disk).damaged
 
 
+def test_without_an_inventory_the_hint_file_shows_that_its_data_file_was_cut(disk):
+    churn(opened(disk), Random(1))
+    rewrite(disk, FIRST, b"")
+    assert opened(disk).trusted_from == 2
+
+
+def test_the_files_of_another_store_do_not_match_the_inventory(disk):
+    put(opened(disk), b"key", b"ours")
+    put(opened(other := SimulatedDisk(Random(2))), b"key", b"theirs, and longer")
+    assert opened(other, inventory=opened(disk).inventory()).damaged
+
+
 def test_a_full_disk_changes_nothing_and_writing_goes_on_when_there_is_room(disk):
     put(store := opened(disk), b"key", b"old")
     disk.options.capacity = disk.used() + 10
@@ -115,10 +127,11 @@ def test_a_power_failure_in_a_merge_loses_and_revives_nothing(operation):
     disk = SimulatedDisk(Random(operation), DiskOptions(garbage=0.5))
     model = churn(opened(disk), Random(operation))
     store = opened(disk)
+    inventory = store.inventory()
     disk.strike_before(operation, disk.power_loss)
     with suppress(Struck):
         merge_all(store)
     disk.strike_no_more()
-    merge_all(store := opened(disk))
+    merge_all(store := opened(disk, inventory=inventory))
     assert (content(store), store.damaged) == (model, False)
     assert store.total_bytes <= 2 * store.live_bytes + store.file_bytes

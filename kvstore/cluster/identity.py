@@ -1,0 +1,83 @@
+"""Which folder is the member?  A name cannot tell, since a copy of a folder has the same name and the same cluster.
+
+A node records the *place* of its folder: the path and the inode.  Its lineage and its generation follow from that.
+
+The *lineage* of a member lists the folders that it has had, each as a hash of its place.  A folder that replaces another
+adds itself to the list, and gossip spreads the list.  So a replaced folder is refused, with the deleted keys in it.
+
+    the cluster knows    n3: [a, b]
+    a node greets as     n3: [a, b]  or  [a, b, c]    it has the member's folder, or the next one
+                         n3: [a]     or  [a, c]       its folder was replaced, or is a copy
+
+The *generation* of a folder rises by one when the folder is found in a new place.  Only nodes of one generation work
+together.  So a copy of all folders is a cluster of its own, even while it tries the addresses of the original.  Other
+ports alone change nothing.  A single folder that was moved returns to the generation of its cluster if the operator shows
+that this is wanted: `--join` or `--dial` leads there, or no address has changed.  Next: network/copies.py.
+
+A lineage travels as a row of the catalog, so nodes of an older version keep it and pass it on.
+"""
+
+import json
+from collections.abc import Iterable, Sequence
+from typing import Any
+
+from xxhash import xxh3_64_hexdigest
+
+from .buckets import Row, member_prefix
+
+Lineage = list[str]
+
+REPLACED = (
+    "Another folder has replaced this one as the member {name}, so this one may hold deleted keys.  "
+    "Start the node on that folder, or with an empty --dir and --join.  "
+    "To use this one all the same, start once with --accept-loss"
+)
+
+
+def lineage_in(rows: Iterable[Row], name: str) -> Lineage:
+    """Return the lineage of the member `name` in the rows of a catalog.  It is empty if the rows have none."""
+    wanted = member_prefix(name), "lineage"
+    return next((json.loads(row[3]) for row in rows if row[:2] == wanted), [])
+
+
+def next_lineage(rows: Iterable[Row], name: str, place: str) -> Row:
+    """Return the row that makes the folder at `place` the next folder of the member `name`.
+
+    The row depends on nothing random.  So a node that crashes before it has saved the row makes the same one again.
+    """
+    lineage = [*lineage_in(rows, name), xxh3_64_hexdigest(place.encode(errors="surrogateescape"))]
+    return member_prefix(name), "lineage", len(lineage), json.dumps(lineage)
+
+
+def continues(lineage: Lineage, known: Lineage) -> bool:
+    """Return whether `lineage` equals `known`, or only adds folders to it."""
+    return lineage[: len(known)] == known
+
+
+def outranks(lineage: Lineage, other: Lineage) -> bool:
+    """Return whether `lineage` wins over `other` in gossip."""
+    return (len(lineage), lineage) > (len(other), other)
+
+
+def generation_in(news: Sequence[Any]) -> int:
+    """Return the generation of the node whose greeting has `news`.  A node of an older version sends none."""
+    return int(news[3]) if len(news) > 3 else 0
+
+
+def folder_objection(name: str, news: Sequence[Any], other: str, its_news: Sequence[Any]) -> str | None:
+    """Return why the folders of two nodes of one cluster do not belong together, or None if they do.
+
+    The two are called `name` and `other`, and each has greeted with its news.
+    """
+    if not continues(lineage_in(its_news[2], other), lineage_in(news[2], other)):
+        return f"A node calls itself {other}, but its folder was replaced or belongs to another copy of this cluster"
+    if not continues(lineage_in(news[2], name), lineage_in(its_news[2], name)):
+        return f"{other} knows another folder as the member {name}"
+    if generation_in(its_news) > generation_in(news):
+        return f"A node calls itself {other}, but runs on a copied or moved folder, so it is kept apart"
+    if generation_in(its_news) < generation_in(news):
+        return (
+            f"This folder was copied or moved, so it is kept apart from the original {other}.  "
+            f"If it is meant to replace the original {name}, start it with --join and the peer port of {other}"
+        )
+    return None

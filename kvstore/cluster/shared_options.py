@@ -1,0 +1,41 @@
+"""The options that all members must have alike.  Each member announces its values in the catalog, and compares.
+
+A difference does not stop a node, because the options are changed by restarting one node after the other.
+"""
+
+import json
+from collections.abc import Iterable, Iterator
+from typing import Any
+
+from serving.config import Settings
+
+from .buckets import Catalog, Row, member_prefix
+
+SHARED = {
+    "allow-mult": "until all agree, all keep siblings, so that no write destroys a value that another node shows",
+    "request-timeout": "a late message can bring a deleted key back",
+    "resp-bucket": "Redis clients see other keys on each",
+}
+"""Each option, and what happens while members differ in it."""
+
+
+def _own_values(settings: Settings) -> dict[str, Any]:
+    return {option: getattr(settings, option.replace("-", "_")) for option in SHARED}
+
+
+def announcement(catalog: Catalog, settings: Settings) -> list[Row]:
+    """Return the rows that tell the cluster this node's values, or none if the catalog has them already."""
+    prefix, values = member_prefix(settings.name), _own_values(settings)
+    if catalog.own(prefix).get("options") == values:
+        return []
+    return [(prefix, "options", 1 + max((row[2] for row in catalog.rows()), default=0), json.dumps(values))]
+
+
+def disagreements(catalog: Catalog, settings: Settings, others: Iterable[str]) -> Iterator[tuple[str, str]]:
+    """Yield each option in which one of the members `others` differs from this node, with a warning about it."""
+    for name in others:
+        theirs = catalog.own(member_prefix(name)).get("options", {})
+        for option, ours in _own_values(settings).items():
+            if theirs.get(option, ours) != ours:
+                values = f"{json.dumps(theirs[option])} on {name} and {json.dumps(ours)} on {settings.name}"
+                yield option, f"--{option} is {values}: {SHARED[option]}.  Give all nodes the same"

@@ -1,0 +1,80 @@
+"""What a node on a copied or moved folder does about its original.  cluster/identity.py says how it knows that it is one.
+
+    the original runs at the node's last address           the folder is a copy, even if its place does not show that
+    the operator leads the node to the original cluster    it becomes the member, or stops if the original still runs
+    anything else                                          it works only with the folders that were copied with it
+
+The copy makes all these decisions.  The original only refuses to talk to it, and so is never disturbed.
+"""
+
+from __future__ import annotations
+
+import logging
+from typing import TYPE_CHECKING
+
+from ..cluster.identity import continues, generation_in, lineage_in
+from ..cluster.membership import Address, Rumour
+from ..cluster.view import View
+from ..wire.peer import Greeting
+
+if TYPE_CHECKING:
+    from .peers import Peers
+
+logger = logging.getLogger("kvstore")
+
+
+async def look_for_original(peers: Peers, address: Address) -> None:
+    """Note that the folder is a copy if its node still runs at its last address.  This node will listen at `address`.
+
+    This finds the copies of a whole machine, and those of a folder in which an older version has recorded no place.
+    """
+    view, last = peers.view, peers.view.last_address
+    if last and last != address and await _member_at(peers, last, view.name, view.generation):
+        view.become_copy(f"{address[0]}:{address[1]}")
+        view.save()
+
+
+def has_same_addresses(view: View, other: Greeting) -> bool:
+    """Return whether this node and `other` both listen where the other one expects it."""
+    ours, theirs = view.membership.table, other.news[1]
+    return all(
+        name in ours and name in theirs and ours[name].address == Rumour(*theirs[name]).address
+        for name in (view.name, other.name)
+    )
+
+
+async def replace_original(peers: Peers, other: Greeting) -> None:
+    """Make this node's folder a member of the cluster of `other`, which has an earlier generation, or refuse to go on."""
+    view, generation = peers.view, generation_in(other.news)
+    ours, theirs = view.news()[2], other.news[2]
+    if other.name != view.name and not continues(lineage_in(theirs, other.name), lineage_in(ours, other.name)):
+        return  # this node has met a copy of `other`, and stays with that
+
+    # The news of this node would replace every member whose copy it has met.  So none of those may be running.
+    for name, rumour in other.news[1].items():
+        host, port = Rumour(*rumour).address
+        if continues(lineage_in(theirs, name), lineage_in(ours, name)):
+            continue
+        running = await _member_at(peers, (host, port), name, generation)
+        if running and not continues(lineage_in(running.news[2], name), lineage_in(ours, name)):
+            view.refuse(
+                f"This folder is a copy, and the original {name} runs at {host}:{port}.  "
+                "Stop the original, or give the copy no --join and no --dial that leads to it"
+            )
+            return
+    if not continues(lineage_in(view.news()[2], view.name), lineage_in(theirs, view.name)):
+        view.on_replaced(other.news)
+    if not view.refusal and generation < view.generation:  # another connection may have been quicker
+        logger.warning(
+            "This folder replaces the former one of %s.  If it is a backup, deleted keys can return", view.name
+        )
+        view.generation = generation
+        view.save()
+
+
+async def _member_at(peers: Peers, address: Address, name: str, generation: int) -> Greeting | None:
+    """Return the greeting of the node at `address` if it is the member `name` of the given generation, or else None."""
+    other = await peers.look_at(address)
+    if other is None or not peers.is_of_this_cluster(other):
+        return None
+    return other if other.name == name and generation_in(other.news) == generation else None

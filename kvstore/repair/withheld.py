@@ -1,0 +1,51 @@
+"""Withheld copies: what a node may still believe after it has lost a part of its log.
+
+    the log    [k = "secret"] ... [ lost: k deleted, k dropped ] ... [later records]
+
+The lost part may have deleted any key that was written before it.  The other nodes have removed that tombstone long ago,
+so anti-entropy would take the old value for a write that they have missed.  A node therefore withholds each copy from the
+damaged file and from older files.  It neither serves nor sends such a copy until it has asked the other members:
+
+    a member has the same copy                     the copy is restored
+    the key has only one owner                     the copy is restored, since nobody else could have it
+    another member has lost records too            the copy is restored, since it may be the last one of a write
+    all members answer, and none has the copy      the copy is discarded; anti-entropy brings a newer one if there is any
+
+While a member is away, the copies that no other member confirms stay withheld.
+"""
+
+import logging
+
+from ..cluster.buckets import n_finder
+from ..keys import partition_of
+from ..network.peers import Peers
+from ..replica import Replica, digest_in
+from ..wire.peer import OFFER, REFILLING
+from .transfer import batches
+
+logger = logging.getLogger("kvstore")
+
+
+async def check_withheld(peers: Peers, replica: Replica) -> None:
+    """Ask the other members about each withheld copy, and restore or discard it.
+
+    Raises Unavailable or OSError if the disk refuses.
+    """
+    view, withheld, discarded = peers.view, replica.store.withheld, 0
+    for batch in batches(list(withheld.items())):
+        digests = {key: digest_in(entry) for key, entry in batch}
+        others = [name for name in view.others if view.membership.is_up(name)]
+        before = await peers.ask_all(others, REFILLING)
+        differing = await peers.ask_all(before, OFFER, digests, version=view.version)
+        after = await peers.ask_all(differing, REFILLING)
+        unconfirmed = set(digests).intersection(*differing.values())
+        is_another_harmed, n_of = any((*before.values(), *after.values())), n_finder(view.n_values)
+        for key in digests:
+            has_one_owner = len(view.preference(partition_of(key), n_of(key)).owners) == 1
+            if key not in unconfirmed or has_one_owner or is_another_harmed:
+                replica.restore(key)
+            elif after.keys() >= set(view.others):
+                replica.store.discard(key)
+                discarded += 1
+    if discarded:
+        logger.warning("Discarded %d copies from before the lost records, which no other member has", discarded)

@@ -1,0 +1,54 @@
+"""The inventory: a list of the data files and their sizes, by which a start notices that something is missing.
+
+A log cannot tell that its end or its beginning is gone, since the rest is still a valid log.  So the inventory is kept
+outside the folder of the log, in node.state.  It lists only durable bytes, so a crash never looks like a loss.
+
+The merge must be able to delete a file when the disk is too full for a new node.state.  So it first creates an empty
+file, such as 00000007.merged.  That marker stays until an inventory without the data file is saved.
+"""
+
+from collections.abc import Collection, Iterator, Mapping
+from typing import NamedTuple
+from zlib import crc32
+
+from durable.disk import File
+
+TAIL_BYTES = 64
+
+
+class Listed(NamedTuple):
+    """One data file in the inventory.
+
+    size        how many bytes were durable
+    tail_crc    a checksum of the last of those bytes, which tells this file from the file of another node
+    damaged     how many bytes are damaged and have been reported already
+    """
+
+    number: int
+    size: int
+    tail_crc: int
+    damaged: int = 0
+
+
+def tail_crc_of(file: File, size: int) -> int:
+    """Return the checksum of the last bytes before the position `size`."""
+    return crc32(file.pread(min(size, TAIL_BYTES), max(size - TAIL_BYTES, 0)))
+
+
+def differences(
+    inventory: Mapping[int, Listed], files: Mapping[int, File], merged: Collection[int]
+) -> Iterator[tuple[int, str]]:
+    """Yield the number of each data file that is not as the inventory says, and what is wrong with it.
+
+    The files that were created after the inventory must have consecutive numbers.
+    """
+    later = range(max(inventory, default=min(files, default=0)) + 1, max(files, default=0))
+    for number in (*inventory, *later):
+        file, listed = files.get(number), inventory.get(number)
+        if file is None:
+            if number not in merged:
+                yield number, "is missing"
+        elif listed and file.size() < listed.size:
+            yield number, f"has only {file.size()} of its {listed.size} bytes"
+        elif listed and tail_crc_of(file, listed.size) != listed.tail_crc:
+            yield number, "is damaged, or is not the file that this node wrote"

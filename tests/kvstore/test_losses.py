@@ -1,0 +1,240 @@
+"""Harmed folders, full disks and listings, on simulated nodes."""
+
+from asyncio import sleep
+from contextlib import suppress
+from functools import partial
+
+import pytest
+
+from kvstore import node
+from kvstore.cluster.buckets import UNTYPED, Quorum
+from kvstore.errors import NoQuorum
+from kvstore.keys import prefix_of
+from kvstore.network.peers import result_of
+from kvstore.replica import Change
+from kvstore.storage import merge
+from kvstore.storage.bitcask import Bitcask
+from scenarios.resp import ReplyError
+from serving.program import StartError
+from testbeds.lessons.kv_stage import BUCKET
+from tests.kvstore.rig import NO_TREES, fails_with_bug, simulated
+
+FOLDER = "data/bitcask"
+SMALL_FILES = "--file-size 1kb"
+
+
+def data_files(files):
+    return sorted(path for path in files if path.endswith(".data"))
+
+
+def changed(index, change):
+    """Return a harm that changes the data file at `index`.  If `change` returns None, the file is missing."""
+
+    def harm(files, earlier):
+        path = data_files(files)[index]
+        return {name: content for name, content in (files | {path: change(files[path])}).items() if content is not None}
+
+    return harm
+
+
+HARMS = {
+    "the folder is missing": lambda files, earlier: {},
+    "the folder is older": lambda files, earlier: earlier,
+    **{
+        f"{which} file is {what}": changed(index, change)
+        for which, index in (("the oldest", 0), ("a closed", 2), ("the newest", -1))
+        for what, change in (
+            ("missing", lambda data: None),
+            ("empty", lambda data: b""),
+            ("halved", lambda data: data[: len(data) // 2]),
+            ("wrong in its last record", lambda data: data[:-2] + b"!" + data[-1:]),
+        )
+    },
+}
+
+
+@pytest.mark.parametrize("harm", HARMS)
+@simulated(SMALL_FILES, nodes=1)
+async def test_a_single_node_that_has_lost_records_starts_only_with_a_flag_and_deletes_nothing(rig, harm):
+    await rig.fill(20)
+    earlier = rig.files("n1", FOLDER)
+    await rig.call("n1", "SET", "large", "x" * 1000)
+    await rig.call("n1", "SET", "larger", "x" * 3000)
+    await rig.call("n1", "SET", "last", "value")
+    await rig.stop("n1")
+    rig.put_files("n1", left := HARMS[harm](rig.files("n1", FOLDER), earlier), FOLDER)
+    rig.world.expect(StartError)
+    before = rig.files("n1")
+    await rig.do("start", "n1")
+    assert "--accept-loss" in str(rig.world.loop.errors[-1].exception)
+    assert rig.files("n1") == before
+
+    rig.options = ["--accept-loss", "true"]
+    await rig.do("start", "n1")
+    await rig.call("n1", "SET", "after", "v")
+    assert rig.total("damaged_records") == 1
+    assert all(rig.files("n1")[path].startswith(left[path]) for path in data_files(left))
+    await rig.do("kill", "n1")
+    rig.options = []
+    await rig.do("start", "n1")
+    assert (await rig.call("n1", "GET", "after"), rig.total("damaged_records")) == (b"v", 0)
+
+
+@simulated(nodes=1)
+async def test_a_state_that_is_older_than_the_data_is_reported(rig, caplog):
+    await rig.stop("n1")
+    state = {path: content for path, content in rig.files("n1").items() if path.endswith(".state")}
+    await rig.do("start", "n1")
+    await rig.fill(1)
+    await rig.stop("n1")
+    rig.put_files("n1", rig.files("n1") | state)
+    assert "older" not in caplog.text
+    await rig.do("start", "n1")
+    assert "node.state is older than the data files" in caplog.text
+
+
+# A hole on one node of three
+
+
+async def lose_the_deletes(rig, *names):
+    """Write the keys 0 to 19, delete ten until their tombstones are gone, and wipe those deletes from some logs."""
+    await rig.fill(20)
+    path = f"{FOLDER}/00000001.data"
+    begins = {name: len(rig.files(name)[path]) for name in names}
+    await rig.call("n1", "DEL", *range(10))
+    await rig.until(lambda: rig.copies() == 30)
+    await rig.stop(*names)
+    for name, begin in begins.items():
+        files = rig.files(name)
+        rig.put_files(name, files | {path: files[path][:begin].ljust(len(files[path]), b"\0")})
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+@simulated("--request-timeout 1", nodes=3)
+async def test_a_node_with_a_hole_revives_nothing_and_keeps_what_others_confirm(rig, restarts):
+    await lose_the_deletes(rig, "n3")
+    await rig.do("kill", "n2")
+    await rig.do("start", "n3", then=12)
+    if restarts:
+        await rig.do("power_loss", "n3")
+        await rig.do("start", "n3", then=12)
+    assert (rig.holders(b"0"), len(rig.nodes["n3"].store), rig.total("copies_received")) == (set(), 10, 0)
+    await rig.do("start", "n2", then=12)
+    assert not (await rig.stats("n3"))["refilling"]
+    await rig.do("power_loss", "n3")
+    await rig.do("start", "n3", then=12)
+    assert (rig.copies(), await rig.call("n3", "EXISTS", *range(20))) == (30, 10)
+
+
+@simulated("--request-timeout 1", nodes=3)
+async def test_nodes_that_all_have_a_hole_keep_what_only_one_of_them_has(rig):
+    await rig.do("kill", "n2", "n3")
+    await rig.call("n1", "KV.PUT", "k", "v", "W", 1)
+    await rig.call("n1", "KV.PUT", "last", "v", "W", 1)
+    await rig.stop("n1")
+    rig.put_files("n1", changed(-1, lambda data: data[:-1])(rig.files("n1"), None))
+    rig.put_files("n2", {}, FOLDER)
+    await rig.do("start", "n1", "n2", "n3", then=12)
+    assert rig.holders() == {"n1", "n2", "n3"}
+
+
+@simulated("--request-timeout 1", nodes=3)
+async def test_the_last_node_shows_withheld_copies_only_with_the_flag(rig):
+    await lose_the_deletes(rig, "n3")
+    await rig.do("kill", "n1", "n2")
+    await rig.do("start", "n3", then=5)
+    with pytest.raises(ReplyError, match="NOQUORUM"):
+        await rig.call("n3", "KV.GET", "15", "R", 1)
+    await rig.stop("n3")
+    rig.options = ["--accept-loss", "true"]
+    await rig.do("start", "n3", then=5)
+    assert (await rig.call("n3", "KV.GET", "15", "R", 1))[1] == [b"v"]
+
+
+# A full disk
+
+
+@simulated("--file-size 4kb --request-timeout 0.1", nodes=1)
+async def test_deleting_frees_a_full_disk_although_its_oldest_files_are_live(rig):
+    await rig.fill(20, bytes(1000))
+    await rig.call("n1", "DEL", "0")
+    await rig.until(lambda: rig.copies() == 19)
+    for number in range(20, 32):  # these fill the file that says that the key 0 is gone
+        await rig.call("n1", "SET", number, bytes(1000))
+    disk = rig.world.host("n1").disk
+    await rig.call("n1", "DEL", *range(20, 32))
+    disk.options.capacity = disk.used()
+    disk.unlink(f"{FOLDER}/00000001.hint")  # too little room for a value
+    with pytest.raises(ReplyError, match="No space"):
+        await rig.call("n1", "SET", "k", bytes(1000))
+    await sleep(3)
+    with suppress(ReplyError):
+        await rig.call("n1", "SET", "k", bytes(1000))
+    await rig.do("kill", "n1")
+    await rig.do("start", "n1")
+    assert [await rig.call("n1", "EXISTS", *keys) for keys in (["k"], ["0"], range(32))] == [1, 0, 19]
+    assert rig.total("damaged_records") == 0
+
+
+# Listings
+
+
+def write(rig, name, key, value):
+    begin = partial(rig.nodes[name].coordinator.put, key, Change(value, {}, True), Quorum(3, 1, 1), False)
+    return rig.world.spawn(name, result_of(begin))
+
+
+@pytest.mark.parametrize("bucket", [b"plain", b"redis"])
+@simulated("--request-timeout 1", nodes=3)
+async def test_a_key_whose_delete_wins_over_a_concurrent_write_is_not_listed(rig, bucket):
+    prefix = prefix_of(b"default", bucket)
+    rig.world.network.partition(["n3"], ["n1", "n2"])
+    await write(rig, "n3", prefix + b"k", b"hidden")
+    await sleep(5)
+    await write(rig, "n1", prefix + b"k", None)
+    rig.world.network.heal()
+    await sleep(30)
+    assert (await rig.listed("n1", prefix), await rig.listed("n1", UNTYPED)) == ([], [])
+    assert rig.copies() == (3 if bucket == b"redis" else 0)  # KV.GET shows the value, so it must stay
+
+
+@simulated(NO_TREES, nodes=3)
+async def test_a_node_that_has_lost_its_data_does_not_list_alone(rig):
+    await rig.fill(3)
+    await rig.stop("n1", "n2", "n3")
+    rig.put_files("n3", {}, FOLDER)
+    await rig.do("start", "n3")
+    for prefix in (BUCKET, UNTYPED):
+        with pytest.raises(NoQuorum, match="incomplete"):
+            await rig.listed("n3", prefix)
+    await rig.do("start", "n1")
+    assert await rig.listed("n3") == [b"0", b"1", b"2"]
+
+
+@simulated(nodes=3)
+async def test_buckets_are_not_listed_while_the_only_owner_of_some_keys_is_down(rig):
+    await rig.world.spawn("n1", rig.nodes["n1"].set_properties(BUCKET, {"n_val": 1}, 3))
+    await rig.do("kill", "n3")
+    with pytest.raises(NoQuorum, match="incomplete"):
+        await rig.listed("n1", UNTYPED)
+
+
+# fmt: off
+REVIVES_NOTHING = partial(test_a_node_with_a_hole_revives_nothing_and_keeps_what_others_confirm, restarts=True)
+BUGS = {
+    "nothing is withheld": (REVIVES_NOTHING, Bitcask, "withhold", "< trusted_from", "< 0"),
+    "a discarded copy is loaded again": (
+        REVIVES_NOTHING, Bitcask, "discard", 'self.put(partition_of(key), key, DROPPED, b"")', "pass"),
+    "the merge of a later file forgets that a key is gone": (
+        test_deleting_frees_a_full_disk_although_its_oldest_files_are_live,
+        merge, "move_live_records", "not is_oldest", "False"),
+    "only the oldest file is merged": (
+        test_deleting_frees_a_full_disk_although_its_oldest_files_are_live,
+        node.Node, "_merge_files", "merge.emptiest_files(store)", "()"),
+}
+# fmt: on
+
+
+@pytest.mark.parametrize("name", BUGS)
+def test_a_planted_bug_is_caught(name):
+    fails_with_bug(*BUGS[name])
