@@ -224,7 +224,8 @@ def leave(node: Address, no_wait: bool) -> None:
 @click.command()
 @click.argument("names", nargs=-1, required=True)
 @node_option
-def remove(names: tuple[str, ...], node: Address) -> None:
+@click.option("--force", is_flag=True, help="Go on although most members do not answer, or keys lose all their owners.")
+def remove(names: tuple[str, ...], node: Address, force: bool = False) -> None:
     """Take the dead members NAMES out of the ring for good.  What only they held is lost."""
-    _ask(node, "POST", "/admin/remove", json.dumps({"nodes": names}).encode())
+    _ask(node, "POST", "/admin/remove", json.dumps({"nodes": names, "force": force}).encode(), patience_s=None)
     click.echo(f"Removed {', '.join(names)}.  `mini kv ring` says stable when the other replicas have taken over.")

@@ -55,7 +55,12 @@ async def reset_properties(call: Call) -> web.Response:
     return web.Response(status=204)
 
 
-async def list_names(call: Call) -> web.StreamResponse:
+async def describe(call: Call) -> web.StreamResponse:
+    """Answer `/riak/BUCKET`: with the properties unless `?props=false`, and with the keys if `?keys=` asks for them."""
+    return await list_names(call, with_properties="props" not in call.request.query)
+
+
+async def list_names(call: Call, with_properties: bool = False) -> web.StreamResponse:
     """Answer `?keys=` for a bucket, or `?buckets=` for a type: `true` with one JSON object, `stream` with many."""
     field = "keys" if "bucket" in call.names else "buckets"
     properties, pages = _shown_properties(call), call.node.listing.pages(call.prefix, call.switch("local"))
@@ -63,7 +68,7 @@ async def list_names(call: Call) -> web.StreamResponse:
         if call.request.method == "HEAD":
             return web.Response(content_type="application/json")
         return await _streamed(call, field, pages)
-    document: dict[str, Any] = {"props": properties} if call.switch("props") else {}
+    document: dict[str, Any] = {"props": properties} if with_properties or call.switch("props") else {}
     if call.switch(field) or call.switch("local"):
         async with call.deadline():
             document[field] = [_text(name) async for page in pages for name in page]

@@ -67,6 +67,8 @@ class Call:
     async def body(self, size_max: int) -> bytes:
         """Return the request's body.  Raises TooLarge or BadRequest."""
         request, body = self.request, bytearray()
+        if "Content-Range" in request.headers:  # RFC 9110 §14.5: a part must not be taken for the whole
+            raise BadRequest("Content-Range is not supported: send the whole value")
         if (request.content_length or 0) <= size_max:
             if request.headers.get("Expect", "").lower() == "100-continue" and request.transport:
                 request.transport.write(b"HTTP/1.1 100 Continue\r\n\r\n")
@@ -82,6 +84,10 @@ class Call:
 
     async def json_field(self, name: str, kind: type) -> Any:
         """Return one field of the JSON object in the body.  Raises BadRequest if it is missing or of another kind."""
+        return (await self.json_object(name, kind))[name]
+
+    async def json_object(self, name: str, kind: type) -> dict[str, Any]:
+        """Return the JSON object in the body.  Raises BadRequest unless it has the field `name` of the given kind."""
         body = await self.body(JSON_BYTES_MAX)
         try:
             document = json.loads(body) if body.count(b"[") + body.count(b"{") <= JSON_NESTING_MAX else None
@@ -90,7 +96,7 @@ class Call:
             document = None
         if not isinstance(document, dict) or not isinstance(document.get(name), kind):
             raise BadRequest(f"the body must be JSON of the form {json.dumps({name: kind()})}")
-        return document[name]
+        return document
 
 
 def _unquoted(name: str) -> bytes:

@@ -8,11 +8,11 @@ from functools import partial
 from aiohttp import web
 
 from ..cluster.buckets import keeps_siblings
-from ..errors import BadRequest, KvError, NotFound
+from ..errors import BadRequest, Conflict, KvError, NotFound
 from ..keys import partition_of
 from ..network.peers import result_of
 from ..replica import VALUE_BYTES_MAX, Change
-from ..versions import Headers, Vector, Versions, decode
+from ..versions import Headers, Vector, Versions, covers, decode
 from ..wire.context import decode_context, encode_context
 from ..wire.riak_http import answer_for, headers_to_keep, matches, modified_s, vtag_of
 from .call import Call
@@ -68,7 +68,10 @@ async def delete(call: Call) -> web.Response:
     overwrite, context = not keeps_siblings(call.properties), _context(call)
     await _check_conditions(call)
     if not context:
-        if not (read := await _read(call)).exists:
+        read = await _read_siblings(call)
+        if not _visible(call, read).exists:
+            if read.exists:  # a later delete hides a value, and this tombstone replaces both
+                await _write(call, Change(None, read.context()), wants_copy=False)
             raise NotFound("not found")
         context = read.context()
     await _write(call, Change(None, context, overwrite), wants_copy=False)
@@ -84,8 +87,13 @@ async def preflist(call: Call) -> web.Response:
 
 
 async def _read(call: Call) -> Versions:
+    return _visible(call, await _read_siblings(call))
+
+
+async def _read_siblings(call: Call) -> Versions:
     async with call.deadline():
-        return _visible(call, await result_of(partial(call.node.coordinator.get, call.key, call.quorum)))
+        versions: Versions = await result_of(partial(call.node.coordinator.get, call.key, call.quorum))
+    return versions
 
 
 async def _write(call: Call, change: Change, wants_copy: bool) -> bytes:
@@ -100,8 +108,8 @@ def _visible(call: Call, versions: Versions) -> Versions:
     return versions if keeps_siblings(call.properties) else versions.last_write()
 
 
-def _context(call: Call) -> Vector:
-    return decode_context(call.request.headers.get("X-Riak-Vclock", "").strip(), call.key, call.node.view.ring.cluster)
+def _context(call: Call, header: str = "X-Riak-Vclock") -> Vector:
+    return decode_context(call.request.headers.get(header, "").strip(), call.key, call.node.view.ring.cluster)
 
 
 def _showing(call: Call, versions: Versions) -> web.Response:
@@ -112,8 +120,12 @@ def _showing(call: Call, versions: Versions) -> web.Response:
 
 
 async def _check_conditions(call: Call) -> None:
-    """Raise PreconditionFailed unless the conditional headers of a write hold."""
+    """Raise PreconditionFailed unless the conditional headers of a write hold, or Conflict for Riak's own header."""
     headers = call.request.headers
+    if "X-Riak-If-Not-Modified" in headers:
+        seen, versions = _context(call, "X-Riak-If-Not-Modified"), await _read_siblings(call)
+        if not _visible(call, versions).exists or not all(covers(seen, sibling) for sibling in versions.siblings):
+            raise Conflict("the key was modified")
     if any(name in headers for name in ("If-Match", "If-None-Match", "If-Unmodified-Since")):
         versions = await _read(call)
         _check_unchanged(call.request, versions)

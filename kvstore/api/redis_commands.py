@@ -70,7 +70,8 @@ class Session:
         try:
             if self.in_multi or name == b"MULTI":  # the commands after a refused MULTI must not run one by one
                 self.in_multi = name not in (b"EXEC", b"DISCARD")
-                raise BadRequest("this store has no transactions: use a pipeline without MULTI")
+                way_out = "; all commands are refused until DISCARD" if self.in_multi else ""
+                raise BadRequest(f"this store has no transactions: use a pipeline without MULTI{way_out}")
             if (declared := COMMANDS.get(name)) is None:
                 raise BadRequest(f"unknown command '{request[0][:128].decode(errors='replace')}'")
             if not declared.least <= len(request) <= declared.most:

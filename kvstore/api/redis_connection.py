@@ -1,11 +1,13 @@
 """The connection of one Redis client.
 
 Its commands run one after the other, also in a pipeline.  If they ran at once, a GET could overtake the SET before it.
+A long pipeline gives way to the other connections after TURN_SECONDS, and is carried out even if its sender has gone.
 """
 
 from typing import Any
 
 from serving.connection import Connection, Limits
+from serving.fairness import TURN_SECONDS, input_left_in
 from serving.open_connections import OpenConnections
 
 from ..errors import KvError
@@ -27,6 +29,7 @@ class RedisConnection(Connection):
         super().__init__(connections, LIMITS)
         self._reader, self._session = RequestReader(), Session(keyspace, self._on_result)
         self._is_waiting = self._is_working = False
+        self._gives_way = self._sender_is_gone = False
         self._has_work = False  # whether `_work` must go on after the current command
         self._unread = 0  # the bytes that have come since the reader last had no whole request
 
@@ -51,12 +54,27 @@ class RedisConnection(Connection):
         self._session.is_ending = True
         self._work()
 
+    def lost(self, why: Exception | str | None) -> None:
+        if self._has_work and not isinstance(why, str):  # a text would mean that this node has closed the connection
+            self._sender_is_gone = True
+            self._reader.receive(input_left_in(self.transport))
+            self._work()
+
+    def _next_commands(self) -> None:
+        self._gives_way = False
+        self._work()
+
     def _work(self) -> None:
         """Run commands until one must wait for other nodes, none is left, or the client does not read its replies."""
+        if self._gives_way:
+            return
         self._is_working = self._has_work = True
+        turn_ends = self.loop.time() + TURN_SECONDS
         try:
             for _ in range(COMMANDS_PER_TURN):
-                if self._is_waiting or self.is_crowded or self.closing:
+                if self._is_waiting or (
+                    self.connections.stopping if self._sender_is_gone else self.is_crowded or self.closing
+                ):
                     return
                 request = None if self._session.is_ending else self._reader.next_request()
                 if request is None:
@@ -64,10 +82,16 @@ class RedisConnection(Connection):
                     return
                 self._is_waiting = True
                 self._session.execute(request)
-            self.loop.call_soon(self._work)
+                if self._is_waiting:
+                    return
+                if self.loop.time() >= turn_ends:
+                    break
+            self._gives_way = True
+            self.loop.call_soon(self._next_commands)
         except ProtocolError as error:
             self.write(encode_error("ERR", f"Protocol error: {error}"))
             self.close("protocol error")
+            self._sender_is_gone = False
         finally:
             self._is_working = False
 

@@ -5,6 +5,7 @@ from collections.abc import Awaitable, Callable
 
 from aiohttp import web
 
+from ..cluster.buckets import switch_of
 from ..errors import BadRequest, KvError, NotFound
 from ..node import Node
 from ..stats import ring_of, stats_of
@@ -49,11 +50,12 @@ async def leave(call: Call) -> web.Response:
 
 
 async def remove(call: Call) -> web.Response:
-    """Take the dead members in `{"nodes": [...]}` out of the ring."""
-    names = await call.json_field("nodes", list)
+    """Take the dead members in `{"nodes": [...]}` out of the ring.  `"force": true` accepts a loss of data."""
+    document = await call.json_object("nodes", list)
+    names, force = document["nodes"], switch_of("force", document.get("force", False))
     if not names or not all(isinstance(name, str) and name.isascii() for name in names):
         raise BadRequest("nodes must be a list of names")
-    await call.node.changes.remove(tuple(names))
+    await call.node.changes.remove(tuple(names), force)
     return web.json_response({"removed": names})
 
 
@@ -63,17 +65,28 @@ async def repair(call: Call) -> web.Response:
 
 
 async def not_supported(call: Call) -> web.Response:
-    return web.Response(status=501, text="secondary indexes, MapReduce, search and data types are not supported\n")
+    return web.Response(
+        status=501, text="secondary indexes, MapReduce, link walking, search and data types are not supported\n"
+    )
 
 
 TYPE = "(?:/types/(?P<type>[^/]+))?"
 BUCKET = TYPE + "/buckets/(?P<bucket>[^/]+)"
 KEY = BUCKET + "/keys/(?P<key>[^/]+)"
+SHORT_BUCKET = "/riak/(?P<bucket>[^/]+)"
+"""Riak's older paths, which have no bucket types.  Some clients, such as riak-js, use only these."""
+SHORT_KEY = SHORT_BUCKET + "/(?P<key>[^/]+)"
+OBJECT: dict[str, Handler] = {
+    "GET": objects.fetch,
+    "PUT": objects.store,
+    "POST": objects.store,
+    "DELETE": objects.delete,
+}
 PROPERTIES: dict[str, Handler] = {"GET": buckets.get_properties, "PUT": buckets.set_properties}
 LACKING: dict[str, Handler] = dict.fromkeys(("GET", "PUT", "POST"), not_supported)
 
 ROUTES: dict[str, dict[str, Handler]] = {
-    KEY: {"GET": objects.fetch, "PUT": objects.store, "POST": objects.store, "DELETE": objects.delete},
+    KEY: OBJECT,
     KEY + "/preflist": {"GET": objects.preflist},
     BUCKET + "/keys": {"GET": buckets.list_names, "POST": objects.create},
     BUCKET + "/props": {**PROPERTIES, "DELETE": buckets.reset_properties},
@@ -86,8 +99,18 @@ ROUTES: dict[str, dict[str, Handler]] = {
     "/admin/leave": {"POST": leave},
     "/admin/remove": {"POST": remove},
     "/admin/repair": {"POST": repair},
+    SHORT_KEY: OBJECT,
+    SHORT_BUCKET: {
+        "GET": buckets.describe,
+        "PUT": buckets.set_properties,
+        "POST": objects.create,
+        "DELETE": buckets.reset_properties,
+    },
+    "/riak": {"GET": buckets.list_names},
+    KEY + "/.+": LACKING,
+    SHORT_KEY + "/.+": LACKING,
     BUCKET + "/(?:index|counters|datatypes)(?:/.*)?": LACKING,
-    "/(?:mapred|search)(?:/.*)?": LACKING,
+    "/(?:mapred|search|solr)(?:/.*)?": LACKING,
 }
 """Patterns of the path as it was sent.  A router that decodes first could not tell `a+b` from `a%2Bb`."""
 _COMPILED = [(re.compile(pattern + "/?"), handlers) for pattern, handlers in ROUTES.items()]

@@ -131,6 +131,25 @@ def test_conditional_requests(nodes):
     ]
 
 
+def test_riaks_conditional_write_needs_the_context_of_the_present_value(nodes):
+    node, path = nodes[0], "/buckets/b/keys/if-not-modified?w=all"
+    context = node.put(path + "&returnbody=true", content="0").headers["X-Riak-Vclock"]
+    written = [node.put(path, content=value, headers={"X-Riak-If-Not-Modified": context}) for value in "12"]
+    assert ([each.status_code for each in written], node.get(path).text) == ([204, 409], "1")
+
+
+def test_riaks_short_paths_name_the_same_buckets_and_keys(nodes):
+    node = nodes[0]
+    assert node.put("/riak/short/k?w=all", content="v").status_code == 204
+    assert (node.get("/buckets/short/keys/k").text, node.head("/riak/short/k").status_code) == ("v", 200)
+    assert node.put("/riak/short", json={"props": {"r": 3}}).status_code == 204
+    assert node.get("/riak/short").json()["props"]["r"] == 3
+    assert node.get("/riak/short?keys=true&props=false").json() == {"keys": ["k"]}
+    assert "short" in node.get("/riak?buckets=true").json()["buckets"]
+    assert node.get(node.post("/riak/short", content="new").headers["Location"]).text == "new"
+    assert [node.delete("/riak/short/k").status_code, node.get("/riak/short/k").status_code] == [204, 404]
+
+
 def test_names_and_bodies_are_any_bytes(nodes):
     names = ["a+b", "a%2Bb", "%00%FF", "a%2Fb", "%252F", "preflist"]
     for name in names:
@@ -179,7 +198,11 @@ def test_properties_reach_every_node_and_can_be_reset(nodes):
         ("GET /admin/leave", {}, "", 405),
         ("POST /admin/remove", {}, '{"nodes": ["n2"]}', 409),
         ("POST /admin/remove", {}, '{"nodes": [[]]}', 400),
+        ("POST /admin/remove", {}, '{"nodes": ["n2"], "force": true}', 409),
+        ("PUT /buckets/b/keys/k", {"Content-Range": "bytes 2-3/10"}, "vv", 400),
         ("GET /buckets/b/index/age_int/3", {}, "", 501),
+        ("GET /buckets/b/keys/k/_,_,_", {}, "", 501),
+        ("GET /riak/b/k/_,_,_", {}, "", 501),
     ],
     ids=lambda value: str(value)[:40],
 )
@@ -228,6 +251,11 @@ def test_redis_py(cluster, protocol):
         client.execute_command("KV.PUT", key, "tea", "W", 3)
         assert (client.execute_command("KV.GET", key)[1], client.get(key)) == ([b"milk", b"tea"], b"tea")
         assert client.execute_command("KV.DEL", key, first)[1] == [b"tea"]
+
+
+def test_after_a_refused_multi_each_error_names_the_way_out(cluster):
+    replies = raw(cluster.ports["n1"].resp, b"MULTI\r\nPING\r\nDISCARD\r\nPING\r\n").splitlines()
+    assert ([b"until DISCARD" in reply for reply in replies[:2]], replies[3]) == ([True, True], b"+PONG")
 
 
 def test_a_long_pipeline_keeps_its_order_and_is_answered_after_the_client_has_ended_its_side(cluster):

@@ -2,69 +2,22 @@
 
 import asyncio
 from asyncio import sleep
+from unittest.mock import Mock
 
 import pytest
 
+from kvstore.api.redis_commands import Keyspace
+from kvstore.api.redis_connection import COMMANDS_PER_TURN, RedisConnection
 from kvstore.errors import Conflict, NoQuorum
-from kvstore.keys import partition_of
 from kvstore.network.route import ignore
 from kvstore.wire.peer import PUT
 from scenarios.kv import NODES
-from scenarios.resp import Client, ReplyError
+from scenarios.resp import ReplyError
+from serving.open_connections import OpenConnections
 from serving.program import StartError
 from simulation.disk import DiskOptions
-from simulation.network import NetworkOptions
-from simulation.world import World
-from testbeds.kv_cluster import SimulatedCluster
 from testbeds.lessons.kv_stage import BUCKET
-
-NO_TREES, NO_HINTS = "--anti-entropy-interval 0", "--hint-interval 0"
-
-
-class Rig(SimulatedCluster):
-    def order(self, key=b"k"):
-        """Return the owners of a key, and then its fallbacks."""
-        owners, _, _, fallbacks = self.nodes["n1"].view.ring.preference(partition_of(BUCKET + key), 3)
-        return [*owners, *fallbacks]
-
-    def holders(self, key=b"k"):
-        return {name for name, node in self.nodes.items() if node.replica.digest(BUCKET + key)}
-
-    def total(self, counter):
-        return sum(node.counts[counter] for node in self.nodes.values())
-
-    def copies(self):
-        return sum(len(node.store) for name, node in self.nodes.items() if self.world.host(name).running)
-
-    async def do(self, action, *names, then=1):
-        for name in names:
-            await self.act(action, name)
-        await sleep(then)
-
-    async def fill(self, count, value=b"v"):
-        client = Client(await asyncio.open_connection(*self.address_of("n1")))
-        assert set(await client.pipeline((b"SET", b"%d" % key, value) for key in range(count))) == {b"OK"}
-        await sleep(0.1)
-
-    async def repair(self):
-        """Repair everywhere, and return how many bytes that has sent."""
-        before = self.total("peer_bytes_sent")
-        await self.world.spawn("n1", self.nodes["n1"].repairs.everywhere())
-        return self.total("peer_bytes_sent") - before
-
-
-def simulated(*options, nodes=5):
-    def decorate(play):
-        async def scenario(world):
-            rig = Rig(world, NODES[:nodes], " ".join(options).split())
-            await rig.formed(nodes)
-            await sleep(1)
-            await play(rig)
-
-        return lambda: World(1, network=NetworkOptions(), disk=DiskOptions(stall=0)).run(scenario, until=400)
-
-    return decorate
-
+from tests.kvstore.rig import NO_HINTS, NO_TREES, simulated
 
 # Quorums
 
@@ -135,6 +88,26 @@ async def test_a_failed_fsync_acknowledges_nothing_and_ends_the_node(rig):
     with pytest.raises((EOFError, OSError)):
         await rig.call("n1", "SET", "k", "v")
     assert rig.exit_codes == {"n1": 1}
+
+
+@simulated(nodes=1)
+async def test_a_flood_gets_one_share_of_each_turn_and_is_carried_out_although_its_sender_has_gone(rig):
+    node, done = rig.nodes["n1"], []
+
+    async def flood():
+        connection = RedisConnection(OpenConnections(), Keyspace(node))
+        connection.connection_made(Mock(**{"get_extra_info.return_value": None}))
+        for piece in range(4):
+            connection.data_received(
+                b"".join(b"SET %d-%d v\r\n" % (piece, key) for key in range(COMMANDS_PER_TURN + 1))
+            )
+        connection.connection_lost(ConnectionResetError())
+        for _ in range(5):
+            done.append(len(node.store))
+            await sleep(0)
+
+    await rig.world.spawn("n1", flood())
+    assert done == [*(turn * COMMANDS_PER_TURN for turn in range(1, 5)), 4 * COMMANDS_PER_TURN + 4]
 
 
 # Repair
