@@ -154,7 +154,7 @@ class Node:
     async def find_cluster(self) -> None:
         """Greet the seeds and the known members, and give them a moment to answer.  The peer port must be open."""
         if self.view.ring.version and self.view.last_address != self.view.membership.table[self.view.name].address:
-            self.view.save()
+            self.view.save()  # a copy of this folder looks for its original at the saved address
         self.background.every(lambda: TICK_S, self._tick, "tick")
         await asyncio.wait([self.background.start(self._ask_seeds(), "seeds")], timeout=PATIENCE_S)
         await self.gossip.spread(self.view.others, PATIENCE_S)

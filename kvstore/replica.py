@@ -133,7 +133,7 @@ class Replica:
         if self.digest(key) != made_from:
             held = self.read(key)
             copy = versions.merge_encoded(held, copy)
-            if versions.NIL in copy and self._last_write_wins(key):  # or the hidden value would stay for ever
+            if versions.NIL in copy and self._last_write_wins(key):  # or the hidden value would stay forever
                 copy = versions.without_deleted_values(copy)
             if copy == held:
                 return

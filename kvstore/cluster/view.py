@@ -168,7 +168,7 @@ class View:
             self.refuse(REPLACED.format(name=self.name))
             return
         logger.warning("This folder was replaced, and is the member %s again.  Deleted keys can return", self.name)
-        self._may_return, self.refilling = False, True  # only once, or two running nodes could take turns for ever
+        self._may_return, self.refilling = False, True  # only once, or two running nodes could take turns forever
         self.change(self.ring, [next_lineage(news[2], self.name, self._place)])
 
     def become_copy(self, place: str) -> None:
@@ -251,7 +251,9 @@ class View:
         self.leaving, self.refilling = state["leaving"], state["refilling"]
         self.catalog.merge(state["catalog"])
         self.membership.hear({name: (0, ALIVE, address) for name, address in state["addresses"].items()}, self.others)
-        self.last_address = state["addresses"].get(self.name)
+        if (address := state["addresses"][self.name])[1]:  # it has no port if the node has never listened
+            self.last_address = address
+            self.membership.listen_at(address)  # so that a save before the node listens does not forget it
 
         # An older version has not written the following fields.
         self.generation, self.trusted_from = state.get("generation", 0), state.get("trusted_from", 0)

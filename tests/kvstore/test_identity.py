@@ -63,6 +63,8 @@ def hosts_seen_by(rig, host):
 async def test_a_copy_of_all_folders_is_a_cluster_of_its_own(rig, folder, original):
     await rig.call("n1", "KV.PUT", "k", "production", "W", 3)
     await rig.stop(*ORIGINALS)
+    await start(rig, *ORIGINALS, then=0.5)
+    await rig.do("kill", *ORIGINALS, then=0)
     for source, target in zip(ORIGINALS, COPIES, strict=True):
         if folder == "of the first release":
             as_of_the_first_release(rig, source)
