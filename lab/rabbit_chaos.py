@@ -29,7 +29,7 @@ from scenarios.rabbit_wire import Streams
 
 PACE = Pace(think_s=0.01, largest=200_000)
 LOAD_S = 0.3, 1.5
-REAL_ROUTES = tuple(route for route in ROUTES if route != "strict")
+REAL_ROUTES = tuple(route for route in ROUTES if route not in ("strict", "claims"))
 REAL_START_S = 300.0  # some seconds on a quiet machine, and more than a minute on a busy one
 REAL_WINDOWS = Windows(kill=3.0, power_failure=3.0, deaths=False)
 

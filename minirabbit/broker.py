@@ -29,7 +29,7 @@ from minirabbit.policies import OPERATOR_POLICY, Policies, Policy, operator_poli
 from minirabbit.queues.arguments import default_type_of
 from minirabbit.queues.held_letters import HeldLetters
 from minirabbit.queues.timers import TURN_WORK, WORK_FOR_CLIENTS, Timers
-from minirabbit.stored_definitions import check_storable, restore
+from minirabbit.stored_definitions import check_nothing_is_dropped, check_storable, restore
 from minirabbit.subscription import stop_forbidden_consumers
 from minirabbit.virtual_host import VirtualHost
 
@@ -150,18 +150,22 @@ class Broker:
 
     # -- the start --------------------------------------------------------------------------------------------------
 
-    def recover(self, document: Any = None) -> list[str]:
+    def recover(self, document: Any = None, *, policies_are_new: bool = False) -> list[str]:
         """Restore the state of earlier runs.  If there is none, create the default virtual host and user.
 
-        document   definitions, as RabbitMQ exports them, that are applied at each start.  With a document, a new
-                   broker gets no default virtual host and user
+        document          definitions, as RabbitMQ exports them, that are applied at each start.  With a document, a
+                          new broker gets no default virtual host and user
+        policies_are_new  the last run stored operator policies without applying them
 
-        Returns one line for each skipped entry of the document.  Raises BadDefinitions if the document is invalid.
+        Returns one line for each skipped entry of the document.  Raises BadDefinitions if the document is invalid, and
+        WouldDrop if a new operator policy would drop stored messages.
         """
         kept = [] if self.definitions is None else list(self.definitions.everything())
         restored = restore(self, kept)
         # Only now can the log be read: it must know which queues still exist.
         held = self.store.recover([queue.number for queue in restored])
+        if policies_are_new:
+            check_nothing_is_dropped(self, held)
         for queue in restored:
             queue.recover(held[queue.number])
         # Apply the document or the defaults on top of the restored state.

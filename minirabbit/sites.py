@@ -86,6 +86,8 @@ class Site:
     async def _open(self) -> None:
         """Build the site and let it accept; the connection that woke us still waits in the kernel."""
         module = await asyncio.to_thread(import_module, self.place.module)
+        if self._socket.fileno() < 0:  # the server has stopped during the import
+            return
         site = module.make_site(self.server)
         self._stop = site.stop
         await site.start_on(self._socket, self.place.tls)

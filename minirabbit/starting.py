@@ -18,6 +18,7 @@ from minirabbit.start_warnings import start_warnings
 from minirabbit.store.data_folder import DamagedFolder, DataFolder
 from minirabbit.store.message_log import Timer
 from minirabbit.store.recovery import DamagedLog
+from minirabbit.stored_definitions import WouldDrop
 
 logger = logging.getLogger("minirabbit")
 
@@ -44,12 +45,14 @@ def open_folder(
 def restore_broker(broker: Broker, disk: Disk, folder: DataFolder | None) -> None:
     """Restore the state of earlier runs, apply `load_definitions`, and log the warnings.  Raises CannotStart."""
     path, source = broker.settings.dir, broker.settings.load_definitions
+    policies_are_new = folder is not None and not folder.had_identity and not broker.settings.accept_data_loss
     try:
-        warnings = [f"{source}: {line}" for line in broker.recover(read_definitions(disk, broker.settings))]
-    except (OSError, DamagedLog) as error:
+        left_out = broker.recover(read_definitions(disk, broker.settings), policies_are_new=policies_are_new)
+    except (OSError, DamagedLog, WouldDrop) as error:
         raise _unusable(path, error) from error
     except BadDefinitions as error:
         raise CannotStart(f"{source}: {error}") from None
+    warnings = [f"{source}: {line}" for line in left_out]
     if folder is not None:
         if source and (refusal := folder.write_definitions()):
             raise CannotStart(

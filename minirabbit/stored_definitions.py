@@ -15,12 +15,14 @@ from typing import TYPE_CHECKING, Any
 from minirabbit.access import Permission, TopicPermission
 from minirabbit.errors import PreconditionFailed, SyntaxFault
 from minirabbit.policies import OPERATOR_POLICY, BadPolicy, Policy, operator_policy_of
+from minirabbit.queues.rules import DROP_HEAD
 from minirabbit.virtual_host import VirtualHost
 from minirabbit.wire.types import check_table, encode_table
 
 if TYPE_CHECKING:
     from minirabbit.broker import Broker
     from minirabbit.queues.queue import Queue
+    from minirabbit.store.contract import Recovered
 
 logger = logging.getLogger("minirabbit")
 
@@ -59,6 +61,23 @@ def restore(broker: Broker, declarations: Iterable[tuple[str, Key, dict[str, Any
             logger.warning("A binding in vhost '%s' is removed, because %s was never stored", vhost, missing)
             broker.forget("binding", (vhost, *binding))  # or it would come back with a new queue of that name
     return queues
+
+
+class WouldDrop(Exception):
+    """An operator policy that had no effect so far would drop stored messages."""
+
+
+def check_nothing_is_dropped(broker: Broker, held: Mapping[int, Recovered]) -> None:
+    """Raise WouldDrop if a queue holds more than its operator policy allows.  `held` is by the number of the queue."""
+    for queue in broker.all_queues():
+        policy = broker.operator_policies.for_queue(queue.host.name, queue.name, queue.kind)
+        messages, octets = sum(map(len, held[queue.number].numbers.values())), held[queue.number].bytes
+        if policy is not None and queue.rules.overflow == DROP_HEAD and queue.rules.exceeded_by(messages, octets):
+            raise WouldDrop(
+                f"the operator policy '{policy.name}' had no effect in the version that wrote this folder, and would now "
+                f"drop messages of queue '{queue.name}' in vhost '{policy.vhost}'.  Drain the queue with that version, or "
+                "let the policy drop them with `--accept-data-loss true`"
+            )
 
 
 def _host(broker: Broker, name: str) -> VirtualHost:

@@ -41,6 +41,7 @@ class DataFolder:
 
     definitions, log     the two stores; the broker calls `log.recover` once it has read the definitions
     may_have_lost_users  the folder was salvaged, or an earlier run has left a log but no definitions
+    had_identity         the folder is neither new nor in the format without stamps
     """
 
     def __init__(
@@ -71,6 +72,7 @@ class DataFolder:
         except Exception:
             self.lock.close()
             raise
+        self.had_identity = bool(self._stamps.definitions.identities)
         had_log = self._has_file(self._messages_path, segment.SUFFIX)
         self.may_have_lost_users = was_salvaged or (had_log and not any(self.definitions.everything()))
         self.log = MessageLog(

@@ -128,7 +128,7 @@ async def live_server(endpoints=None, *, alarms=None, disk=None, disk_free=lambd
             alarms=alarms,
             disk_free=disk_free,
         )
-        await server.start()
         stack.push_async_callback(server.background.stop)
-        stack.push_async_callback(server.stop)
+        stack.push_async_callback(server.stop)  # also after a refused start, as the program does
+        await server.start()
         yield Live(server, stack)

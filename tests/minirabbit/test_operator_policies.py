@@ -3,7 +3,10 @@
 import pytest
 
 from minirabbit.policies import OPERATOR_POLICY, BadPolicy, Policy
+from minirabbit.wire.methods import QueueDeclare
+from serving.program import StartError
 from tests.minirabbit.brokers import MemoryDefinitions, make_broker, publish
+from tests.minirabbit.live_server import live_server
 
 
 def limit(broker, definition, **more):
@@ -69,3 +72,22 @@ def test_a_wrong_operator_policy_is_refused_and_a_stored_one_is_named(value, cap
     definitions.put("parameter", (OPERATOR_POLICY, "/", "limits"), {"value": value})
     assert not make_broker(definitions).operator_policies.of("/")
     assert "The operator policy 'limits' in vhost '/' has no effect" in caplog.text
+
+
+async def test_a_stored_policy_that_had_no_effect_drops_messages_only_with_the_flag(tmp_path):
+    async with live_server(dir=str(tmp_path)) as live:
+        client = await live.client()
+        await client.call(QueueDeclare(queue="jobs", durable=True))
+        for _ in range(5):
+            client.publish("jobs", delivery_mode=2)
+        await client.call(QueueDeclare(queue="jobs", passive=True))
+        policy = {"pattern": ".", "definition": {"max-length": 2}}
+        live.broker.remember("parameter", ("operator_policy", "/", "short"), {"value": policy})
+    for stamp in [*tmp_path.glob("*/identity-*"), *tmp_path.glob("*/durable-*")]:
+        stamp.unlink()
+    for _ in range(2):
+        with pytest.raises(StartError, match=r"policy 'short' .* queue 'jobs' .* `--accept-data-loss true`"):
+            async with live_server(dir=str(tmp_path)):
+                pass
+    async with live_server(dir=str(tmp_path), accept_data_loss=True) as live:
+        assert live.broker.virtual_hosts["/"].queues["jobs"].ready == 2
