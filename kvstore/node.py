@@ -48,7 +48,7 @@ logger = logging.getLogger("kvstore")
 DISMISSED = "{name} has left its cluster or was removed.  To join as a new node, start it with an empty --dir"
 LOST = (
     "Records are lost, and no other node has them: {what}.  "
-    "Restore the folder, or start once with --accept-loss to go on with what is left; that deletes nothing"
+    "Restore the folder, or start once with --accept-data-loss to go on with what is left; that deletes nothing"
 )
 FOUND_WITHIN_S = 10.0
 """A running cluster finds a member with a new folder within this time.  Later, the data in it counts as its own."""
@@ -101,7 +101,7 @@ class Node:
     def _open_store(self, disk: Disk) -> None:
         """Load the data files.  If records are lost, a member of a cluster refills, and a single node refuses to start."""
         settings, view, folder = self.settings, self.view, f"{self.settings.dir}/bitcask"
-        refuses_loss = view.is_alone and not settings.accept_loss
+        refuses_loss = view.is_alone and not settings.accept_data_loss
         is_gone = bool(view.ring.version) and not (disk.exists(folder) and disk.listdir(folder))
         try:
             if is_gone and refuses_loss:
@@ -123,7 +123,7 @@ class Node:
             view.refilling, view.trusted_from = True, max(view.trusted_from, store.trusted_from)
         elif view.stopped and store.total_bytes > sum(listed.size for listed in view.inventory):
             logger.warning("node.state is older than the data files, so it may lack changes of buckets and members")
-        if view.is_alone or settings.accept_loss:
+        if view.is_alone or settings.accept_data_loss:
             view.trusted_from = 0
         if view.trusted_from:
             store.withhold(view.trusted_from)

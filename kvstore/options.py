@@ -132,7 +132,7 @@ OPTIONS = Table([
 
     fixed("sync", Choice, "everysec", "With always, a replica answers after its fsync.", choices=("everysec", "always")),
     fixed("file-size", Memory, "32mb", "The size at which the next data file begins.", minimum=1024, maximum=2**30),
-    fixed("accept-loss", Boolean, False, "Use a damaged or replaced folder, although old values may return."),
+    fixed("accept-data-loss", Boolean, False, "Use a damaged or replaced folder, although old values may return."),
 
     fixed("gossip-interval", Duration, 0.5, "How often the node pings one member."),
     fixed("failure-timeout", Duration, 3.0, "How long a silent member is suspected before it counts as down."),

@@ -91,9 +91,8 @@ class Changes:
     def _danger_of_removing(self, names: Names, answering: int) -> str | None:
         """Return how removing `names` could lose acknowledged writes while `answering` members answer, or None."""
         ring = self._view.ring
-        if (
-            2 * answering <= len(ring.members) > 2
-        ):  # of two members, each has every write that a quorum has acknowledged
+        # Of two members, each has every write that a quorum has acknowledged.
+        if len(ring.members) > 2 and 2 * answering <= len(ring.members):
             return (
                 f"only {answering} of {len(ring.members)} members answer, "
                 "so the others may be alive behind a broken network, and have writes that these lack"

@@ -30,7 +30,7 @@ Lineage = list[str]
 REPLACED = (
     "Another folder has replaced this one as the member {name}, so this one may hold deleted keys.  "
     "Start the node on that folder, or with an empty --dir and --join.  "
-    "To use this one all the same, start once with --accept-loss"
+    "To use this one all the same, start once with --accept-data-loss"
 )
 
 

@@ -65,7 +65,7 @@ class View:
         self._place, self.generation, self.trusted_from, self.stopped = place, 0, 0, False
         self.last_address: Address | None = None
         self.refusal: str | None = None
-        self._may_return: bool = settings.accept_loss
+        self._may_return: bool = settings.accept_data_loss
         self.inventory: tuple[Listed, ...] = ()
         self._disagreements: set[tuple[str, str]] = set()
         rounds = max(2, math.ceil(settings.failure_timeout / settings.gossip_interval))
@@ -163,7 +163,7 @@ class View:
         return outranks(lineage_in(news[2], self.name), lineage_in(self._rows, self.name))
 
     def on_replaced(self, news: News) -> None:
-        """Stop, since `news` names another folder as this member.  With `--accept-loss`, replace that folder instead."""
+        """Stop, since `news` names another folder as this member.  With `--accept-data-loss`, replace that folder instead."""
         if not self._may_return:
             self.refuse(REPLACED.format(name=self.name))
             return

@@ -262,10 +262,8 @@ class Bitcask:
         if not index.damaged and index.end >= durable:
             return index
         known = record.scan(data[:durable], number)
-        if (
-            not known.damaged and known.end == durable
-        ):  # a power failure can leave a hole in bytes that were not durable
-            self._refuses_loss = False
+        if not known.damaged and known.end == durable:
+            self._refuses_loss = False  # a power failure can leave a hole in bytes that were not durable
         return None
 
     def _load(self, entries: Iterable[tuple[bytes, bytes]]) -> None:

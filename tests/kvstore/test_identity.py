@@ -142,7 +142,7 @@ async def test_a_replaced_folder_is_refused_and_revives_nothing(rig, old_node):
     assert "Another folder has replaced this one" in rig.nodes["n3"].view.refusal
 
     await rig.do("kill", "c3")
-    rig.options = ["--accept-loss", "true"]
+    rig.options = ["--accept-data-loss", "true"]
     await start(rig, "n3")
     assert (await rig.call("n1", "KV.GET", "k", "PR", 3))[1] == [b"deleted later"]
 

@@ -66,10 +66,10 @@ async def test_a_single_node_that_has_lost_records_starts_only_with_a_flag_and_d
     rig.world.expect(StartError)
     before = rig.files("n1")
     await rig.do("start", "n1")
-    assert "--accept-loss" in str(rig.world.loop.errors[-1].exception)
+    assert "--accept-data-loss" in str(rig.world.loop.errors[-1].exception)
     assert rig.files("n1") == before
 
-    rig.options = ["--accept-loss", "true"]
+    rig.options = ["--accept-data-loss", "true"]
     await rig.do("start", "n1")
     await rig.call("n1", "SET", "after", "v")
     assert rig.total("damaged_records") == 1
@@ -146,7 +146,7 @@ async def test_the_last_node_shows_withheld_copies_only_with_the_flag(rig):
     with pytest.raises(ReplyError, match="NOQUORUM"):
         await rig.call("n3", "KV.GET", "15", "R", 1)
     await rig.stop("n3")
-    rig.options = ["--accept-loss", "true"]
+    rig.options = ["--accept-data-loss", "true"]
     await rig.do("start", "n3", then=5)
     assert (await rig.call("n3", "KV.GET", "15", "R", 1))[1] == [b"v"]
 

@@ -93,8 +93,8 @@ def test_a_copied_folder_does_not_join_its_running_original(tmp_path):
 def test_an_old_folder_that_lacks_a_data_file_is_refused_with_the_flag_that_opens_it(tmp_path):
     (shutil.copytree(FORMAT_1, tmp_path / "n1") / "bitcask" / "00000002.data").unlink()
     code, log = refused(tmp_path / "n1")
-    assert (code, "00000002.data is missing" in log, "--accept-loss" in log) == (1, True, True)
-    with Cluster(tmp_path, 1, ["--accept-loss"]) as cluster:
+    assert (code, "00000002.data is missing" in log, "--accept-data-loss" in log) == (1, True, True)
+    with Cluster(tmp_path, 1, ["--accept-data-loss"]) as cluster:
         assert cluster.stats("n1")["damaged_records"] == 1
 
 
