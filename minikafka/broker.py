@@ -278,6 +278,7 @@ class Broker:
         if delta.brokers:
             for partition in list(self.partitions.values()):
                 partition.expand_isr()
+                partition.advance_high_watermark(self.now_ms())  # a fenced follower is no longer waited for
                 await turns.give()
         # Then update the coordinators, and last the settings.
         self.transactions.partitions_moved(moved)

@@ -100,6 +100,7 @@ class Node:
         self.ready = False
         self.loop_lag_s = 0.0
         self._channels: list[ControllerChannel] = []
+        self._flushing_full: asyncio.Task[None] | None = None
 
     def addresses(self) -> Sequence[tuple[str, int] | str]:
         return self.server.addresses
@@ -283,6 +284,7 @@ class Node:
         every(lambda: settings.log_retention_check_interval_ms / 1000, self._start_retention, "retention")
         every(lambda: 1.0, self.folders.sweep, "deleted logs")
         every(lambda: 1.0, self._flush_by_time, "flush")
+        every(lambda: 1.0, self._flush_full_segments, "full segments")
         if self.broker is not None:
             every(
                 lambda: settings.producer_id_expiration_check_interval_ms / 1000,
@@ -299,6 +301,7 @@ class Node:
         for partition in self._partitions():
             if not partition.shrink_isr(now_ms):
                 partition.expand_isr()
+            partition.advance_high_watermark(now_ms)  # a follower that was about to join may have become silent
 
     def _checkpoint_watermarks(self) -> None:
         self.background.start(self.folders.checkpoint_high_watermarks(), "high watermark checkpoint")
@@ -315,6 +318,10 @@ class Node:
         due = [each for each in self._partitions() if each.flush_due(now_ms)]
         if due:
             self.broker.flush_then(due, lambda: None)
+
+    def _flush_full_segments(self) -> None:
+        if self._flushing_full is None or self._flushing_full.done():
+            self._flushing_full = self.background.start(self.folders.flush_full_segments(), "full segments")
 
     def _watch_lag(self, expected: float) -> None:
         """Measure how late the event loop runs this timer.  `loop_lag_s` is the recent maximum, and decays slowly."""

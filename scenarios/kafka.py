@@ -58,6 +58,7 @@ class Plan:
     pace: Pace = field(default_factory=Pace)
     weather: Weather = field(default_factory=Weather)
     calm_s: float = 30.0
+    replicas: int = 3
 
 
 @dataclass
@@ -141,7 +142,8 @@ class Arena:
         return report
 
     async def _create_topic(self, admin: Client) -> None:
-        body = wire.create_topics_request(TOPIC, self.plan.partitions, 3, dict(self.plan.topic_settings), 2000)
+        plan = self.plan
+        body = wire.create_topics_request(TOPIC, plan.partitions, plan.replicas, dict(plan.topic_settings), 2000)
         await self._until(20.0, "the brokers to serve", self.cluster.all_in_sync)
         until = self._now() + self.plan.calm_s
         while True:

@@ -5,6 +5,7 @@ What a broker promises to survive depends on when it syncs, and the nemesis stay
     page cache   (Kafka's default: no fsync for each write)  Any kills, pauses and cuts are allowed.  Only one machine at a
                  time loses power, and only when all replicas are in sync.  No broker is killed until it is in sync again.
                  The reason: both would come back without the mark of a clean stop, so the controller could trust neither.
+                 With min.insync.replicas=1, no machine loses power: it may hold the only copy of a record.
     flushed      (log.flush.interval.messages=1)  Anything is allowed; all machines may lose power at once.
 
 Source: Kafka's documentation, "Application vs. OS flush management"; KIP-966; Jepsen's nemeses.
@@ -66,6 +67,7 @@ class Weather:
     overlap: float = 0.3  # chance that the next fault does not wait for the end of this one
     in_sync_s: float = 15.0  # how long to wait for all replicas to be in sync
     most_s: float = float("inf")  # no fault begins later than this
+    min_isr: int = 2  # the brokers' min.insync.replicas
 
 
 @dataclass
@@ -162,6 +164,8 @@ class Nemesis:
             self.cluster.power_loss(node)
             await self._lasting()
             self._start(node)
+        elif self.weather.min_isr == 1:
+            await self.kill()
         elif not self.fragile and await self._all_in_sync() and not self.fragile:
             self.fragile = True
             node = self._victim()

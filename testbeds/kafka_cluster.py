@@ -32,7 +32,7 @@ WATCH_S = 0.01
 class Shape:
     """How this seed's brokers are set up; times in milliseconds."""
 
-    def __init__(self, random: Random, flushed: bool) -> None:
+    def __init__(self, random: Random, flushed: bool, min_isr: int = 2) -> None:
         heartbeat = random.choice((100, 200))
         self.settings = {
             "broker.heartbeat.interval.ms": heartbeat,
@@ -47,7 +47,7 @@ class Shape:
             "auto.create.topics.enable": "false",
             "num.partitions": 1,
             "default.replication.factor": 3,
-            "min.insync.replicas": 2,
+            "min.insync.replicas": min_isr,
             "offsets.topic.num.partitions": 1,
             "leader.imbalance.check.interval.seconds": random.choice((2, 300)),
             "log.flush.interval.messages": 1 if flushed else 2**63 - 1,
@@ -190,6 +190,8 @@ class SimulatedCluster:
         for node in NODES:
             disk = self.world.host(name_of(node)).disk
             folder = f"{DATA}/{topic}-{partition}"
+            if not disk.exists(folder):
+                continue  # the partition has no replica there
             names = sorted(name for name in disk.listdir(folder) if name.endswith(".log"))
             files = [disk.open(f"{folder}/{name}", "r") for name in names]
             found[node] = b"".join(bytes(file.pread(file.size(), 0)) for file in files)

@@ -5,6 +5,7 @@
     in sync        every replica in the controller's ISR has every record that was ever committed, which means below the
                    highest high watermark that any leader of the partition has had
     watermark      a leader's high watermark never falls within its epoch, and never passes the end of its log
+    progress       a leader that is alone in sync, and has no follower to wait for, has committed its whole log
 
 If one of these is broken, clients see the loss only sometimes, and later.  Here it is reported at once.  The checks
 change no state.
@@ -58,6 +59,8 @@ class Invariants:
             raise InvariantViolated(f"one leader: brokers {first} and {number} lead {partition} in the same epoch")
         if watermark > partition.log.log_end_offset:
             raise InvariantViolated(f"watermark: {partition} on broker {number} ends at {partition.log.log_end_offset}")
+        if waits_for_nothing(partition) and watermark < partition.log.log_end_offset:
+            raise InvariantViolated(f"progress: {partition} on broker {number} ends at {partition.log.log_end_offset}")
         life = (key, epoch, node.incarnation)
         if watermark < self._watermarks.get(life, 0):
             raise InvariantViolated(f"watermark: {partition} on broker {number} had {self._watermarks[life]} before")
@@ -97,6 +100,14 @@ class Invariants:
                         f"in sync: broker {member} has {topic.name}-{index} up to {partition.log.log_end_offset}, "
                         f"{self._committed[key]} is committed; the ISR is {registration.isr}, epoch {epoch}"
                     )
+
+
+def waits_for_nothing(leader: Partition) -> bool:
+    """Return whether a leader may commit alone: no follower is in sync or about to join, and no fsync is needed."""
+    is_alone = len(leader.isr) == leader.min_isr_in_effect == 1 and leader.proposal is None
+    watermark = leader.log.high_watermark
+    may_join = any(each.keeps_up or each.log_end_offset >= watermark for each in leader.followers.values())
+    return is_alone and not may_join and not leader.flush_counts
 
 
 def newest_image(nodes: Mapping[int, Node]) -> MetadataImage | None:

@@ -49,12 +49,12 @@ async def watch_decisions(cluster: SimulatedCluster) -> None:
                     raise InvariantViolated(f"decided: markers are written for {name}, whose record is not committed")
 
 
-async def judge_transactions(world: World, faults: tuple[str, ...] = ()) -> Counter[str]:
+async def judge_transactions(world: World, faults: tuple[str, ...] = (), min_isr: int = 2) -> Counter[str]:
     """Run one seed, with `faults` or with those that it draws.  Raises Violated, InvariantViolated."""
     # Draw the settings of the brokers.
     random = world.random("transactions")
     flushed = random.random() < 0.5
-    shape = Shape(random, flushed)
+    shape = Shape(random, flushed, min_isr)
     shape.settings |= {
         "replica.fetch.wait.max.ms": 200,
         "replica.fetch.max.bytes": random.choice((1000, 1_048_576)),
@@ -75,6 +75,7 @@ async def judge_transactions(world: World, faults: tuple[str, ...] = ()) -> Coun
         lasts_s=random.choice(((0.05, 0.5), (0.1, 1.5), (1.0, 3.0))),
         overlap=random.choice((0.0, 0.3, 0.8)),
         most_s=10.0,
+        min_isr=min_isr,
     )
     pace = Pace(think_s=random.choice(((0.02, 0.1), (0.05, 0.3))), fetch_wait_ms=500)
     world.note(f"plan {weather} {pace}")

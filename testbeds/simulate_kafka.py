@@ -4,13 +4,14 @@
            ├─ clients, nemesis   scenarios/kafka.py
            └─ Invariants         testbeds/kafka_invariants.py: looks into all nodes again and again while they run
 
-A seed draws the faults, how the network and the disks behave, and when records are flushed.  Its timeouts are so short
-that a run with several elections fits into a few seconds.  One seed in four changes the brokers' data folders instead:
-kafka_folders.py.  Another one in four runs transactions and the log cleaner: kafka_transactions.py.
+A seed draws the faults, how the network and the disks behave, when records are flushed, and min.insync.replicas.  Its
+timeouts are so short that a run with several elections fits into a few seconds.  One seed in four changes the brokers'
+data folders instead: kafka_folders.py.  Another one in four runs transactions and the log cleaner: kafka_transactions.py.
 """
 
 import asyncio
 import sys
+from dataclasses import replace
 from random import Random
 from typing import Any
 
@@ -69,6 +70,16 @@ def drawn_plan(random: Random, flushed: bool) -> scenario.Plan:
     )
 
 
+def drawn_min_isr(world: World) -> int:
+    """Return the min.insync.replicas of one seed.  Half of the seeds have Kafka's default of 1."""
+    return world.random("min.insync.replicas").choice((1, 2))
+
+
+def with_min_isr_of_one(plan: scenario.Plan) -> scenario.Plan:
+    """Return `plan` for min.insync.replicas=1.  Its topic has two replicas, so one fault leaves a leader alone in sync."""
+    return replace(plan, replicas=2, topic_settings=(), weather=replace(plan.weather, min_isr=1))
+
+
 async def kafka_run(world: World, plan: scenario.Plan, shape: Shape) -> scenario.Report:
     """Run one seed.  Raises Violated, InvariantViolated."""
     world.note(f"plan {plan}")
@@ -94,19 +105,21 @@ async def kafka_run(world: World, plan: scenario.Plan, shape: Shape) -> scenario
 
 async def judge_kafka(world: World) -> object:
     """Run the scenario and the plan that the seed of `world` draws."""
-    course = world.random("course").random()
+    course, min_isr = world.random("course").random(), drawn_min_isr(world)
     if course >= 1 - WITH_TRANSACTIONS:
-        return await judge_transactions(world)
+        return await judge_transactions(world, min_isr=min_isr)
     if course < AT_THE_FOLDERS:
         return await judge_folders(world)
     flushed = world.random("profile").random() < 0.5
     plan = drawn_plan(world.random("plan"), flushed)
-    return await kafka_run(world, plan, Shape(world.random("shape"), flushed))
+    if min_isr == 1:
+        plan = with_min_isr_of_one(plan)
+    return await kafka_run(world, plan, Shape(world.random("shape"), flushed, min_isr))
 
 
 async def judge_only_transactions(world: World) -> object:
     """Run a seed with transactions.  It is defined here so that workers import campaign.py, which mutes the logs."""
-    return await judge_transactions(world)
+    return await judge_transactions(world, min_isr=drawn_min_isr(world))
 
 
 @click.command()

@@ -302,6 +302,18 @@ class DataFolders(FolderSet):
             await turns.give()
         self.sweep()
 
+    async def flush_full_segments(self) -> None:
+        """Make the segments durable that were rolled, so that a start after a crash need not check them.
+
+        One file is synced at a time.  This leaves the other fsync threads to the requests that wait for them.
+        """
+        for log in [log for log in self._folder_of if log.rolled]:
+            if log in self._folder_of:  # it may have been deleted meanwhile
+                try:
+                    await log.flush(full_only=True)
+                except KafkaError:
+                    self.went_offline(log)
+
     # -- disk failures ------------------------------------------------------------------------------------------------
 
     def went_offline(self, log: PartitionLog) -> None:

@@ -184,8 +184,9 @@ class PartitionLog(SegmentedLog):
                 raise validation.ill_structured(self.name)
         if client and (self._by_record or batch.max_timestamp > now_ms + settings.timestamp_after_max_ms):
             validation.check_records(records, batch, self.name, settings, now_ms)
-        # Apply the topic's codec and timestamp type.  Stamping needs a writable buffer.
-        if settings.codec is not None and settings.codec != batch.codec:
+        # Apply the topic's codec and timestamp type.  Stamping needs a writable buffer.  A marker is never compressed,
+        # because some clients read it without looking at its codec.
+        if settings.codec is not None and settings.codec != batch.codec and not batch.is_control:
             records, batch, size = self._recompress(records, batch)
             if client and size > settings.max_message_bytes:
                 raise validation.too_large(size, self.name, settings)
@@ -506,13 +507,15 @@ class PartitionLog(SegmentedLog):
 
     # -- durability ---------------------------------------------------------------------------------------------
 
-    async def flush(self) -> None:
+    async def flush(self, full_only: bool = False) -> None:
         """Make all written batches durable, and move the recovery point past them.  Raises KafkaError.
+
+        full_only  leave out the active segment
 
         A failed fsync is never retried: the kernel has dropped the pages, so a retry would falsely report success.
         """
         self._check_online()
-        here = self.mark()
+        here = self.mark()._replace(offset=self.active.base_offset) if full_only else self.mark()
         try:
             if self.epochs.dirty:
                 await self.epochs.flush()

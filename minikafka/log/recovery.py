@@ -203,17 +203,20 @@ def _recover(log: PartitionLog, segment: Segment) -> tuple[bool, int]:
 
 
 def load_producers(log: PartitionLog) -> None:
-    """Rebuild the producer state at the log's end from the newest valid snapshot and the batches after it."""
-    end_offset, start_offset = log.log_end_offset, log.log_start_offset
+    """Rebuild the producer state at the log's end from the newest valid snapshot and the batches after it.
+
+    The replay must begin exactly at the snapshot, or it would miss markers and sequence numbers.  So it also reads the
+    batches below the log start offset, and a snapshot from before the first segment is removed.
+    """
+    end_offset, start_offset = log.log_end_offset, log.segments[0].base_offset
     newest = min(log.recovered, default=end_offset)  # later snapshots may describe batches that were lost
     offsets = []
     for name in log.disk.listdir(log.folder):
-        if name.endswith(SNAPSHOT):
-            offset = int(name.removesuffix(SNAPSHOT))
-            if offset > newest:
-                log.disk.unlink(join(log.folder, name))
-            else:
+        if name.endswith(SNAPSHOT) and (offset := offset_in(name)) is not None:
+            if start_offset <= offset <= newest:
                 offsets.append(offset)
+            else:
+                log.disk.unlink(join(log.folder, name))
     # Load the newest snapshot that is valid.
     log.producers.clear(start_offset)
     log.snapshot_offset = start_offset
@@ -231,7 +234,7 @@ def load_producers(log: PartitionLog) -> None:
                 log.producers.recall(_batches_before(log, offset))
             break
     # Replay the batches after it.
-    replay_from = max(log.producers.end_offset, start_offset)
+    replay_from = log.producers.end_offset
     if replay_from < end_offset:
         for segment, _ in log.segments_from(replay_from):
             if log.recovered and segment.base_offset > log.snapshot_offset:
@@ -265,6 +268,6 @@ def _drop_stray_snapshots(log: PartitionLog) -> None:
 def drop_snapshots(log: PartitionLog, wanted: Collection[int] = ()) -> None:
     """Remove all snapshots except those at the offsets in `wanted`."""
     for name in log.disk.listdir(log.folder):
-        if name.endswith(SNAPSHOT) and int(name.removesuffix(SNAPSHOT)) not in wanted:
+        if name.endswith(SNAPSHOT) and offset_in(name) not in wanted:
             with suppress(FileNotFoundError):
                 log.disk.unlink(join(log.folder, name))

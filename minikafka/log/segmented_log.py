@@ -56,7 +56,6 @@ class SegmentedLog:
     segments         from the oldest to the active one
     log_end_offset   the next offset to be given
     recovery_point   everything before it is durable
-    rolled           there are full segments that are not durable yet: time for a flush
     """
 
     def __init__(self, files: OpenFiles, folder: str, settings: LogSettings, random: Random | None) -> None:
@@ -67,7 +66,6 @@ class SegmentedLog:
         self.log_end_offset = self.recovery_point = 0
         self.first_dirty_offset = 0  # the cleaner has compacted what is below
         self.delete_horizon_ms = FOREVER  # when the tombstones and markers that it has kept may all be removed
-        self.rolled = False
         self.unsynced: list[Segment] = []  # full, but not durable
         self.names_changed = False  # the names in the folder may not be durable
         self.folder_made = False  # this process created the folder, and its name is not durable yet
@@ -90,6 +88,11 @@ class SegmentedLog:
     def unflushed(self) -> int:
         """How many offsets are not known to be durable."""
         return self.log_end_offset - self.recovery_point
+
+    @property
+    def rolled(self) -> bool:
+        """Whether there are full segments that are not durable yet."""
+        return bool(self.unsynced)
 
     # -- at the end: the next segment ----------------------------------------------------------------------------
 
@@ -146,7 +149,6 @@ class SegmentedLog:
             self.fsync_folder()
         self.active.retire()
         self.unsynced.append(self.active)
-        self.rolled = True
         self.take_snapshot(self.log_end_offset)
         self.start_segment(self.log_end_offset, now_ms)
 
@@ -280,6 +282,7 @@ class SegmentedLog:
 
     def let_go(self) -> None:
         """Close the log's files without a sync, because the folder is about to be renamed or is lost."""
+        self._truncations += 1  # this ends a running sync, whose paths may soon belong to a new log
         for segment in self.segments:
             segment.let_go()
 
@@ -302,20 +305,19 @@ class SegmentedLog:
         While this waits, other tasks may append, roll, truncate, delete, and even start another sync.
         """
         target, active, truncations = mark
-        self.rolled = False
         if self.names_changed:
             self.names_changed = False
             self.fsync_folder()
         for segment in list(self.unsynced):
             for path in segment.names():
-                if segment in self.segments:
+                if segment in self.segments and truncations == self._truncations:
                     await self.files.get(path).fsync()
             if truncations != self._truncations:
                 return  # a full segment may have become active again
             if segment in self.unsynced:
                 self.unsynced.remove(segment)
                 segment.flushed()
-        if target > self.recovery_point and active in self.segments:
+        if target > max(self.recovery_point, active.base_offset) and active in self.segments:
             await self.files.get(active.path).fsync()
         if truncations == self._truncations:
             self.recovery_point = max(self.recovery_point, target)

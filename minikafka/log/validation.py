@@ -148,7 +148,8 @@ def examine(records: Buffer, partition: str, settings: LogSettings, origin: Orig
             ErrorCode.INVALID_RECORD,
             f"The baseOffset of the record batch in the append to {partition} should be 0, but it is {batch.base_offset}",
         )
-    if batch.size > settings.max_message_bytes:
+    is_marker = batch.is_control and not client  # a refused marker would leave its transaction open forever
+    if batch.size > settings.max_message_bytes and not is_marker:
         raise too_large(batch.size, partition, settings)
     if crc32c(memoryview(records)[CRC_START : batch.size]) != batch.crc:
         raise corrupt(batch, partition)

@@ -45,6 +45,7 @@ class Follower:
 
     log_end_offset   the offset of its last fetch; NOT_KNOWN before its first fetch in this leader epoch
     caught_up_ms     when it last had everything that the leader had
+    keeps_up         at its last fetch, it had all that the leader had at the fetch before
     broker_epoch     the epoch of its broker, which changes with a restart
     """
 
@@ -52,6 +53,7 @@ class Follower:
         "broker_epoch",
         "caught_up_ms",
         "fetched_ms",
+        "keeps_up",
         "leader_end_at_fetch",
         "log_end_offset",
         "log_start_offset",
@@ -61,6 +63,7 @@ class Follower:
         self.log_end_offset = NOT_KNOWN
         self.log_start_offset = NOT_KNOWN
         self.caught_up_ms = caught_up_ms
+        self.keeps_up = False
         self.fetched_ms = 0
         self.leader_end_at_fetch = 0
         self.broker_epoch = NOT_KNOWN
@@ -75,6 +78,7 @@ class Follower:
             self.caught_up_ms = now_ms
         elif offset >= self.leader_end_at_fetch:
             self.caught_up_ms = max(self.caught_up_ms, self.fetched_ms)
+        self.keeps_up = offset >= self.leader_end_at_fetch and broker_epoch == self.broker_epoch
         self.log_end_offset = offset
         self.log_start_offset = log_start
         self.leader_end_at_fetch = leader_end
@@ -283,8 +287,8 @@ class Partition:
             )
         log = self.log
         appended = log.append_as_leader(records, self.leader_epoch, wall_ms, origin)
-        if not self.followers:
-            if self.watchers or self.flush_counts or self.on_commit is not None:
+        if len(self.isr) == 1:  # no follower is in sync, so no fetch may come that would raise the high watermark
+            if self.followers or self.watchers or self.flush_counts or self.on_commit is not None:
                 self.advance_high_watermark(now_ms)
             elif not self.under_min_isr:  # the fast path of a single broker: no follower, and nothing waits
                 log.high_watermark = log.log_end_offset
@@ -360,7 +364,7 @@ class Partition:
         return (
             follower.log_end_offset != NOT_KNOWN
             and now_ms - follower.caught_up_ms <= self.lag_time_ms
-            and follower.log_end_offset >= self.log.high_watermark
+            and (follower.keeps_up or follower.log_end_offset >= self.log.high_watermark)
             and self.brokers.may_join_isr(broker, follower.broker_epoch)
         )
 
@@ -378,7 +382,8 @@ class Partition:
         follower.fetched(offset, log_start, self.log.log_end_offset, broker_epoch, now_ms)
         if broker not in self.isr:
             self._expand(broker, follower)
-        if self.log.high_watermark < offset:
+            self.advance_high_watermark(now_ms)  # a follower that has fallen back is no longer waited for
+        elif self.log.high_watermark < offset:
             self.advance_high_watermark(now_ms)
 
     def _expand(self, broker: int, follower: Follower) -> None:

@@ -14,10 +14,11 @@ import pytest
 
 from lab.child import free_port
 from minikafka.main import main
-from minikafka.records.batch import build_batch
+from minikafka.records.batch import build_batch, read_records, walk
 from minikafka.records.record import Record
 from minikafka.wire.compile import decode
 from minikafka.wire.frame import request_frame
+from minikafka.wire.messages.fetch import FetchRequest, FetchResponse
 from minikafka.wire.messages.metadata import MetadataRequest
 from minikafka.wire.messages.produce import ProduceRequest, ProduceResponse
 from tests.lab.waiting import until
@@ -122,6 +123,13 @@ class Running:
         part = decode(ProduceResponse, 8, answer, 4)[0].responses[0].partition_responses[0]
         return part.base_offset
 
+    def values(self) -> list[bytes]:
+        """Return the values of all records that a consumer gets."""
+        partition = FetchRequest.Topic.Partition(partition_max_bytes=10_000)
+        answer = self.ask(FetchRequest(topics=[FetchRequest.Topic(topic="orders", partitions=[partition])]), 11)
+        data = decode(FetchResponse, 11, answer, 4)[0].responses[0].partitions[0].records
+        return [record.value for position, _ in walk(data) for record in read_records(data, position)]
+
     def end(self, number: int) -> int:
         self.process.send_signal(number)
         return self.process.wait(30)
@@ -153,6 +161,7 @@ def test_what_was_acknowledged_outlives_kill_9_and_sigterm(tmp_path):
     assert not (tmp_path / "ready").exists()
     with running(tmp_path) as broker:
         assert broker.produce(b"fourth") == last + 2
+        assert broker.values() == [b"first", b"second", b"third", b"fourth"]
 
 
 def test_a_folder_in_use_by_another_process_is_one_line(tmp_path):

@@ -427,3 +427,35 @@ def test_nobody_is_fenced_where_everyone_stands_still_for_a_second():
 
     defaults = {"broker_session_timeout_ms": 2500, "broker_heartbeat_interval_ms": 500}
     assert in_world(story, nodes=3, controller_quorum_election_timeout_ms=500, **defaults) == 0
+
+
+def test_every_replica_makes_its_full_segments_durable_and_leaves_the_active_one():
+    async def story(nodes: Nodes) -> None:
+        await (await nodes.connect()).create("orders", replicas=2, segment_index_bytes="36", index_interval_bytes="0")
+        await nodes.until(lambda: all(node.broker.partitions for node in nodes.node.values()))
+        replicas = [node.broker.partition_named("orders", 0) for node in nodes.node.values()]
+        client = await nodes.connect(replicas[0].leader)
+        for _ in range(8):
+            assert (await client.produce("orders", b"x")).error_code == 0
+        await nodes.until(lambda: all(0 < each.log.recovery_point == each.log.active.base_offset for each in replicas))
+        durable = min(each.log.recovery_point for each in replicas)
+        for id in nodes.ids:
+            nodes.world.power_loss(f"n{id}")
+        nodes.node.clear()
+        nodes.start()
+        await nodes.up()
+        assert min(ends(node)["orders-0"] for node in nodes.node.values()) >= durable
+
+    in_world(story, nodes=2)
+
+
+def test_a_leader_goes_on_when_its_only_follower_has_stopped():
+    async def story(nodes: Nodes) -> tuple[int, int]:
+        await (await nodes.connect()).create("orders", replicas=2)
+        await asyncio.sleep(1)
+        leader, follower = nodes.node[1].broker.registration_named("orders", 0).replicas
+        await nodes.stop(follower)
+        answer = await (await nodes.connect(leader)).produce("orders", b"x")
+        return answer.error_code, answer.base_offset
+
+    assert in_world(story, nodes=3) == (0, 0)

@@ -36,7 +36,7 @@ from scenarios.kafka_nemesis import FLUSHED_FAULTS
 from simulation.world import World
 from testbeds.kafka_cluster import Shape
 from testbeds.kafka_folders import folders_run
-from testbeds.simulate_kafka import drawn_plan, kafka_run
+from testbeds.simulate_kafka import drawn_plan, kafka_run, with_min_isr_of_one
 from tests.testbeds.cut_off_leader import judge_course
 
 
@@ -109,6 +109,7 @@ CUTS = ("cut_off", "cut_one_way", "cut_pair", "pause", "isolate_controller")
 KILLS = ("kill", "restart_storm", "kill_all", "pause")
 
 updated = Partition.update
+appended = Partition.append
 commit_checked = Group.check_commit
 appended_to = Writes.appended
 group_read = loading.group_from
@@ -177,6 +178,18 @@ def what_was_sent_counts_as_received(self, offset, log_start, leader_end, broker
     self.caught_up_ms = self.fetched_ms = now_ms
     self.log_end_offset = self.leader_end_at_fetch = leader_end
     self.log_start_offset, self.broker_epoch = log_start, broker_epoch
+
+
+async def with_kafkas_default_min_isr(world):
+    plan = with_min_isr_of_one(drawn_plan(world.random("plan"), flushed=False))
+    plan = replace(plan, group=Ways(), weather=replace(plan.weather, faults=("stop",)))
+    return await kafka_run(world, plan, Shape(world.random("shape"), flushed=False, min_isr=1))
+
+
+@bug(Partition, "append", told="progress", course=with_kafkas_default_min_isr, tries=10)
+def a_leader_alone_in_sync_waits_for_a_fetch(self, *arguments):
+    with patch.object(self, "advance_high_watermark", lambda now_ms: False):
+        return appended(self, *arguments)
 
 
 # Who may lead

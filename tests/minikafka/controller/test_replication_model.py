@@ -109,21 +109,21 @@ def who_is_fenced_stays_in_sync(monkeypatch):
 
 
 @pytest.mark.parametrize(
-    "plant",
+    ("plant", "told"),
     [
-        election_outside_the_isr,
-        election_from_elr_before_the_isr,
-        leader_epoch_not_raised,
-        partition_epoch_not_raised,
-        unclean_registration_kept,
-        everyone_who_leaves_is_eligible,
-        member_epochs_not_looked_at,
-        fenced_members_accepted,
-        stale_proposals_accepted,
-        who_is_fenced_stays_in_sync,
+        (election_outside_the_isr, "led from outside the ISR"),
+        (election_from_elr_before_the_isr, "led from outside the ISR"),
+        (leader_epoch_not_raised, "two leaders of one epoch"),
+        (partition_epoch_not_raised, "under the same partition epoch"),
+        (unclean_registration_kept, "leads without"),
+        (everyone_who_leaves_is_eligible, "leads without"),
+        (member_epochs_not_looked_at, "leads without"),
+        (fenced_members_accepted, "fenced or stopping is in the ISR"),
+        (stale_proposals_accepted, "fenced or stopping is in the ISR"),
+        (who_is_fenced_stays_in_sync, "fenced or stopping is in the ISR"),
     ],
 )
-def test_a_planted_mistake_is_found(plant, monkeypatch):
+def test_a_planted_mistake_is_found(plant, told, monkeypatch):
     plant(monkeypatch)
-    with pytest.raises(AssertionError):
+    with pytest.raises(AssertionError, match=told):
         run(seeds=8 * SEEDS, **ONE_AT_A_TIME)

@@ -448,3 +448,11 @@ def test_settings_that_are_known_after_the_start_hold_for_the_segment_that_is_wr
     for number in range(6):
         append(log, f"value-{number}")
     assert bases(log) == [0, 3]
+
+
+@pytest.mark.parametrize("rule", [{"codec": 1}, {"codec": 4}, {"max_message_bytes": 70}], ids=str)
+def test_a_marker_is_neither_compressed_nor_too_large(rule):
+    log = open_log(disk(), replace(SMALL, **rule))
+    marker = bytes(build_marker(Marker(ABORT, 0), producer_id=9, producer_epoch=0, timestamp_ms=NOW))
+    log.append_as_leader(marker, 0, NOW, Origin.COORDINATOR)
+    assert log.active.batch_bytes(0)[16:] == marker[16:]

@@ -6,10 +6,10 @@ from random import Random
 
 import pytest
 
-from minikafka.log.partition_log import PartitionLog
+from minikafka.log.partition_log import Origin, PartitionLog
 from minikafka.log.segment import INDEX, LOG, SNAPSHOT, TIME_INDEX, file_name
 from minikafka.records.batch import walk
-from minikafka.records.marker import ABORT, Marker, build_marker
+from minikafka.records.marker import ABORT, COMMIT, Marker, build_marker
 from minikafka.wire.errors import ErrorCode, KafkaError
 from simulation.disk import SimulatedDisk
 from simulation.loop import SimulatedLoop
@@ -293,3 +293,31 @@ def test_power_loss_takes_only_what_was_not_flushed(seed):
         life.power_loss()
         life.check()
     life.loop.close()
+
+
+@pytest.mark.parametrize("how", ["crash", "truncation", "old snapshot"])
+def test_an_ended_transaction_stays_ended_when_the_log_starts_after_its_marker(how):
+    on, identity = disk(), {"producer_id": 9, "producer_epoch": 0, "transactional": True}
+    log = open_log(on)
+    append(log, "a", base_sequence=0, **identity)
+    log.roll(NOW)
+    snapshot = on.read(log.snapshot_path(1))
+    append(log, "b", base_sequence=1, **identity)
+    marker = build_marker(Marker(COMMIT, 0), producer_id=9, producer_epoch=0, timestamp_ms=NOW)
+    log.append_as_leader(marker, 0, NOW, Origin.COORDINATOR)
+    if how == "old snapshot":
+        log.roll(NOW)
+    log.high_watermark = 3
+    log.advance_log_start(3)
+    log.delete_oldest(len(log.segments) - 1, NOW)
+    append(log, "plain")
+    if how == "truncation":
+        log.truncate_to(3)
+    else:
+        if how == "old snapshot":  # only a snapshot from before the first segment is left
+            on.unlink(log.snapshot_path(3))
+            overwrite(on, log.snapshot_path(1), snapshot)
+        log = open_log(on, clean=False, log_start_offset=3)
+    assert log.producers.open == {}
+    end = log.log_end_offset
+    assert append(log, "c", base_sequence=2, **identity) == end

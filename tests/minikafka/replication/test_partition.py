@@ -245,3 +245,36 @@ def stamped(*values: str, epoch: int, base_offset: int = 0) -> bytes:
     data[0:8] = base_offset.to_bytes(8, "big")
     data[12:16] = epoch.to_bytes(4, "big")
     return bytes(data)
+
+
+def alone_in_sync():
+    partition = replica(min_isr=1)
+    partition.update(registration(isr=(1,)), now_ms=0)
+    return partition
+
+
+def test_a_leader_that_is_alone_in_sync_commits_each_append():
+    partition = alone_in_sync()
+    append(partition, "a", "b")
+    assert partition.log.high_watermark == 2
+
+
+def test_a_follower_joins_a_leader_that_is_alone_in_sync_although_it_is_always_one_append_behind():
+    partition, watermarks = alone_in_sync(), []
+    append(partition)
+    for offset in range(3):
+        fetched(partition, 2, offset)
+        append(partition)
+        watermarks.append(partition.log.high_watermark)
+    assert (watermarks, partition.proposal.isr) == ([2, 2, 2], (1, 2))
+
+
+def test_a_follower_that_was_about_to_join_and_falls_back_is_not_waited_for():
+    partition = alone_in_sync()
+    append(partition)
+    fetched(partition, 2, 1)
+    partition.isr_refused(partition.proposal, now_ms=0)
+    append(partition)
+    assert partition.log.high_watermark == 1
+    fetched(partition, 2, 0)
+    assert partition.log.high_watermark == 2
