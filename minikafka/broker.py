@@ -229,8 +229,8 @@ class Broker:
         live = [broker for broker, registered in self.image.brokers.items() if not registered.fenced]
         return self.random.choice(live) if live else -1
 
-    async def caught_up(self, timeout_s: float) -> None:
-        """Wait until this broker has applied all metadata that is committed now, but at most for `timeout_s`."""
+    async def caught_up(self, timeout_s: float) -> bool:
+        """Wait until this broker has applied all metadata that is committed now.  Return False after `timeout_s`."""
         request = MetadataFetchRequest(broker_id=self.me, offset=LONG_MAX, max_wait_ms=0)
         with contextlib.suppress(ControllerUnavailable, TimeoutError):
             async with asyncio.timeout(timeout_s):
@@ -238,6 +238,8 @@ class Broker:
                 while self.image.offset < answer.end_offset:
                     self._moved.clear()
                     await self._moved.wait()
+                return True
+        return False
 
     def create_topics_soon(self, names: Iterable[str]) -> None:
         """Start to create topics with the default settings."""

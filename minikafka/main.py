@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import gc
 import logging
+import os
 import re
 import resource
 import socket
 import sys
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from random import Random, SystemRandom
 from typing import TYPE_CHECKING
 
@@ -20,6 +21,7 @@ from minikafka.node import Node
 from minikafka.settings.broker_options import OF_A_LISTENER, refuse_if_lacking
 from minikafka.settings.java_values import trimmed
 from minikafka.settings.options import OPTIONS
+from minikafka.settings.security_options import NO_LIMIT
 from serving.clock import SystemClock
 from serving.config import Given, SettingError
 from serving.encodings import decode_properties
@@ -27,7 +29,7 @@ from serving.garbage import collect_seldom
 from serving.logs import LEVELS
 from serving.program import Process, Program, StartError
 from serving.program import main as run
-from serving.readers import Include, read_properties
+from serving.readers import Include, read_environment, read_properties
 
 if TYPE_CHECKING:
     from serving.admin import Admin
@@ -75,6 +77,34 @@ def known(given: Iterable[Given]) -> Iterator[Given]:
 
 def read_file(text: str, file: str, include: Include) -> Iterable[Given]:
     return known(read_properties(text, file))
+
+
+def known_variables(environment: Mapping[str, str]) -> dict[str, str]:
+    """Return the variables that name a property, and treat the others like unknown lines of a file.
+
+    Raises SettingError for a variable that asks for a protection which minikafka lacks.
+    """
+    variables = {}
+    for each in read_environment(environment, PROGRAM.environment, OPTIONS):
+        if OPTIONS.find(each.name) is None:
+            each = each._replace(name=each.name.replace("_", "."))
+            refuse_protection_at_end(each)
+        if list(known([each])):
+            variables[each.where] = environment[each.where]
+    return variables
+
+
+def refuse_protection_at_end(unknown: Given) -> None:
+    """Raise SettingError if an unknown name ends in a protection that minikafka lacks, and its value turns that on.
+
+    A variable does not show where a prefix ends, such as `CFG_` or the name of a listener with an underscore.
+    """
+    for option in OPTIONS.options:
+        if unknown.name.endswith(f".{option.name}") and (option.lacking or option.name == "max.connections"):
+            try:
+                refuse_if_lacking(OPTIONS, f"listener.name.any.{option.name}", unknown.words[0])
+            except ValueError:
+                raise SettingError(unknown.name, "", unknown.where, option.lacking or NO_LIMIT) from None
 
 
 def build(process: Process) -> Node:
@@ -151,12 +181,13 @@ def main(argv: Sequence[str]) -> int:
     collect_seldom()
     gc.disable()  # until the node is up: the start creates long-lived objects, and scanning them blocks the loop
     try:
+        environment = known_variables(os.environ)
         words = arguments_of(argv)
     except SettingError as error:
         print(f"minikafka: {error}", file=sys.stderr)
         return 1
     try:
-        return run(PROGRAM, words)
+        return run(PROGRAM, words, environment)
     finally:
         gc.enable()
 

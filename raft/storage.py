@@ -191,10 +191,10 @@ class GroupStorage:
     def found_snapshot(self, path: str) -> None:
         """Load a snapshot file.  Files come in the order of their names, the newest last.  Raises CorruptJournal."""
         content = self.store.disk.read(path)
-        (_, record), *rest = whole_records(path, content, base=0)
-        if rest:
-            raise CorruptJournal(path, 0, "more than one record")
-        index, term, membership, data = msgpack.unpackb(record, use_list=False)
+        records = [record for _, record in whole_records(path, content, base=0)]
+        if len(records) != 1:
+            raise CorruptJournal(path, 0, f"a snapshot has one record, but this file has {len(records)}")
+        index, term, membership, data = msgpack.unpackb(records[0], use_list=False)
         self._snapshot = Snapshot(index, term, Membership.decode(membership), data)
 
     def settle(self) -> None:

@@ -5,6 +5,9 @@
 Each replica cleans its own log.  A small job runs on the event loop, in slices.  A large one runs in a child process
 (child.py), because Python has one thread for all clients and each slice would delay them.
 
+Tombstones and markers are only removed while all replicas are in sync.  A replica that missed one would keep a deleted
+key, show aborted records, or wait forever for the end of a transaction.  (Kafka removes them by the clock alone.)
+
 The cleaner waits until transaction.version is finalized: an older broker would throw away a swap that a crash left behind.
 
 Source: Kafka `LogCleaner`.
@@ -28,6 +31,7 @@ from minikafka.log.partition_log import PartitionLog
 from minikafka.log.settings import FOREVER
 from minikafka.records.batch import BadBatch
 from minikafka.records.compression import CompressionError
+from minikafka.replication.partition import Partition
 from minikafka.turns import Turns
 from minikafka.wire.errors import KafkaError
 
@@ -40,6 +44,8 @@ SMALL_JOB_BYTES = 512 * 1024
 """Up to this size, a cleaning costs less than the start of a process."""
 SLICE_BYTES = 32 * 1024
 PAUSE_MS_MIN = 10
+CONTROLLER_S = 1.0
+"""How long the cleaner waits for the newest metadata."""
 
 CleanApart = Callable[[Job, float], Awaitable[Cleaned]]
 """Does a job outside of this process, at no more than the given bytes a second."""
@@ -74,9 +80,9 @@ class Cleaner:
                 continue
             turns, setting = Turns(), broker.effective().broker_value
             limits = setting("log.cleaner.dedupe.buffer.size"), setting("log.cleaner.io.max.bytes.per.second")
-            for log in [partition.log for partition in broker.partitions.values()]:
-                if self._may_clean(log):
-                    await self._look_at(log, *limits)
+            for partition in list(broker.partitions.values()):
+                if self._may_clean(partition.log):
+                    await self._look_at(partition, *limits)
                 await turns.give()
             await broker.folders.checkpoint_cleaner()
 
@@ -84,26 +90,37 @@ class Cleaner:
         deleted = self.broker.folders.directory_of(log) is None
         return log.settings.compact and log.offline is None and not deleted and log not in self._damaged
 
-    async def _look_at(self, log: PartitionLog, map_bytes_max: int, bytes_per_second: float) -> None:
+    async def _look_at(self, partition: Partition, map_bytes_max: int, bytes_per_second: float) -> None:
         """Clean a log if that is due.  A failure before the swap, such as a full disk, leaves the log as it was."""
-        now_ms = self.broker.wall_ms()
+        log, now_ms = partition.log, self.broker.wall_ms()
         try:
             log.remove_doomed(now_ms)
             log.roll_if_due(now_ms)
-            if (job := plan(log, now_ms, map_bytes_max)) is not None:
-                await self._clean(log, job, bytes_per_second)
+            if (job := plan(log, now_ms, map_bytes_max, partition.all_in_sync)) is not None:
+                await self._clean(partition, job, bytes_per_second)
         except (OSError, KafkaError, BadBatch, CompressionError) as error:
             logger.warning("%s was not compacted: %s", log.name, error)
             if log.offline is not None:
                 self.broker.folders.went_offline(log)
 
-    async def _clean(self, log: PartitionLog, job: Job, bytes_per_second: float) -> None:
+    async def _confirm_all_in_sync(self, partition: Partition) -> bool:
+        """Return whether the newest metadata shows all replicas in sync.  A follower's own metadata may be old."""
+        if partition.leading:
+            return partition.all_in_sync
+        is_current = await self.broker.caught_up(CONTROLLER_S)
+        newest = self.broker.image.partition(partition.topic_id, partition.index)
+        return is_current and newest is not None and len(newest.isr) == len(newest.replicas)
+
+    async def _clean(self, partition: Partition, job: Job, bytes_per_second: float) -> None:
+        log = partition.log
         truncations, oldest = log.mark().truncations, log.segments[0].base_offset
 
         def is_unchanged() -> bool:
             same_ends = log.mark().truncations == truncations and log.segments[0].base_offset == oldest
             return same_ends and self._may_clean(log)
 
+        if job.may_expire and not (await self._confirm_all_in_sync(partition) and is_unchanged()):
+            return
         try:
             await log.flush()  # a record must be durable before the older ones of its key are removed
             if self.clean_apart is not None and sum(source.size for source in job.sources) > SMALL_JOB_BYTES:

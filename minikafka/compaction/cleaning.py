@@ -7,6 +7,7 @@
                     or the last of its segment, which shows how far the segment reaches
 
 The end of the extra time is the *delete horizon*.  The first cleaning that needs it writes it into the batch.
+Tombstones and markers stay beyond it while a replica is out of sync (cleaner.py).
 
 A cleaning changes no file of the log.  It is a generator, so its caller can run it in slices or give it up at any point.
 
@@ -191,7 +192,7 @@ class Cleaning:
 
     def _has_expired(self, batch: Batch) -> bool:
         horizon_ms = horizon_of(batch)
-        return horizon_ms is not None and horizon_ms <= self.job.now_ms
+        return self.job.may_expire and horizon_ms is not None and horizon_ms <= self.job.now_ms
 
     def _horizon_for(self, batch: Batch) -> int:
         """Return the delete horizon that a batch has or gets now, and note it in the result."""

@@ -43,18 +43,22 @@ class Job:
     last_markers: dict[int, int]  # producer id -> timestamp of its last marker, if no batch of data shows its epoch
     now_ms: int
     map_bytes_max: int
+    may_expire: bool = True  # whether tombstones and markers may be removed after their delete horizon
 
     @property
     def sources(self) -> list[Source]:
         return [source for group in self.groups for source in group]
 
 
-def plan(log: PartitionLog, now_ms: int, map_bytes_max: int) -> Job | None:
-    """Return the job that cleans `log`, or None if no cleaning is due.  Raises OSError, BadBatch."""
+def plan(log: PartitionLog, now_ms: int, map_bytes_max: int, may_expire: bool = True) -> Job | None:
+    """Return the job that cleans `log`, or None if no cleaning is due.  Raises OSError, BadBatch.
+
+    may_expire  every replica has the tombstones and markers of this log, so that they may be removed
+    """
     first_dirty = max(log.first_dirty_offset, log.log_start_offset)
     sources = cleanable(log, now_ms)
     dirty = [segment for segment, each in zip(log.segments, sources, strict=False) if each.end_offset > first_dirty]
-    if not sources or not is_due(log, dirty, sum(source.size for source in sources), now_ms):
+    if not sources or not is_due(log, dirty, sum(source.size for source in sources), now_ms, may_expire):
         return None
     producers = log.producers.producers.items()
     return Job(
@@ -67,6 +71,7 @@ def plan(log: PartitionLog, now_ms: int, map_bytes_max: int) -> Job | None:
         last_markers={id: producer.last_timestamp for id, producer in producers if not producer.batches},
         now_ms=now_ms,
         map_bytes_max=map_bytes_max,
+        may_expire=may_expire,
     )
 
 
@@ -81,9 +86,9 @@ def cleanable(log: PartitionLog, now_ms: int) -> list[Source]:
     return sources
 
 
-def is_due(log: PartitionLog, dirty: list[Segment], total_bytes: int, now_ms: int) -> bool:
+def is_due(log: PartitionLog, dirty: list[Segment], total_bytes: int, now_ms: int, may_expire: bool = True) -> bool:
     """Return whether enough is dirty, a dirty record is too old, or the kept tombstones and markers have all expired."""
-    if now_ms >= log.delete_horizon_ms:
+    if may_expire and now_ms >= log.delete_horizon_ms:
         return True
     if sum(segment.size for segment in dirty) > log.settings.min_cleanable_dirty_ratio * total_bytes:
         return True

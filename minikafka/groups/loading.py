@@ -86,12 +86,12 @@ class Loading:
                 self.groups[group_id] = value
         elif producer_id is not None:
             self.pending.add(producer_id, group_id, place, value)
-        else:
+        elif value is not None:
             self.pending.supersede(group_id, place)
-            if value is not None:
-                self.offsets.setdefault(group_id, {})[place] = value
-            elif group_id in self.offsets:
-                self.offsets[group_id].pop(place, None)
+            self.offsets.setdefault(group_id, {})[place] = value
+        else:
+            self.pending.delete(group_id, place)
+            self.offsets.get(group_id, {}).pop(place, None)
 
     def finish(self, wall_ms: int) -> Iterator[Group | None]:
         """Yield the remaining groups, each with its last generation.  None marks the end of a slice."""

@@ -56,10 +56,11 @@ class OffsetStore:
         """Apply committed offsets; a value of None deletes one.  An unknown group is created without members."""
         kept = self.by_group.setdefault(group_id, {})
         for place, value in offsets:
-            self.pending.supersede(group_id, place)
             if value is None:
+                self.pending.delete(group_id, place)
                 kept.pop(place, None)
             else:
+                self.pending.supersede(group_id, place)
                 kept[place] = value
         if not kept:
             del self.by_group[group_id]

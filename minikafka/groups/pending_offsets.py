@@ -38,9 +38,17 @@ class PendingOffsets:
         self._by_producer.setdefault(producer_id, {})[group_id, place] = None
 
     def supersede(self, group_id: str, place: Place) -> None:
-        """Let a commit or a deletion outside of any transaction win over the offsets that are pending now."""
+        """Let a commit outside of any transaction win over the offsets that are pending now."""
         if place in self.places(group_id):
             self.by_group[group_id][place] = dict.fromkeys(self.by_group[group_id][place])
+
+    def delete(self, group_id: str, place: Place) -> None:
+        """Forget the pending offsets of a partition whose offset is deleted, so that no OffsetFetch waits for them."""
+        if place in self.places(group_id):
+            for producer_id in self.by_group[group_id].pop(place):
+                del self._by_producer[producer_id][group_id, place]
+            if not self.by_group[group_id]:
+                del self.by_group[group_id]
 
     def end(self, producer_id: int, commit: bool) -> list[tuple[str, Place, bytes]]:
         """End the transaction of a producer.  Return group, place and value of the offsets that count from now on."""

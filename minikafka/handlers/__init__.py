@@ -35,6 +35,8 @@ from minikafka.handlers.list_offsets import list_offsets
 from minikafka.handlers.log_dirs import describe_log_dirs
 from minikafka.handlers.metadata import metadata
 from minikafka.handlers.nothing_there import (
+    alter_partition_reassignments,
+    consumer_group_heartbeat,
     create_acls,
     delete_acls,
     describe_acls,
@@ -93,6 +95,7 @@ BROKER: dict[int, Handler] = {
     42: delete_groups,
     43: forward,  # ElectLeaders
     44: incremental_alter_configs,
+    45: alter_partition_reassignments,
     46: list_partition_reassignments,
     47: offset_delete,
     48: describe_client_quotas,
@@ -104,6 +107,7 @@ BROKER: dict[int, Handler] = {
     64: forward,  # UnregisterBroker
     65: describe_transactions,
     66: list_transactions,
+    68: consumer_group_heartbeat,
     74: list_config_resources,
     75: describe_topic_partitions,
 }

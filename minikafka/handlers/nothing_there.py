@@ -1,22 +1,27 @@
-"""Requests about ACLs, logins, quotas and reassignments.  minikafka has none of these, and says so as Kafka would.
+"""Requests about ACLs, logins, quotas, reassignments and the groups of KIP-848.  minikafka has none of these.
 
     DescribeAcls                     SECURITY_DISABLED: no authorizer
     DescribeUserScramCredentials     no user has any
     DescribeClientQuotas             no client has any
     ListPartitionReassignments       no replica is being moved
+    AlterPartitionReassignments      INVALID_REPLICA_ASSIGNMENT, with the reason
+    ConsumerGroupHeartbeat           UNSUPPORTED_VERSION, with the setting that the consumer needs
 
-Tools and user interfaces send these requests along with others, and give up if an API is not offered.  An Apache Kafka
-without an authorizer and without quotas gives the same answers.
+Tools and user interfaces send the first four along with others, and give up if an API is not offered.  An Apache Kafka
+without an authorizer and without quotas gives the same answers.  The last two are offered so that the user gets an
+error: librdkafka would wait in silence for a broker that has the API.
 
 Source: Kafka `AclApis`, `KafkaApis`, `ReplicationControlManager.listPartitionReassignments`.
 """
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from minikafka.wire.errors import ErrorCode
+from minikafka.wire.messages.groups import ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse
 from minikafka.wire.messages.quotas import DescribeClientQuotasRequest, DescribeClientQuotasResponse
 from minikafka.wire.messages.security import (
     CreateAclsRequest,
@@ -28,13 +33,25 @@ from minikafka.wire.messages.security import (
     DescribeUserScramCredentialsRequest,
     DescribeUserScramCredentialsResponse,
 )
-from minikafka.wire.messages.topics import ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse
+from minikafka.wire.messages.topics import (
+    AlterPartitionReassignmentsRequest,
+    AlterPartitionReassignmentsResponse,
+    ListPartitionReassignmentsRequest,
+    ListPartitionReassignmentsResponse,
+)
 
 if TYPE_CHECKING:
     from minikafka.broker import Broker
     from minikafka.server import RequestContext
 
+logger = logging.getLogger("minikafka")
+
 NO_AUTHORIZER = "No Authorizer is configured"
+NO_REASSIGNMENT = (
+    "minikafka cannot move replicas: create a topic with the replicas that you want, and copy the records.  "
+    "Throttles have no effect; kafka-reassign-partitions --verify removes them."
+)
+ONLY_CLASSIC_GROUPS = "minikafka has no consumer groups of KIP-848: set group.protocol=classic in the consumer."
 
 
 def describe_acls(
@@ -103,3 +120,36 @@ def list_partition_reassignments(
 ) -> None:
     """Answer that no replica is being moved."""
     reply(ListPartitionReassignmentsResponse(error_message=None, topics=[]))
+
+
+def alter_partition_reassignments(
+    broker: Broker,
+    request: AlterPartitionReassignmentsRequest,
+    context: RequestContext,
+    reply: Callable[[AlterPartitionReassignmentsResponse], None],
+) -> None:
+    """Refuse each move with INVALID_REPLICA_ASSIGNMENT, and each cancellation with NO_REASSIGNMENT_IN_PROGRESS."""
+    Topic = AlterPartitionReassignmentsResponse.Topic
+
+    def refused(
+        asked: AlterPartitionReassignmentsRequest.Topic.Partition,
+    ) -> AlterPartitionReassignmentsResponse.Topic.Partition:
+        cancels = asked.replicas is None
+        error = ErrorCode.NO_REASSIGNMENT_IN_PROGRESS if cancels else ErrorCode.INVALID_REPLICA_ASSIGNMENT
+        return Topic.Partition(partition_index=asked.partition_index, error_code=error, error_message=NO_REASSIGNMENT)
+
+    topics = [Topic(name=topic.name, partitions=list(map(refused, topic.partitions))) for topic in request.topics]
+    reply(AlterPartitionReassignmentsResponse(responses=topics))
+
+
+def consumer_group_heartbeat(
+    broker: Broker,
+    request: ConsumerGroupHeartbeatRequest,
+    context: RequestContext,
+    reply: Callable[[ConsumerGroupHeartbeatResponse], None],
+) -> None:
+    """Answer UNSUPPORTED_VERSION, as an Apache Kafka does in which these groups are turned off."""
+    logger.warning(
+        "The group %r is refused.  %s", request.group_id, ONLY_CLASSIC_GROUPS
+    )  # librdkafka drops the message
+    reply(ConsumerGroupHeartbeatResponse(error_code=ErrorCode.UNSUPPORTED_VERSION, error_message=ONLY_CLASSIC_GROUPS))

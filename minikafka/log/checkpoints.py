@@ -4,6 +4,7 @@
     replication-offset-checkpoint        high watermarks
     log-start-offset-checkpoint          where each log begins, which may be inside a segment
     cleaner-offset-checkpoint            up to where each log is compacted
+    delete-horizon-checkpoint            not an offset: when its tombstones and markers expire (Kafka has no such file)
 
 A checkpoint holds its version (0), the number of entries, and one line "topic partition offset" for each entry.
 
@@ -32,6 +33,7 @@ RECOVERY_POINT = "recovery-point-offset-checkpoint"
 HIGH_WATERMARK = "replication-offset-checkpoint"
 LOG_START = "log-start-offset-checkpoint"
 CLEANER = "cleaner-offset-checkpoint"
+DELETE_HORIZON = "delete-horizon-checkpoint"
 META_PROPERTIES = "meta.properties"
 CLEAN_SHUTDOWN = ".kafka_cleanshutdown"
 

@@ -7,6 +7,7 @@
     <folder>/recovery-point-offset-checkpoint   up to where logs are durable, every minute
     <folder>/log-start-offset-checkpoint
     <folder>/cleaner-offset-checkpoint          up to where logs are compacted
+    <folder>/delete-horizon-checkpoint          when they must be compacted again
     <folder>/.kafka_cleanshutdown               the last stop was clean; holds the broker's epoch
 
 Next: data_folders.py manages all folders together.
@@ -24,6 +25,7 @@ from durable.disk import Disk, Lock
 from durable.replace_file import replace_file, replace_file_soon
 from minikafka.log.checkpoints import (
     CLEANER,
+    DELETE_HORIZON,
     HIGH_WATERMARK,
     LOG_START,
     RECOVERY_POINT,
@@ -62,6 +64,7 @@ class DataFolder:
         self.recovery_points: Offsets = {}
         self.starts: Offsets = {}
         self.cleaned: Offsets = {}
+        self.horizons_ms: Offsets = {}
 
     @property
     def id(self) -> bytes:
@@ -104,6 +107,7 @@ class DataFolder:
         self.recovery_points = self._checkpoint(RECOVERY_POINT)
         self.starts = self._checkpoint(LOG_START)
         self.cleaned = self._checkpoint(CLEANER)
+        self.horizons_ms = self._checkpoint(DELETE_HORIZON)
 
     def _checkpoint(self, name: str) -> Offsets:
         """Read one checkpoint.  A damaged one counts as empty, because a checkpoint only saves work."""
@@ -125,8 +129,12 @@ class DataFolder:
         await self._write(LOG_START, self.starts)
 
     async def checkpoint_cleaner(self) -> None:
-        """Write down up to where the logs are compacted, if that has changed."""
+        """Write down up to where the logs are compacted, and their delete horizons, if these have changed."""
+        horizons_ms = {key: log.delete_horizon_ms for key, log in self.logs.items() if log.first_dirty_offset}
         cleaned = {key: log.first_dirty_offset for key, log in self.logs.items() if log.first_dirty_offset}
+        if horizons_ms != self.horizons_ms:
+            await self._write(DELETE_HORIZON, horizons_ms)
+            self.horizons_ms = horizons_ms
         if cleaned != self.cleaned:
             await self._write(CLEANER, cleaned)
             self.cleaned = cleaned

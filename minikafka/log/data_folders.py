@@ -151,8 +151,9 @@ class DataFolders(FolderSet):
             return None
         log.high_watermark = max(log.log_start_offset, min(folder.watermarks.get(partition, 0), log.log_end_offset))
         # a higher offset belongs to an earlier log
-        if (cleaned := folder.cleaned.get(partition, 0)) <= log.active.base_offset:
+        if 0 < (cleaned := folder.cleaned.get(partition, 0)) <= log.active.base_offset:
             log.first_dirty_offset = cleaned
+            log.delete_horizon_ms = folder.horizons_ms.get(partition, 0)  # if it is unknown, a cleaning finds it
         folder.logs[partition] = log
         self._folder_of[log] = folder
         self._topic_ids[log] = topic_id

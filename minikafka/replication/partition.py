@@ -252,6 +252,11 @@ class Partition:
     def min_isr_in_effect(self) -> int:
         return min(self.settings.min_isr, len(self.replicas))
 
+    @property
+    def all_in_sync(self) -> bool:
+        """Whether every replica is in the in-sync set, and so has all records below the high watermark."""
+        return len(self.isr) == len(self.replicas)
+
     def configure(self, settings: PartitionSettings) -> None:
         """Use `settings` from now on."""
         self.settings = settings

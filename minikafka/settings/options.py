@@ -276,7 +276,8 @@ OPTIONS = KafkaTable(
         *SECURITY_OPTIONS,
         *FEATURE_OPTIONS,
         *OUR_OPTIONS,
-    ]
+    ],
+    unknown="unknown property; --help lists all of them",
 )
 
 ASSUMED = ("process.roles", "node.id", "controller.listener.names")

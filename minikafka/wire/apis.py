@@ -5,6 +5,7 @@
 
 Offered and served differ on purpose.  Like Kafka 4, we list Produce 0-2 but refuse them, because librdkafka before
 2.11.1 assumes that a broker without Produce 0 cannot compress (KAFKA-18659).  Fetch 17 is for our own followers.
+Fetch 18 is for Kafka's ReplicaVerificationTool, which sends it without asking for our versions.
 
 An API that is served but not offered is used only between our own nodes.  An API that is neither has no handler.  `mini
 kafka show` still prints its codec, and the tests compare its declaration with Kafka's.
@@ -60,7 +61,7 @@ class Api:
     def newest(self) -> int:
         """The version in which our own nodes ask each other."""
         assert self.served.last is not None
-        return self.served.last
+        return BETWEEN_NODES.get(self.name, self.served.last)
 
     def header_version(self, version: int) -> int:
         """Return the version of the request header: 2 ends in tagged fields, 1 does not."""
@@ -73,6 +74,9 @@ class Api:
         """
         return 1 if version >= self.first_flexible and self.key != API_VERSIONS else 0
 
+
+BETWEEN_NODES = {"Fetch": 17}
+"""The versions that our nodes keep using although a newer one is served.  In a rolling upgrade, the peer may be older."""
 
 API_VERSIONS = 18
 NO_FLEXIBLE = 2**15
@@ -115,7 +119,7 @@ def _api(
 _ROWS = (
     #    family, name                                 offered  listener, permission
     _api(produce, "Produce",                          "0-13",  BROKER, "WRITE", "TOPIC", served="3-13"),
-    _api(fetch, "Fetch",                              "4-16",  BOTH, "READ", "TOPIC", served="4-17"),
+    _api(fetch, "Fetch",                              "4-16",  BOTH, "READ", "TOPIC", served="4-18"),
     _api(fetch, "ListOffsets",                        "1-10",  BROKER, "DESCRIBE", "TOPIC"),
     _api(metadata, "Metadata",                        "0-12",  BROKER, "DESCRIBE", "TOPIC", served="0-13"),
     _api(offsets, "OffsetCommit",                     "2-9",   BROKER, "READ", "GROUP"),
@@ -150,7 +154,7 @@ _ROWS = (
     _api(groups, "DeleteGroups",                      "0-2",   BROKER, "DELETE", "GROUP"),
     _api(topics, "ElectLeaders",                      "0-2",   BOTH, "ALTER", "CLUSTER", forwarded=True),
     _api(configs, "IncrementalAlterConfigs",          "0-1",   BOTH, "ALTER_CONFIGS", None, forwarded=True),
-    _api(topics, "AlterPartitionReassignments",       "none",  BOTH, "ALTER", "CLUSTER", forwarded=True),
+    _api(topics, "AlterPartitionReassignments",       "0-1",   BOTH, "ALTER", "CLUSTER", forwarded=True),
     _api(topics, "ListPartitionReassignments",        "0",     BOTH, "DESCRIBE", "CLUSTER", forwarded=True),
     _api(offsets, "OffsetDelete",                     "0",     BROKER, "DELETE", "GROUP"),
     _api(quotas, "DescribeClientQuotas",              "0-1",   BROKER, "DESCRIBE_CONFIGS", "CLUSTER"),
@@ -169,7 +173,7 @@ _ROWS = (
     _api(transactions, "DescribeTransactions",        "0",     BROKER, "DESCRIBE", "TRANSACTIONAL_ID"),
     _api(transactions, "ListTransactions",            "0-2",   BROKER, "DESCRIBE", "TRANSACTIONAL_ID"),
     _api(controller, "AllocateProducerIds",           "none",  CONTROLLER, "CLUSTER_ACTION", "CLUSTER", served="0"),
-    _api(groups, "ConsumerGroupHeartbeat",            "none",  BROKER, "READ", "GROUP"),
+    _api(groups, "ConsumerGroupHeartbeat",            "0-1",   BROKER, "READ", "GROUP"),
     _api(groups, "ConsumerGroupDescribe",             "none",  BROKER, "DESCRIBE", "GROUP"),
     _api(controller, "ControllerRegistration",        "none",  CONTROLLER, "CLUSTER_ACTION", "CLUSTER"),
     _api(controller, "AssignReplicasToDirs",          "none",  CONTROLLER, "CLUSTER_ACTION", "CLUSTER", served="0"),

@@ -13,7 +13,7 @@ from urllib.request import urlopen
 import pytest
 
 from lab.child import free_port
-from minikafka.main import main
+from minikafka.main import known_variables, main
 from minikafka.records.batch import build_batch, read_records, walk
 from minikafka.records.record import Record
 from minikafka.wire.compile import decode
@@ -34,7 +34,7 @@ def command(*arguments: str) -> list[str]:
 @pytest.mark.parametrize(
     ("arguments", "said"),
     [
-        (["--lissteners", "x"], "--lissteners: 'lissteners x': Bad directive or wrong number of arguments"),
+        (["--lissteners", "x"], "--lissteners: 'lissteners x': unknown property"),
         (["--node.id", "x"], "--node.id: 'node.id x': Not a number of type INT"),
         (["--override", "node.id"], "arguments: '--override node.id': expected key=value"),
         (["--override"], "arguments: '--override': expected key=value"),
@@ -64,6 +64,23 @@ def test_a_mistake_in_a_file_is_named_with_its_line_however_the_file_was_saved(d
     assert main([str(tmp_path / "server.properties")]) == 1
     _, err = capfd.readouterr()
     assert said in err and err.count("\n") == 1
+
+
+@pytest.mark.parametrize(
+    "name",
+    ["CFG_AUTHORIZER_CLASS_NAME", "LISTENER_NAME_MY_OWN_MAX_CONNECTIONS", "CONFIG_PROVIDERS"],
+)
+def test_a_variable_that_asks_for_a_missing_protection_refuses_the_start(name, monkeypatch, capfd):
+    monkeypatch.setenv(f"MINI_KAFKA_{name}", "5")
+    assert main(["--node.id", "x"]) == 1
+    _, err = capfd.readouterr()
+    assert f"MINI_KAFKA_{name}" in err and "leave" in err
+
+
+def test_an_unknown_variable_is_a_warning_without_its_value(caplog):
+    known = {"MINI_KAFKA_NUM_PARTITIONS": "5"}
+    assert known_variables({"MINI_KAFKA_HEAP_OPTS": "secret", **known}) == known
+    assert caplog.messages == ["MINI_KAFKA_HEAP_OPTS: unknown property heap.opts"]
 
 
 def test_help_lists_every_property_with_its_default(capfd):
@@ -171,7 +188,8 @@ def test_a_folder_in_use_by_another_process_is_one_line(tmp_path):
     assert f"{tmp_path}/data is in use by another process" in output
 
 
-def test_an_unknown_property_of_a_file_is_a_warning_with_its_line(tmp_path):
+def test_an_unknown_property_of_a_file_is_a_warning_with_its_line(tmp_path, monkeypatch):
+    monkeypatch.setenv("MINI_KAFKA_JMX_HOSTNAME", "here")
     said = "# Köln\nno.such.property=1\nlistener.name.internal.ssl.keystore.location=/keys\nssl.client.auth=required\n"
     (tmp_path / "server.properties").write_text(said, encoding="latin-1")
     with running(tmp_path, str(tmp_path / "server.properties")) as broker:

@@ -7,11 +7,15 @@ import time
 import pytest
 
 from lab.kafka_peers import mini_kafka_cluster
+from minikafka.compaction.cleaner import Cleaner
 from minikafka.compaction.swap import cleaned_files
 from minikafka.controller.features import TRANSACTION_VERSION
+from minikafka.records.record import Record
+from minikafka.replication.partition import Partition
 from minikafka.wire.messages.groups import FindCoordinatorRequest
-from tests.golden.batches import batch, produce
+from tests.golden.batches import batch, produce, records_of
 from tests.golden.stories.offsets import commit, fetch
+from tests.golden.transactional import Producer
 from tests.minikafka.compaction.logs import shown
 from tests.minikafka.simulated_nodes import in_world
 from tests.minikafka.test_clients import PATIENCE_S, kcat
@@ -79,6 +83,82 @@ def test_the_log_of_the_offsets_stays_small_and_is_not_cleaned_again_after_a_res
         return await (await nodes.connect()).ask(fetch("g", ("t", [0]), version=7), 7)
 
     assert in_world(story, offsets_topic_num_partitions=1, **EAGER).topics[0].partitions[0].committed_offset == 299
+
+
+TOMBSTONE = records_of(Record(b"a", None))
+
+
+@pytest.mark.parametrize("checkpoint", ["kept", "missing"])
+def test_a_tombstone_of_an_idle_topic_expires_after_a_restart(checkpoint):
+    async def story(nodes):
+        log = await three_values(nodes)
+        await (await nodes.connect()).ask(produce("t", TOMBSTONE), 9)
+        await nodes.until(lambda: shown(log) == {3: "a="})
+        await nodes.stop()
+        if checkpoint == "missing":
+            nodes.disk().unlink("data/delete-horizon-checkpoint")
+        nodes.start()
+        log = (await nodes.up()).broker.partition_named("t", 0).log
+        assert shown(log) == {3: "a="}
+        await nodes.until(lambda: shown(log) == {3: "empty"})
+
+    in_world(story, log_cleaner_delete_retention_ms=10_000, **EAGER)
+
+
+async def away_for_longer_than_the_horizon(nodes):
+    """Delete a key and abort a transaction while a replica is down.  Return what that replica holds in the end.
+
+    The other follower is cut off from the metadata, so it still believes that all replicas are in sync.
+    """
+    client = await nodes.connect()
+    await client.create("t", replicas=3, cleanup_policy="compact", min_cleanable_dirty_ratio="0")
+    await client.ask(FindCoordinatorRequest(key="t", key_type=1), 3)
+    await asyncio.sleep(1)
+    leader, stale, away = nodes.node[1].broker.registration_named("t", 0).replicas
+    coordinator = nodes.node[1].broker.registration_named("__transaction_state", 0).leader
+
+    def replica(id):
+        return nodes.node[id].broker.partition_named("t", 0)
+
+    client = await nodes.connect(leader)
+    await client.ask(produce("t", batch("1", key=b"a")), 9)
+    producer = Producer("t").after(await (await nodes.connect(coordinator)).ask(Producer("t").init(1000), 5))
+    identity = {"producer_id": producer.id, "producer_epoch": producer.epoch, "base_sequence": 0}
+    await client.ask(produce("t", batch("1", key=b"b", transactional=True, **identity), transactional_id="t"), 12)
+    replica(stale).update = lambda registration, now_ms: None
+    await nodes.stop(away)
+    await client.ask(produce("t", TOMBSTONE), 9)
+    for _ in range(8):  # the transaction times out, and the logs are cleaned again and again
+        await client.ask(produce("t", batch("1", key=b"filler")), 9)
+        await asyncio.sleep(1)
+    kept = [sorted({"a=", "ABORT"} & {*shown(replica(id).log).values()}) for id in (leader, stale)]
+    del replica(stale).update
+    nodes.start(away)
+    await nodes.up(away)
+    await nodes.until(lambda: replica(away).log.high_watermark == replica(leader).log.log_end_offset)
+    if not replica(away).log.producers.open:
+        await nodes.until(lambda: not any({"a=", "a=1"} & {*shown(replica(id).log).values()} for id in nodes.ids))
+    return kept, len(replica(away).log.producers.open)
+
+
+BOTH = ["ABORT", "a="]
+
+
+@pytest.mark.parametrize(
+    ("planted", "outcome"),
+    [("nothing", ([BOTH, BOTH], 0)), ("old metadata", ([BOTH, []], 0)), ("the clock alone", ([[], []], 1))],
+)
+def test_tombstones_and_markers_wait_for_a_replica_that_is_away(planted, outcome, monkeypatch):
+    async def trusting(cleaner, partition):
+        return True
+
+    if planted != "nothing":
+        monkeypatch.setattr(Cleaner, "_confirm_all_in_sync", trusting)
+    if planted == "the clock alone":
+        monkeypatch.setattr(Partition, "all_in_sync", True)
+    settings = {"log_cleaner_delete_retention_ms": 300, "transaction_state_log_num_partitions": 1}
+    expiring = {"producer_id_expiration_ms": 1000, "producer_id_expiration_check_interval_ms": 500}
+    assert in_world(away_for_longer_than_the_horizon, nodes=3, **settings, **expiring, **EAGER) == outcome
 
 
 def test_a_large_log_is_compacted_by_a_child_process():

@@ -12,10 +12,11 @@ from minikafka.records.batch import build_batch
 from minikafka.records.record import Record
 from minikafka.wire.errors import ErrorCode
 from minikafka.wire.messages.cluster import UpdateFeaturesRequest
-from minikafka.wire.messages.groups import FindCoordinatorRequest
+from minikafka.wire.messages.groups import DeleteGroupsRequest, FindCoordinatorRequest
 from minikafka.wire.messages.topics import DeleteTopicsRequest
 from minikafka.wire.messages.transactions import ListTransactionsRequest
 from tests.golden.stories.fetch import fetch
+from tests.golden.stories.offsets import fetch as fetch_offsets
 from tests.golden.transactional import Producer
 from tests.minikafka.simulated_nodes import in_world
 
@@ -48,6 +49,35 @@ def test_transactions_are_refused_for_good_while_an_older_broker_keeps_the_featu
         return [(await client.ask(request, 2)).error_code for request in requests]
 
     assert in_world(story) == [ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED] * 2 + [ErrorCode.INVALID_UPDATE_VERSION]
+
+
+def test_a_deleted_group_has_no_pending_offset_also_after_a_restart():
+    async def story(nodes):
+        client, producer = await begun(nodes)
+        await client.ask(FindCoordinatorRequest(key="g"), 3)
+        await asyncio.sleep(1)
+        await client.ask(producer.commit("g", "out", {0: 5}), 5)
+        request = fetch_offsets("g", ("out", [0]), version=7)
+        request.require_stable = True
+        seen = []
+
+        async def look():
+            await asyncio.sleep(1)
+            answer = (await (await nodes.connect()).ask(request, 7)).topics[0].partitions[0]
+            seen.append((answer.error_code, answer.committed_offset))
+
+        await look()
+        await client.ask(DeleteGroupsRequest(groups_names=["g"]), 2)
+        await look()
+        await nodes.stop()
+        nodes.start()
+        await nodes.up()
+        await look()
+        assert (await (await nodes.connect()).ask(producer.end(True), 5)).error_code == 0
+        await look()
+        return seen
+
+    assert in_world(story, **SMALL) == [(ErrorCode.UNSTABLE_OFFSET_COMMIT, -1), (0, -1), (0, -1), (0, -1)]
 
 
 def test_a_deleted_topic_needs_no_marker():

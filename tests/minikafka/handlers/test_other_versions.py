@@ -1,0 +1,58 @@
+"""Requests that tools and clients send although this broker lacks their feature, or does not offer their version."""
+
+import confluent_kafka
+
+from minikafka.wire.apis import BY_NAME
+from minikafka.wire.errors import ErrorCode
+from minikafka.wire.messages.fetch import FetchRequest
+from minikafka.wire.messages.topics import AlterPartitionReassignmentsRequest
+from tests.golden.stories.fetch import fetch
+from tests.lab.waiting import until
+from tests.minikafka.simulated_nodes import in_world
+
+
+def test_the_fetch_of_the_replica_verification_tool_is_served():
+    async def story(nodes):
+        client = await nodes.connect()
+        await client.create("t")
+        await client.produce("t", b"value")
+        request = fetch(nodes.node[1].broker.image.topic_ids["t"], 0)
+        request.replica_state = FetchRequest.ReplicaState(replica_id=-2)
+        return (await client.ask(request, 18)).responses[0].partitions[0]
+
+    assert b"value" in bytes(in_world(story).records)
+
+
+def test_followers_fetch_in_a_version_that_the_released_brokers_serve():
+    assert BY_NAME["Fetch"].newest == 17
+
+
+def test_a_reassignment_is_refused_with_the_reason():
+    Topic = AlterPartitionReassignmentsRequest.Topic
+    asked = [Topic.Partition(partition_index=0, replicas=[2]), Topic.Partition(partition_index=1, replicas=None)]
+
+    async def story(nodes):
+        request = AlterPartitionReassignmentsRequest(topics=[Topic(name="t", partitions=asked)])
+        return (await (await nodes.connect()).ask(request, 1)).responses[0].partitions
+
+    move, cancel = in_world(story)
+    assert move.error_code == ErrorCode.INVALID_REPLICA_ASSIGNMENT and "cannot move replicas" in move.error_message
+    assert cancel.error_code == ErrorCode.NO_REASSIGNMENT_IN_PROGRESS
+
+
+def test_a_consumer_with_the_group_protocol_of_kip_848_gets_an_error(kafka):
+    consumer = confluent_kafka.Consumer(
+        {"bootstrap.servers": kafka.bootstrap, "group.id": "new-kind", "group.protocol": "consumer"}
+    )
+    consumer.subscribe(["any"])
+    errors = []
+
+    def is_refused():
+        if (message := consumer.poll(0.1)) is not None:
+            errors.append(message.error().str())
+        return any("version not supported" in error for error in errors)
+
+    try:
+        until(is_refused)
+    finally:
+        consumer.close()
