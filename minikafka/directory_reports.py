@@ -6,6 +6,8 @@ failure is reported only when the controller knows all replicas in that director
 A broker with one directory checks only once, after its start: it may have had other directories before, or the
 directory may have a new id.  Later replicas are assigned to the directory when they are created.
 
+A replica whose log is damaged is reported in LOST_DIRECTORY, so that it is not elected.
+
 Source: KIP-858; Kafka `AssignmentsManager`.
 """
 
@@ -13,9 +15,11 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from itertools import islice
 from typing import TYPE_CHECKING
 
+from minikafka.controller.image import LOST_DIRECTORY
 from minikafka.controller_channel import ControllerChannel, ControllerUnavailable
 from minikafka.wire.errors import error_named
 from minikafka.wire.messages.controller import AssignReplicasToDirsRequest
@@ -67,19 +71,33 @@ class DirectoryReports:
         while True:
             await self.changed.wait()
             self.changed.clear()
-            if (request := self._request()) is not None:
+            if (request := self._request(self.unknown())) is None:
+                self._settled = len(self.broker.folders.folders) == 1 and not self.broker.folders.damaged
+            else:
                 await self._tell(request)
                 await asyncio.sleep(RETRY_S)  # what the metadata log has not confirmed by then is reported again
                 self.changed.set()
 
-    def _request(self) -> AssignReplicasToDirsRequest | None:
+    async def report_damaged(self) -> None:
+        """Report the replicas whose logs are damaged, and return when the controller has answered."""
+        topic_ids = self.broker.image.topic_ids
+        damaged = iter(
+            [
+                (LOST_DIRECTORY, topic_ids[topic], index)
+                for topic, index in self.broker.folders.damaged
+                if topic in topic_ids
+            ]
+        )
+        while (request := self._request(damaged)) is not None:
+            while not await self._tell(request):  # noqa: ASYNC110 — asked over the network
+                await asyncio.sleep(RETRY_S)
+
+    def _request(self, replicas: Iterable[tuple[bytes, bytes, int]]) -> AssignReplicasToDirsRequest | None:
+        """Return the request for the next REPLICAS_MAX of `replicas`, or None if there are none."""
         directories: dict[bytes, dict[bytes, list[int]]] = {}
-        for number, (directory, topic_id, index) in enumerate(self.unknown()):
-            if number == REPLICAS_MAX:
-                break
+        for directory, topic_id, index in islice(replicas, REPLICAS_MAX):
             directories.setdefault(directory, {}).setdefault(topic_id, []).append(index)
         if not directories:
-            self._settled = len(self.broker.folders.folders) == 1
             return None
         Topic = Directory.Topic
         return AssignReplicasToDirsRequest(
@@ -97,10 +115,12 @@ class DirectoryReports:
             ],
         )
 
-    async def _tell(self, request: AssignReplicasToDirsRequest) -> None:
+    async def _tell(self, request: AssignReplicasToDirsRequest) -> bool:
+        """Send `request`, and return whether the controller has answered."""
         try:
             answer = await self.channel.call(request, 2 * ANSWER_S, try_s=ANSWER_S)
         except ControllerUnavailable:
-            return
+            return False
         if answer.error_code:
             logger.info("The controller refuses our directory assignments: %s", error_named(answer.error_code).name)
+        return True

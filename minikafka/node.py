@@ -115,8 +115,10 @@ class Node:
                 await self._start_controller()
             if self.is_broker:
                 await self._start_broker()
-        except (FolderError, CorruptJournal, Unreadable) as error:
+        except FolderError as error:
             raise StartError(str(error)) from None
+        except (CorruptJournal, Unreadable) as error:
+            raise StartError(f"{error}: put back an undamaged copy of {self.folders.metadata_folder}") from None
         if self.make_admin is not None:
             self.admin = self.make_admin(self)
             await self.admin.start(self.settings.admin_bind, self.settings.admin_port)
@@ -247,6 +249,8 @@ class Node:
         await self.follower.catch_up(self.lifecycle.epoch)
         self.folders.set_strays_aside(self.follower.image)  # before anything is read that came after this image
         self.background.start(self.follower.follow(), "metadata", vital=True)
+        if self.directory_reports is not None:
+            await self.directory_reports.report_damaged()  # before the first heartbeat, which may get us elected
         self.background.start(self.lifecycle.keep_alive(), "heartbeats", vital=True)
         if not await self.lifecycle.until(lambda standing: not standing.fenced, timeout_s):
             raise StartError("the controller keeps this broker fenced")

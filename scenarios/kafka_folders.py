@@ -4,6 +4,7 @@
                      running, or start after it
     made_again       a topic is deleted and created again while groups commit; then an old copy of its folder is put back
     compacted        the segments of a compacted log, which have gaps between them, replace an empty log
+    damaged          a stopped broker loses a segment, and starts again while the others run, or before they start
     outgrown         more is written to a topic than it may keep
 
 Between these incidents, records are produced and groups commit.  The first rule is checked after every incident, the
@@ -32,7 +33,7 @@ from scenarios import kafka_wire as wire
 from scenarios.kafka_checker import Violated
 from scenarios.kafka_nemesis import Cluster as Breakable
 
-INCIDENTS = ("without_folder", "made_again", "compacted", "outgrown")
+INCIDENTS = ("without_folder", "made_again", "compacted", "outgrown", "damaged")
 TOPIC, SHORT = "kept", "short"
 GROUPS = 40
 RETENTION_BYTES = 2000
@@ -136,6 +137,21 @@ class Operator:
         await self.stop(node)
         self.cluster.put_back(node, folder)
         self.cluster.start(node)
+        await self.in_sync()
+
+    async def damaged(self) -> None:
+        await self.in_sync()
+        node, first, second = self.random.sample(self.cluster.nodes(), 3)
+        stopped = [first, second] if self.random.random() < 0.5 else []
+        for each in (*stopped, node):  # `node` stops last, so it may be elected first
+            await self.stop_cleanly(each)
+        folder = self.cluster.folder_of(node, TOPIC)
+        files = self.cluster.read(node, folder, TOPIC)
+        del files[self.random.choice([name for name, content in files.items() if name.endswith(".log") and content])]
+        self.cluster.write(node, folder, TOPIC, files)
+        for each in (node, *stopped):
+            self.cluster.start(each)
+            await self.sleep(0.0, 3.0)
         await self.in_sync()
 
     async def made_again(self) -> None:
@@ -261,10 +277,13 @@ class Operator:
     async def stop(self, node: int) -> None:
         """Stop a broker: usually cleanly, sometimes by killing it."""
         if self.random.random() < 0.8:
-            self.cluster.terminate(node)
-            await self.until(f"broker {node} to stop", lambda: not self.cluster.running(node))
+            await self.stop_cleanly(node)
         else:
             self.cluster.kill(node)
+
+    async def stop_cleanly(self, node: int) -> None:
+        self.cluster.terminate(node)
+        await self.until(f"broker {node} to stop", lambda: not self.cluster.running(node))
 
     async def ask(self, node: int, key: int, body: bytes) -> wire.Reader | None:
         """Send a request on a new connection.  Return the answer, or None if there is none."""

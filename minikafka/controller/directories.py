@@ -12,6 +12,9 @@ If a replica's directory is missing and the replica turns up in another one, the
 The second case is safe because a broker never replaces a missing log with an empty one while nobody leads
 (`DataFolders.open_or_create`).
 
+A broker that starts with a damaged log assigns it to LOST_DIRECTORY before it is unfenced.  That replica is not elected
+until the broker names a real directory again.
+
 Source: KIP-858; Kafka `ReplicationControlManager.handleAssignReplicasToDirs`, which does not tell the two apart.
 """
 
@@ -69,14 +72,15 @@ def assign_one(
         raise KafkaError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
     if broker_id not in partition.replicas:
         raise KafkaError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
-    if directory == LOST_DIRECTORY or not state.image.brokers[broker_id].has_online(directory):
+    broker = state.image.brokers[broker_id]
+    if not (broker.fenced if directory == LOST_DIRECTORY else broker.has_online(directory)):
         raise KafkaError(ErrorCode.LOG_DIR_NOT_FOUND)
     directories = with_directory(partition, broker_id, directory)
     if directories == partition.directories:
         return []
     moved = partition._replace(directories=directories)
     record = None
-    was_missing = not state.image.brokers[broker_id].has_online(partition.directory_of(broker_id))
+    was_missing = not broker.has_online(partition.directory_of(broker_id))
     if was_missing and partition.leader != broker_id:
         rules = rules_of(state, state.image.topics[topic_id])
         record = change(

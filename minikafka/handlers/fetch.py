@@ -14,6 +14,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from minikafka.records.batch import BadBatch
 from minikafka.replication.consumer_session import Asked, ConsumerSession, asked_by_key
 from minikafka.replication.consumer_session import Key as SessionKey
 from minikafka.replication.partition import Partition
@@ -176,7 +177,10 @@ class Consume:
             if not log.log_start_offset <= asked.fetch_offset <= log.log_end_offset:
                 return False
             end = log.last_stable_offset if self.committed_only else log.high_watermark
-            total += log.bytes_between(asked.fetch_offset, end)
+            try:
+                total += log.bytes_between(asked.fetch_offset, end)
+            except BadBatch:
+                return False
         return total < self.min_bytes and unknown < len(self.wanted)
 
     def _add_current_leaders(self, response: FetchResponse) -> None:

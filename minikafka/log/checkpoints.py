@@ -111,17 +111,20 @@ def mark_clean_shutdown(disk: Disk, folder: str, broker_epoch: int) -> None:
 
 
 def take_clean_shutdown(disk: Disk, folder: str) -> int | None:
-    """Remove the marker of a clean stop durably, and return the broker epoch in it.
+    """Remove the marker of a clean stop durably, and return what `read_clean_shutdown` returned before."""
+    broker_epoch = read_clean_shutdown(disk, folder)
+    if broker_epoch is not None:
+        disk.unlink(join(folder, CLEAN_SHUTDOWN))
+        disk.fsync_dir(folder)
+    return broker_epoch
 
-    Returns None if there is no marker, and -1 if the marker holds no epoch.
-    """
-    path = join(folder, CLEAN_SHUTDOWN)
+
+def read_clean_shutdown(disk: Disk, folder: str) -> int | None:
+    """Return the broker epoch in the marker of a clean stop: None if there is no marker, and -1 if it holds no epoch."""
     try:
-        content = disk.read(path)
+        content = disk.read(join(folder, CLEAN_SHUTDOWN))
     except FileNotFoundError:
         return None
-    disk.unlink(path)
-    disk.fsync_dir(folder)
     with suppress(ValueError, KeyError, TypeError):
         return int(json.loads(content)["brokerEpoch"])
     return -1

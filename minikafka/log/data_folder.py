@@ -9,6 +9,7 @@
     <folder>/cleaner-offset-checkpoint          up to where logs are compacted
     <folder>/delete-horizon-checkpoint          when they must be compacted again
     <folder>/.kafka_cleanshutdown               the last stop was clean; holds the broker's epoch
+    <folder>/closed-logs, damaged-logs          what the logs held at that stop: closed_logs.py
 
 Next: data_folders.py manages all folders together.
 """
@@ -35,6 +36,7 @@ from minikafka.log.checkpoints import (
     read_offsets,
     write_meta_properties,
 )
+from minikafka.log.closed_logs import CLOSED_LOGS, DAMAGED_LOGS, ClosedLog, Place, read_closed_logs, write_closed_logs
 from minikafka.log.folder_identity import FolderError, Meta, read_identity
 from minikafka.log.partition_log import PartitionLog
 from minikafka.wire.types import uuid_bytes, uuid_text
@@ -49,6 +51,7 @@ class DataFolder:
     left_by    the broker epoch at the last stop; None if that stop was not clean
     meta       what meta.properties says; empty for a folder that could not be read at the start
     logs       by topic and partition
+    damaged    the logs that could not be opened, as they should be
     """
 
     def __init__(self, disk: Disk, path: str) -> None:
@@ -60,6 +63,7 @@ class DataFolder:
         self.lock: Lock | None = None
         self.writing = asyncio.Lock()  # one checkpoint at a time: two writers would share a temporary file
         self.logs: dict[tuple[str, int], PartitionLog] = {}
+        self.damaged: dict[Place, ClosedLog] = {}
         self.watermarks: Offsets = {}
         self.recovery_points: Offsets = {}
         self.starts: Offsets = {}
@@ -109,6 +113,28 @@ class DataFolder:
         self.cleaned = self._checkpoint(CLEANER)
         self.horizons_ms = self._checkpoint(DELETE_HORIZON)
 
+    def closed_logs(self) -> dict[Place, ClosedLog]:
+        """Return what the logs held when they were closed cleanly, except for those that never had a record."""
+        found: dict[Place, ClosedLog] | None = {}
+        if self.left_by is not None:
+            found = read_closed_logs(self.disk, join(self.path, CLOSED_LOGS), self.left_by)
+        if found is None:  # a clean stop has made each log durable up to its end
+            found = {place: ClosedLog(self.starts.get(place, 0), end) for place, end in self.recovery_points.items()}
+        return {place: closed for place, closed in found.items() if closed.end_offset}
+
+    def read_damaged(self) -> dict[Place, ClosedLog]:
+        """Return the logs that an earlier start found damaged."""
+        return read_closed_logs(self.disk, join(self.path, DAMAGED_LOGS)) or {}
+
+    def write_damaged(self) -> None:
+        """Write down durably which logs are damaged.  If none is, there is no file."""
+        path = join(self.path, DAMAGED_LOGS)
+        if self.damaged:
+            write_closed_logs(self.disk, path, self.damaged)
+        elif self.disk.exists(path):
+            self.disk.unlink(path)
+            self.disk.fsync_dir(self.path)
+
     def _checkpoint(self, name: str) -> Offsets:
         """Read one checkpoint.  A damaged one counts as empty, because a checkpoint only saves work."""
         try:
@@ -146,9 +172,13 @@ class DataFolder:
     def lower_recovery_points(self) -> None:
         """Replace the checkpoint now if it holds a recovery point above the true one of any log."""
         if any(self.recovery_points.get(key, 0) > log.recovery_point for key, log in self.logs.items()):
-            self.recovery_points = {key: log.recovery_point for key, log in self.logs.items()}
-            path = join(self.path, RECOVERY_POINT)
-            replace_file(self.disk, path, offsets_text(self.recovery_points), temporary=f"{RECOVERY_POINT}.cut.new")
+            self.replace_recovery_points()
+
+    def replace_recovery_points(self) -> None:
+        """Replace the checkpoint of the recovery points now.  This call blocks."""
+        self.recovery_points = {key: log.recovery_point for key, log in self.logs.items()}
+        path = join(self.path, RECOVERY_POINT)
+        replace_file(self.disk, path, offsets_text(self.recovery_points), temporary=f"{RECOVERY_POINT}.cut.new")
 
     def forget(self, partition: tuple[str, int]) -> None:
         """Forget a partition whose log has left this folder."""

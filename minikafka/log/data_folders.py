@@ -11,6 +11,8 @@ log that is merely unknown is *set aside*: it is kept under a name that ends in 
     two logs of one partition, in two folders                          the one that the metadata names counts
     no log, and no folder has its directory.id (a disk is missing)     no log is created, unless another broker leads
                                                                        and the records can be copied from there
+    a log that has lost records since the clean stop (loading.py)      if another broker leads: set aside, and copied
+                                                                       again; otherwise it waits for the operator
 
 The marker of a clean stop is removed before the first append, and is written last of all.  A broker that starts without
 it checks the segments above the recovery point, and registers as a broker that may have lost records (KIP-966).
@@ -22,23 +24,22 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterable, Iterator
-from posixpath import join
-from random import Random
-from typing import TYPE_CHECKING, Any
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from posixpath import basename, join
+from typing import TYPE_CHECKING
 
-from durable.disk import Disk
-from minikafka.log.checkpoints import mark_clean_shutdown, read_partition_metadata, write_partition_metadata
+from minikafka.log.checkpoints import mark_clean_shutdown, write_partition_metadata
+from minikafka.log.closed_logs import CLOSED_LOGS, DamagedLog, Place, describe, write_closed_logs
 from minikafka.log.data_folder import DataFolder
-from minikafka.log.folder_identity import FolderError
-from minikafka.log.folder_names import DELETED, STRAY, is_deleted, partition_of, renamed
-from minikafka.log.folder_set import FolderSet
-from minikafka.log.open_files import OpenFiles
+from minikafka.log.folder_names import DELETED, STRAY, renamed
+from minikafka.log.loading import PARTITION_METADATA as PARTITION_METADATA
+from minikafka.log.loading import Damage, LoadedFolders
 from minikafka.log.partition_log import LogSettings, PartitionLog
+from minikafka.log.salvage import salvage
 from minikafka.turns import Turns
 from minikafka.wire.errors import ErrorCode, KafkaError
 from minikafka.wire.types import uuid_text
-from serving.clock import Clock
 
 if TYPE_CHECKING:
     from minikafka.controller.image import MetadataImage
@@ -46,118 +47,12 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("minikafka.log")
 
-PARTITION_METADATA = "partition.metadata"
 CLOSERS = 16
 """How many logs of one folder are flushed concurrently when the broker stops."""
 
 
-class DataFolders(FolderSet):
+class DataFolders(LoadedFolders):
     """All data folders of one broker, and the logs in them."""
-
-    def __init__(
-        self,
-        settings: Any,
-        disk: Disk,
-        clock: Clock,
-        random: Random,
-        on_failed: Callable[[DataFolder], None] = lambda folder: None,
-    ) -> None:
-        """Set up the folders.  `on_failed` is called once for each folder that goes offline."""
-        super().__init__(settings, disk, random, on_failed)
-        self.clock = clock
-        self.files = OpenFiles(disk)
-        self._folder_of: dict[PartitionLog, DataFolder] = {}
-        self._topic_ids: dict[PartitionLog, bytes | None] = {}
-        self._doomed: list[tuple[int, str]] = []  # (when, folder) of deleted logs
-        self._unreadable: dict[tuple[str, int], str] = {}
-        """The logs that are undamaged but cannot be read by this broker, each with the reason."""
-
-    # -- start ------------------------------------------------------------------------------------------------------
-
-    async def load(self) -> None:
-        """Open every log that is there, a few milliseconds at a time.  Raises FolderError when no folder can be read."""
-        turns = Turns()
-        for folder in self._online():
-            try:
-                folder.read_checkpoints()
-                names = self.disk.listdir(folder.path)
-            except OSError as error:
-                self._offline(folder, error)
-                continue
-            for name in names:
-                path = join(folder.path, name)
-                if is_deleted(name):
-                    self._doomed.append((self.clock.now_ms(), path))
-                elif name.endswith(STRAY):
-                    logger.warning("%s was set aside at an earlier start, and is kept", path)
-                elif (partition := partition_of(name)) is not None and self._is_folder(path):
-                    try:
-                        self._open(folder, partition, self._topic_id_of(path), LogSettings())
-                    except KafkaError as error:
-                        logger.error("%s", error)
-                        self._unreadable[partition] = str(error)
-                await turns.give()
-            await self._keep_recovery_points(folder)
-        if self.none_left:
-            raise FolderError("none of log.dirs can be read")
-
-    async def _keep_recovery_points(self, folder: DataFolder) -> None:
-        """Checkpoint the recovery points at once if loading has raised any.
-
-        After a clean stop every log is trusted, even one that was copied here by hand.  The checkpoint keeps these logs
-        trusted if the next stop is not clean.
-        """
-        points = folder.recovery_points
-        if folder.online and any(log.recovery_point > points.get(key, 0) for key, log in folder.logs.items()):
-            try:
-                await folder.checkpoint_recovery_points()
-            except OSError as error:
-                self._offline(folder, error)
-
-    def _is_folder(self, path: str) -> bool:
-        try:
-            self.disk.listdir(path)
-        except (NotADirectoryError, FileNotFoundError):
-            return False
-        except OSError:
-            return True  # opening it will report the error
-        return True
-
-    def _topic_id_of(self, path: str) -> bytes | None:
-        try:
-            return read_partition_metadata(self.disk, join(path, PARTITION_METADATA))
-        except (OSError, ValueError):
-            return None
-
-    def _open(
-        self, folder: DataFolder, partition: tuple[str, int], topic_id: bytes | None, settings: LogSettings
-    ) -> PartitionLog | None:
-        topic, index = partition
-        try:
-            log = PartitionLog.open(
-                self.disk,
-                join(folder.path, f"{topic}-{index}"),
-                topic_id=topic_id,
-                settings=settings,
-                now_ms=self.clock.now_ms(),
-                clean=folder.left_by is not None,
-                recovery_point=folder.recovery_points.get(partition, 0),
-                log_start_offset=folder.starts.get(partition, 0),
-                files=self.files,
-                random=self.random,
-            )
-        except OSError as error:
-            self._offline(folder, error)
-            return None
-        log.high_watermark = max(log.log_start_offset, min(folder.watermarks.get(partition, 0), log.log_end_offset))
-        # a higher offset belongs to an earlier log
-        if 0 < (cleaned := folder.cleaned.get(partition, 0)) <= log.active.base_offset:
-            log.first_dirty_offset = cleaned
-            log.delete_horizon_ms = folder.horizons_ms.get(partition, 0)  # if it is unknown, a cleaning finds it
-        folder.logs[partition] = log
-        self._folder_of[log] = folder
-        self._topic_ids[log] = topic_id
-        return log
 
     # -- creating and removing logs ------------------------------------------------------------------------------------
 
@@ -177,7 +72,19 @@ class DataFolders(FolderSet):
 
         Raises KAFKA_STORAGE_ERROR if no folder is left, or if the log's folder is offline or missing.  An empty log in
         another folder would be mistaken for the replica that the controller believes to be in sync.
+        It is also raised for a damaged log that cannot be copied, unless `mini.accept.damaged.logs` names it.
         """
+        damage = self.damaged.get((topic, index))
+        if damage is None:
+            return self._find_or_create(topic, index, topic_id, settings, directory, led_elsewhere)
+        self._give_up(damage, (topic, index), topic_id, led_elsewhere)
+        log = self._find_or_create(topic, index, topic_id, settings, b"", True)
+        self._forget_damage((topic, index), log)
+        return log
+
+    def _find_or_create(
+        self, topic: str, index: int, topic_id: bytes, settings: LogSettings, directory: bytes, led_elsewhere: bool
+    ) -> PartitionLog:
         log = self._find(topic, index, topic_id, directory)
         if log is not None:
             log.configure(settings)
@@ -269,6 +176,12 @@ class DataFolders(FolderSet):
                     self.set_aside(log, "the cluster has no such partition")
                 elif self.settings.node_id not in registration.replicas:
                     self.set_aside(log, "the partition has no replica on this broker")
+        for (topic, index), damage in list(self.damaged.items()):
+            registration = image.partition(image.topic_ids.get(topic, b""), index)
+            if registration is None or self.settings.node_id not in registration.replicas:
+                with suppress(KafkaError):
+                    self._set_damaged_aside(damage, "the cluster has no such replica")
+                    self._forget_damage((topic, index))
 
     def sweep(self) -> None:
         """Remove the folders of deleted logs whose delay has passed."""
@@ -315,6 +228,62 @@ class DataFolders(FolderSet):
                 except KafkaError:
                     self.went_offline(log)
 
+    # -- damaged logs -------------------------------------------------------------------------------------------------
+
+    def _give_up(self, damage: Damage, place: Place, topic_id: bytes, led_elsewhere: bool) -> None:
+        """Set a damaged log aside, or open what is left of it.  Raises KAFKA_STORAGE_ERROR if it must wait."""
+        name = basename(damage.path)
+        if damage.closed.topic_id not in ("", topic_id.hex()):
+            self._set_damaged_aside(damage, f"it belongs to an earlier topic named {place[0]}")
+        elif led_elsewhere:
+            self._set_damaged_aside(damage, "it is damaged, and is copied again from its leader")
+        elif {name, "*"}.isdisjoint(self.settings.mini_accept_damaged_logs):
+            raise KafkaError(
+                ErrorCode.KAFKA_STORAGE_ERROR,
+                f"{damage.path} has lost records: {damage.reason}.  It is copied again as soon as another replica leads, "
+                "which may need an unclean election.  If there is no other replica, put the files back and restart, or "
+                f"start with --override mini.accept.damaged.logs={name} to go on with what is left",
+            )
+        else:
+            logger.warning("%s goes on with what is left, as mini.accept.damaged.logs asks", name)
+            self._open_remains(damage, place)
+
+    def _open_remains(self, damage: Damage, place: Place) -> None:
+        """Open what is left of a damaged log, if its folder is there.  Raises KAFKA_STORAGE_ERROR."""
+        try:
+            if self.disk.exists(damage.path):
+                salvage(self.files, damage.path, damage.closed)
+                self._open(damage.folder, place, self._topic_id_of(damage.path), LogSettings(), clean=True)
+        except OSError as error:
+            self._offline(damage.folder, error)
+        except DamagedLog as error:
+            raise KafkaError(ErrorCode.KAFKA_STORAGE_ERROR, f"{damage.path} cannot be read: {error}") from None
+        if not damage.folder.online:
+            raise KafkaError(ErrorCode.KAFKA_STORAGE_ERROR, "its log directory is offline")
+
+    def _set_damaged_aside(self, damage: Damage, why: str) -> None:
+        """Keep the folder of a damaged log under another name, if it is there.  Raises KAFKA_STORAGE_ERROR."""
+        try:
+            if self.disk.exists(damage.path):
+                path = renamed(damage.path, self.random.randbytes(16), STRAY)
+                self.disk.rename(damage.path, path)
+                logger.warning("%s is set aside and kept as %s: %s", damage.path, path, why)
+        except OSError as error:
+            self._offline(damage.folder, error)
+            raise KafkaError(ErrorCode.KAFKA_STORAGE_ERROR, "its log directory is offline") from error
+
+    def _forget_damage(self, place: Place, successor: PartitionLog | None = None) -> None:
+        """Note durably that a log is no longer damaged.  Its `successor` and the recovery points are durable first."""
+        folder = self.damaged.pop(place).folder
+        del folder.damaged[place]
+        try:
+            if successor is not None:
+                successor.fsync_folder()
+            folder.replace_recovery_points()
+            folder.write_damaged()
+        except OSError as error:
+            self._offline(folder, error)
+
     # -- disk failures ------------------------------------------------------------------------------------------------
 
     def went_offline(self, log: PartitionLog) -> None:
@@ -353,6 +322,12 @@ class DataFolders(FolderSet):
 
     async def close(self) -> None:
         """Flush the logs, write snapshots and checkpoints, and finally mark the stop as clean."""
+        if self._loaded:  # otherwise the checkpoints of the last run are still the right ones
+            await self._close_logs()
+        self._release()
+        self.files.close_all()
+
+    async def _close_logs(self) -> None:
         for folder in self._online():
             waiting = iter(list(folder.logs.values()))
             await asyncio.gather(*(self._close_all(folder, waiting) for _ in range(CLOSERS)))
@@ -361,9 +336,9 @@ class DataFolders(FolderSet):
         await self.checkpoint_cleaner()
         for folder in self._online():
             if self._broker_epoch >= 0:
+                closed = {place: describe(log, self._topic_ids[log]) for place, log in folder.logs.items()}
+                write_closed_logs(self.disk, join(folder.path, CLOSED_LOGS), closed, self._broker_epoch)
                 mark_clean_shutdown(self.disk, folder.path, self._broker_epoch)
-        self._release()
-        self.files.close_all()
 
     async def _close_all(self, folder: DataFolder, waiting: Iterator[PartitionLog]) -> None:
         """Flush and close logs from `waiting`, at most one in each turn.  Several tasks share that iterator."""

@@ -19,7 +19,7 @@ from random import Random
 from typing import Any
 
 from durable.disk import Disk
-from minikafka.log.checkpoints import take_clean_shutdown
+from minikafka.log.checkpoints import read_clean_shutdown
 from minikafka.log.data_folder import DataFolder
 from minikafka.log.folder_identity import METADATA_FOLDER, FolderError, check_metadata_log, check_together
 
@@ -66,7 +66,7 @@ class FolderSet:
         for folder in self._online():
             try:
                 folder.complete_identity(self.settings.node_id, self.random)
-                folder.left_by = take_clean_shutdown(self.disk, folder.path)
+                folder.left_by = read_clean_shutdown(self.disk, folder.path)
             except OSError as error:
                 self._unusable(folder, error)
         epochs = {folder.left_by for folder in self.folders}

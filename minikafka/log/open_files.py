@@ -39,6 +39,11 @@ class OpenFiles:
         if file is not None:
             file.close()
 
+    def close_below(self, folder: str) -> None:
+        """Close all files in `folder`."""
+        for path in [path for path in self._open if path.startswith(f"{folder}/")]:
+            self.close(path)
+
     def close_all(self) -> None:
         while self._open:
             self._open.popitem()[1].close()

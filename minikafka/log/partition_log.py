@@ -20,6 +20,7 @@ Source: Kafka's `UnifiedLog.java`, `LocalLog.java`.  Next: recovery.py opens a l
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Iterator, Sequence
 from posixpath import join
 from random import Random
@@ -29,6 +30,7 @@ from crc32c import crc32c
 
 from durable.disk import Disk
 from minikafka.log import lookup, recovery, validation
+from minikafka.log.closed_logs import ClosedLog
 from minikafka.log.epochs import LeaderEpochs
 from minikafka.log.open_files import OpenFiles
 from minikafka.log.producer_snapshot import encode as encode_snapshot
@@ -64,6 +66,8 @@ from minikafka.records.marker import read_marker
 from minikafka.wire.errors import ErrorCode, KafkaError
 
 __all__ = ["Appended", "LogSettings", "Origin", "PartitionLog", "RecordsRefused", "Slice", "TimedOffset"]
+
+logger = logging.getLogger("minikafka.log")
 
 TimedOffset = lookup.TimedOffset
 CODECS = 5
@@ -113,6 +117,7 @@ class PartitionLog(SegmentedLog):
         log_start_offset: int = 0,
         files: OpenFiles | None = None,
         random: Random | None = None,
+        closed: ClosedLog | None = None,
     ) -> PartitionLog:
         """Open the log in `folder`, and create the folder if it is missing.
 
@@ -120,11 +125,12 @@ class PartitionLog(SegmentedLog):
         recovery_point  after an unclean stop, the log above this offset is checked and truncated at the first bad batch
         files           the cache of open files that all logs of a broker share
         random          for `segment.jitter.ms`
+        closed          what the log held at its clean stop; if it holds less now, its records are left as they are
 
-        Raises OSError, and INCONSISTENT_TOPIC_ID if the folder belongs to another topic with the same name.
+        Raises OSError, DamagedLog, and INCONSISTENT_TOPIC_ID if the folder belongs to another topic with the same name.
         """
         log = cls(files if files is not None else OpenFiles(disk), folder, settings, random)
-        recovery.open_log(log, topic_id, now_ms, clean, recovery_point, log_start_offset)
+        recovery.open_log(log, topic_id, now_ms, clean, recovery_point, log_start_offset, closed)
         return log
 
     @property
@@ -382,7 +388,8 @@ class PartitionLog(SegmentedLog):
 
         max_bytes     limits the result; with `at_least_one`, a larger first batch is still returned
 
-        Raises KafkaError: OFFSET_OUT_OF_RANGE below the log's start or above its end, KAFKA_STORAGE_ERROR.
+        Raises KafkaError: OFFSET_OUT_OF_RANGE below the log's start or above its end, KAFKA_STORAGE_ERROR,
+        CORRUPT_MESSAGE if the header of a batch is damaged.
         """
         self._check_online()
         log_end_offset = self.log_end_offset
@@ -395,6 +402,8 @@ class PartitionLog(SegmentedLog):
             return self.slice(offset, end, max_bytes, at_least_one)
         except OSError as error:
             raise self._failed(error) from error
+        except BadBatch as error:
+            raise self._corrupt(error) from None
 
     def aborted_transactions(self, first_offset: int, end_offset: int) -> list[AbortedTransaction]:
         """Return the aborted transactions that overlap [first_offset, end_offset), which read_committed skips."""
@@ -409,12 +418,23 @@ class PartitionLog(SegmentedLog):
     def offset_for_time(self, timestamp_ms: int, up_to: int) -> TimedOffset | None:
         """Return the first record below `up_to` that is not older than `timestamp_ms`."""
         self._check_online()
-        return lookup.offset_for_time(self.segments, timestamp_ms, self.log_start_offset, up_to)
+        try:
+            return lookup.offset_for_time(self.segments, timestamp_ms, self.log_start_offset, up_to)
+        except BadBatch as error:
+            raise self._corrupt(error) from None
 
     def offset_of_max_timestamp(self) -> TimedOffset | None:
         """Return the first record with the largest timestamp, or None if the log is empty."""
         self._check_online()
-        return lookup.offset_of_max_timestamp(self.segments, self.log_start_offset)
+        try:
+            return lookup.offset_of_max_timestamp(self.segments, self.log_start_offset)
+        except BadBatch as error:
+            raise self._corrupt(error) from None
+
+    def _corrupt(self, error: BadBatch) -> KafkaError:
+        """Log that a reader has met a damaged batch, and return the KafkaError to raise."""
+        logger.error("%s is damaged: %s", self.folder, error)
+        return KafkaError(ErrorCode.CORRUPT_MESSAGE, f"The log of {self.name} is damaged: {error}")
 
     def _out_of_range(self, offset: int) -> KafkaError:
         return KafkaError(

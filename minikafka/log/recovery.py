@@ -16,6 +16,9 @@ folder, or if a segment has a gap inside, which a power failure cannot cause.  (
 a compacted log are still found, because a segment that this broker rolls has an `.unflushed` file until it is durable.
 No cleaner has touched such a segment, so it must reach the next one.
 
+After a clean stop, the log is compared with what it held then (closed_logs.py).  If records are missing, DamagedLog is
+raised and no segment is truncated or removed.
+
 A batch in a format before version 2 (Kafka 0.10 and older) is not damage either.  Its log is refused and left as it is.
 
 Source: Kafka's `LogLoader.java`.
@@ -31,9 +34,10 @@ from typing import TYPE_CHECKING
 
 from minikafka.log import producer_snapshot
 from minikafka.log.checkpoints import made_by_kafka, read_partition_metadata, write_partition_metadata
+from minikafka.log.closed_logs import UNKNOWN, ClosedLog, DamagedLog, derived_crc, segments_in
 from minikafka.log.index import BadIndex
 from minikafka.log.leftovers import offset_in, settle_leftovers
-from minikafka.log.segment import LOG, SNAPSHOT, OldFormat, Segment
+from minikafka.log.segment import SNAPSHOT, OldFormat, Segment
 from minikafka.records.batch import BadBatch, Batch
 from minikafka.wire.errors import ErrorCode, KafkaError
 
@@ -49,11 +53,20 @@ RECALLED_BYTES = 256 * 1024
 
 
 def open_log(
-    log: PartitionLog, topic_id: bytes | None, now_ms: int, clean: bool, recovery_point: int, log_start_offset: int
+    log: PartitionLog,
+    topic_id: bytes | None,
+    now_ms: int,
+    clean: bool,
+    recovery_point: int,
+    log_start_offset: int,
+    closed: ClosedLog | None = None,
 ) -> None:
-    """Fill `log` from its folder.  Raises OSError, KafkaError."""
+    """Fill `log` from its folder.  Raises OSError, KafkaError, DamagedLog."""
     try:
-        _open_log(log, topic_id, now_ms, clean, recovery_point, log_start_offset)
+        _open_log(log, topic_id, now_ms, clean, recovery_point, log_start_offset, closed)
+    except (BadBatch, DamagedLog) as error:
+        log.files.close_below(log.folder)
+        raise DamagedLog(str(error)) from None
     except OldFormat as error:
         raise KafkaError(
             ErrorCode.KAFKA_STORAGE_ERROR, f"{log.folder} cannot be read, and is left as it is: {error}"
@@ -61,26 +74,40 @@ def open_log(
 
 
 def _open_log(
-    log: PartitionLog, topic_id: bytes | None, now_ms: int, clean: bool, recovery_point: int, log_start_offset: int
+    log: PartitionLog,
+    topic_id: bytes | None,
+    now_ms: int,
+    clean: bool,
+    recovery_point: int,
+    log_start_offset: int,
+    closed: ClosedLog | None,
 ) -> None:
     # Prepare the folder and read its small files.
     if not log.disk.exists(log.folder):
         log.disk.mkdir(log.folder, durable=False)
         log.folder_made = True
     settle_leftovers(log.disk, log.folder)
-    names = log.disk.listdir(log.folder)
     from_kafka = made_by_kafka(log.disk, join(log.folder, METADATA))
     if topic_id is not None:
         _check_topic_id(log, topic_id)
-    epochs_known = log.epochs.load()
+    check_all = not log.epochs.load()
     epochs_before = log.epochs.entries
+    if closed is not None:
+        closed.check_size(log.disk, log.folder)
+        if closed.derived_crc not in (UNKNOWN, derived_crc(log.disk, log.folder)):
+            logger.warning("%s: its leader epochs or transaction indexes have changed; rebuilding them", log.name)
+            check_all = True
 
     # Load the segments, or create the first one.
-    bases = sorted(base for name in names if name.endswith(LOG) and (base := offset_in(name)) is not None)
+    bases = segments_in(log.disk, log.folder)
     log.log_start_offset = max(log_start_offset, bases[0] if bases else 0)
     if bases:
         durable = EVERYTHING if clean else recovery_point
-        _load_segments(log, bases, now_ms, durable, check_all=not epochs_known, gaps=from_kafka)
+        _load_segments(log, bases, now_ms, durable, check_all, gaps=from_kafka, closed=closed)
+        if closed is not None:
+            closed.check_end(log.log_end_offset, log.size)
+    elif closed is not None:
+        raise DamagedLog("it has no segment")
     else:
         log.log_end_offset = log.log_start_offset
         log.start_segment(log.log_start_offset, now_ms)
@@ -120,11 +147,20 @@ def _check_topic_id(log: PartitionLog, topic_id: bytes) -> None:
             )
 
 
-def _load_segments(log: PartitionLog, bases: list[int], now_ms: int, durable: int, check_all: bool, gaps: bool) -> None:
+def _load_segments(
+    log: PartitionLog,
+    bases: list[int],
+    now_ms: int,
+    durable: int,
+    check_all: bool,
+    gaps: bool,
+    closed: ClosedLog | None,
+) -> None:
     """Load or recover the segments with the base offsets `bases`, and set the log's end.
 
     durable  the offset below which everything is durable, including the indexes
     gaps     the log is known to be compacted: a segment may end before the next begins
+    closed   if given, a bad batch before its end offset raises BadBatch instead of ending the log
     """
     doubted = False
     for place, base_offset in enumerate(bases):
@@ -138,7 +174,7 @@ def _load_segments(log: PartitionLog, bases: list[int], now_ms: int, durable: in
             if not doubted:
                 doubted = True
                 log.epochs.forget_from(base_offset)
-            whole, end_offset = _recover(log, segment)
+            whole, end_offset = _recover(log, segment, closed)
         else:
             try:
                 if last:
@@ -147,7 +183,7 @@ def _load_segments(log: PartitionLog, bases: list[int], now_ms: int, durable: in
                     segment.load()
             except (BadIndex, BadBatch) as error:
                 logger.warning("%s: %s; recovering the segment", log.name, error)
-                whole, end_offset = _recover(log, segment)
+                whole, end_offset = _recover(log, segment, closed)
         log.segments.append(segment)
         log.active = segment
         # A checked segment must reach the next one, unless compaction explains the gap.  A hole ends the log.
@@ -185,7 +221,7 @@ def _is_compacted(log: PartitionLog, bases: list[int], now_ms: int) -> bool:
     return False
 
 
-def _recover(log: PartitionLog, segment: Segment) -> tuple[bool, int]:
+def _recover(log: PartitionLog, segment: Segment, closed: ClosedLog | None) -> tuple[bool, int]:
     """Check every batch.  Return whether the segment was intact, and the offset after its last good batch."""
     end_offset = segment.base_offset
 
@@ -196,7 +232,7 @@ def _recover(log: PartitionLog, segment: Segment) -> tuple[bool, int]:
             log.epochs.note(batch.leader_epoch, batch.base_offset)
 
     log.recovered.add(segment.base_offset)
-    cut = segment.recover(on_batch)
+    cut = segment.recover(on_batch, closed.end_offset if closed is not None else None)
     if cut:
         logger.warning("%s: cut %d bytes off the segment at %d", log.name, cut, segment.base_offset)
     return not cut, end_offset

@@ -21,6 +21,7 @@ import errno
 import os
 from collections.abc import Callable, Iterator
 from contextlib import suppress
+from itertools import chain
 from mmap import mmap
 from posixpath import join
 from struct import Struct
@@ -48,6 +49,7 @@ DELETED, UNFLUSHED = ".deleted", ".unflushed"
 VIEW_BYTES = 32 * 1024  # from this size on, mapping a file costs less than copying from it
 SCAN = 64 * 1024  # bytes read at once when batches are walked
 COPY = 1 << 20
+RELATIVE_MAX = (1 << 31) - 1  # offsets in an index are relative to the segment's base, in 32 bits
 WALKED_BELOW = 1 << 20  # bytes; rebuilding the indexes of a smaller segment takes only a few milliseconds
 OLD_HEADER = Struct(">8xiIB")  # formats 0 and 1: offset, size of the rest, CRC-32 from the magic on, magic
 OLD_SIZE_MIN = 14
@@ -152,8 +154,12 @@ class Segment:
             self.index.start_afresh()
             self.time_index.start_afresh()
             self.max_timestamp, self.max_timestamp_offset, self._since_index_entry = -1, self.base_offset, 0
+            next_offset = self.base_offset
             for position, batch in self.batches():
+                if not self._may_follow(batch, next_offset):
+                    raise BadBatch(f"{self.path} has the offset {batch.base_offset} at position {position}")
                 self.note(position, batch.size, batch.last_offset, batch.max_timestamp)
+                next_offset = batch.last_offset + 1
         self.index.resume()
         self.time_index.resume()
         last = self.index.last()
@@ -167,6 +173,10 @@ class Segment:
         if self.size:
             self.first_timestamp = read_header(self._read(HEADER_SIZE, 0)).max_timestamp
         return end_offset
+
+    def _may_follow(self, batch: Batch, next_offset: int) -> bool:
+        """Return whether the offsets of `batch` are possible from `next_offset` on.  No checksum covers a base offset."""
+        return next_offset <= batch.base_offset <= batch.last_offset <= self.base_offset + RELATIVE_MAX
 
     def let_go(self) -> None:
         """Close the segment's open files."""
@@ -264,11 +274,30 @@ class Segment:
             position += batch.size
 
     def locate(self, offset: int) -> int:
-        """Return the position of the first batch that ends at or after `offset`, or `size` if there is none."""
-        for position, batch in self.batches(self.index.lookup(offset)):
+        """Return the position of the first batch that ends at or after `offset`, or `size` if there is none.
+
+        Raises BadBatch if the length of a batch is damaged, because the batches after it would be skipped in silence.
+        """
+        end = 0
+        for position, batch in self._batches_near(offset):
             if batch.base_offset + batch.last_offset_delta >= offset:
                 return position
+            end = position + batch.size
+        if end < self.size:
+            raise BadBatch(f"{self.path} cannot be read from position {end} on")
         return self.size
+
+    def _batches_near(self, offset: int) -> Iterator[tuple[int, Batch]]:
+        """Return the batches from the index entry for `offset` on.  If that entry is damaged, return all batches."""
+        if start := self.index.lookup(offset):
+            batches = self.batches(max(start, 0))
+            try:
+                first = next(batches, None)
+            except BadBatch:
+                first = None
+            if first is not None and self.base_offset <= first[1].base_offset <= offset:
+                return chain([first], batches)
+        return self.batches()
 
     def batch_size(self, position: int) -> int:
         """Return the size in bytes of the batch at `position`."""
@@ -291,7 +320,7 @@ class Segment:
         end_offset = offset
         if position < self.size:
             end_offset = min(offset, read_header(self._read(HEADER_SIZE, position)).base_offset)
-            self._cut(position)
+            self.cut(position)
             self.index.truncate_to(offset)
             self.time_index.truncate_to(offset)
             self.transactions.truncate_to(offset)
@@ -303,26 +332,14 @@ class Segment:
         self.activate()
         return end_offset
 
-    def _cut(self, size: int) -> None:
+    def cut(self, size: int) -> None:
         """Truncate the file to `size` bytes.  Existing views of it stay valid.
 
         The change is durable at once.  Otherwise a power failure could mix the removed bytes with later appends.
         """
         if self._views:
             aside = self.path + ".cut"
-            copy = self.disk.open(aside, "w")
-            try:
-                for start in range(0, size, COPY):
-                    piece = self._read(min(COPY, size - start), start)
-                    if copy.append(piece) < len(piece):
-                        raise DiskError(errno.ENOSPC, os.strerror(errno.ENOSPC), aside)
-                copy.fsync_now()
-            except OSError:
-                with suppress(OSError):
-                    self.disk.unlink(aside)
-                raise
-            finally:
-                copy.close()
+            self.copy_to(aside, 0, size)
             self.files.close(self.path)
             self.disk.rename(aside, self.path)
             self.disk.fsync_dir(self.folder)
@@ -333,30 +350,47 @@ class Segment:
             file.fsync_now()
         self.size = size
 
-    def recover(self, on_batch: Callable[[Batch, memoryview], None]) -> int:
+    def copy_to(self, path: str, start: int, end: int) -> None:
+        """Write the bytes from `start` to `end` into a new file, and sync it.  Raises OSError."""
+        copy = self.disk.open(path, "w")
+        try:
+            for position in range(start, end, COPY):
+                piece = self._read(min(COPY, end - position), position)
+                if copy.append(piece) < len(piece):
+                    raise DiskError(errno.ENOSPC, os.strerror(errno.ENOSPC), path)
+            copy.fsync_now()
+        except OSError:
+            with suppress(OSError):
+                self.disk.unlink(path)
+            raise
+        finally:
+            copy.close()
+
+    def recover(self, on_batch: Callable[[Batch, memoryview], None], end_offset: int | None = None) -> int:
         """Check all batches, rebuild the indexes, and truncate the file at the first bad batch.
 
-        on_batch   called with the header and the bytes of each good batch
+        on_batch    called with the header and the bytes of each good batch
+        end_offset  where the records are known to end; a bad batch elsewhere raises BadBatch, and no file is changed
 
         Returns how many bytes were cut off.  Raises OSError, OldFormat.
         """
         self.size = self.disk.size(self.path)
         self.index.start_afresh()
         self.time_index.start_afresh()
-        self.transactions.clear()
         self.max_timestamp, self.max_timestamp_offset, self._since_index_entry = -1, self.base_offset, 0
         self.active = True
         good, next_offset = 0, self.base_offset
-        for batch, data in self._whole_batches():
-            if batch.base_offset < next_offset or batch.last_offset_delta < 0 or not checksum_holds(data, 0, batch):
-                break
+        for batch, data in self.good_batches():
             self.note(good, batch.size, batch.last_offset, batch.max_timestamp)
             on_batch(batch, data)
             good, next_offset = good + batch.size, batch.last_offset + 1
         cut = self.size - good
         if cut:
             self._check_format(good)
-            self._cut(good)
+            if end_offset not in (None, next_offset):
+                raise BadBatch(f"{self.path} cannot be read from position {good} on")
+            self.cut(good)
+        self.transactions.clear()
         return cut
 
     def _check_format(self, position: int) -> None:
@@ -370,8 +404,9 @@ class Segment:
                 if crc32(self._read(end - start, start)) == checksum:
                     raise OldFormat(f"{self.path} holds messages of format {magic} at {position}, expected {MAGIC}")
 
-    def _whole_batches(self) -> Iterator[tuple[Batch, memoryview]]:
-        """Yield the header and the bytes of each batch, and stop at a bad header or an incomplete batch."""
+    def good_batches(self) -> Iterator[tuple[Batch, memoryview]]:
+        """Yield the header and the bytes of each batch, and stop at the first one that is incomplete or damaged."""
+        next_offset = self.base_offset
         data, start, position = memoryview(b""), 0, 0  # `data` begins at `start` of the file
         while position + HEADER_SIZE <= self.size:
             if position + HEADER_SIZE > start + len(data):
@@ -384,5 +419,7 @@ class Segment:
                 return
             if position + batch.size > start + len(data):
                 data, start = memoryview(self._read(max(SCAN, batch.size), position)), position
+            if not self._may_follow(batch, next_offset) or not checksum_holds(data, position - start, batch):
+                return
             yield batch, data[position - start : position - start + batch.size]
-            position += batch.size
+            position, next_offset = position + batch.size, batch.last_offset + 1

@@ -26,10 +26,10 @@ from durable.disk import Disk
 from minikafka.log.open_files import OpenFiles
 from minikafka.log.retention import SegmentFacts
 from minikafka.log.segment import DELETED, SNAPSHOT, Segment, file_name
+from minikafka.log.segment import RELATIVE_MAX as RELATIVE_MAX
 from minikafka.log.settings import FOREVER, LogSettings
 from minikafka.records.batch import PREFIX, PREFIX_SIZE, Buffer
 
-RELATIVE_MAX = (1 << 31) - 1  # offsets in an index are relative to the segment's base, in 32 bits
 PLACES_MAX = 4096  # how many positions of the newest batches are cached
 
 

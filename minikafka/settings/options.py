@@ -143,6 +143,13 @@ LOG = [
     fixed("log.dir", Text, "./data/kafka", "The folder of the data, unless log.dirs names several."),
     fixed("log.dirs", ListInText, "", "Folders of the data, comma-separated."),
     fixed("metadata.log.dir", Text, "", "The folder of the metadata log, which may be on another disk."),
+    fixed(
+        "mini.accept.damaged.logs",
+        JavaList,
+        "",
+        "Partitions (orders-0, or * for all) that go on with what is left of a damaged log if no other replica leads.",
+        ours=True,
+    ),
     dynamic("log.segment.bytes", Int, 2**30, "Size at which a new segment begins.", minimum=1_048_576, maximum=INT_MAX),
     dynamic("log.roll.ms", Or(Long), None, "Age at which a new segment begins; overrides log.roll.hours."),
     fixed("log.roll.hours", Int, 168, "log.roll.ms in hours.", minimum=1),

@@ -24,6 +24,7 @@ from minikafka.groups.membership import Membership
 from minikafka.groups.offsets import Offsets
 from minikafka.groups.writes import Writes
 from minikafka.log import recovery
+from minikafka.log.data_folder import DataFolder
 from minikafka.log.data_folders import DataFolders
 from minikafka.log.epochs import LeaderEpochs
 from minikafka.log.partition_log import PartitionLog
@@ -359,6 +360,11 @@ def a_missing_log_is_made_anew_whoever_leads(self, topic, index, topic_id, setti
 @bug(BrokerRegistration, "has_online", told="in sync", course=at_the_folders("without_folder"), first=5, tries=20)
 def a_missing_log_is_made_anew_whoever_leads(self, directory):  # noqa: F811 — the other half of it
     return True
+
+
+@bug(DataFolder, "closed_logs", told="in sync", course=at_the_folders("damaged"), tries=12)
+def a_start_does_not_compare_its_logs_with_the_last_stop(self):
+    return {}
 
 
 @bug(DataFolders, "retention", told="more than it may keep", course=at_the_folders("outgrown"))

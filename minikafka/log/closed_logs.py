@@ -1,0 +1,106 @@
+"""What the logs held at a clean stop, so that the next start notices files that were lost or changed in between.
+
+    closed-logs    written just before the marker of a clean stop; it only counts with the marker of the same broker epoch
+    damaged-logs   the entries of the logs that no longer match; it counts until they are mended (loading.py)
+
+Each file is one line of JSON and its CRC-32.  A start compares sizes and end offsets, and reads no records for this.
+
+Apache Kafka has no such files.  It starts with whatever it finds, and may then lead with a short log.
+"""
+
+from __future__ import annotations
+
+import json
+import logging
+from collections.abc import Mapping
+from posixpath import join
+from typing import TYPE_CHECKING, NamedTuple
+from zlib import crc32
+
+from durable.disk import Disk
+from durable.replace_file import replace_file
+from minikafka.log.epochs import FILE_NAME as EPOCHS
+from minikafka.log.leftovers import offset_in
+from minikafka.log.segment import LOG, TRANSACTIONS
+
+if TYPE_CHECKING:
+    from minikafka.log.partition_log import PartitionLog
+
+logger = logging.getLogger("minikafka.log")
+
+CLOSED_LOGS, DAMAGED_LOGS = "closed-logs", "damaged-logs"
+UNKNOWN = -1
+
+Place = tuple[str, int]
+"""Topic and partition."""
+
+
+class DamagedLog(Exception):
+    """A log holds less than it did at its clean stop, or something else.  The message says what differs."""
+
+
+class ClosedLog(NamedTuple):
+    """A log as a clean stop left it.  Without `closed-logs`, only its offsets are known, from the checkpoints."""
+
+    start_offset: int
+    end_offset: int
+    topic_id: str = ""  # in hexadecimal digits
+    size: int = UNKNOWN  # bytes in all segments
+    derived_crc: int = UNKNOWN  # see `derived_crc`
+
+    def check_size(self, disk: Disk, folder: str) -> None:
+        """Raise DamagedLog if the segments in `folder` are smaller than they were.  Raises OSError."""
+        size = size_of(disk, folder)
+        if size < self.size:
+            raise DamagedLog(f"its segments have {size} bytes, but had {self.size} at the last stop")
+
+    def check_end(self, end_offset: int, size: int) -> None:
+        """Raise DamagedLog if a log of `size` bytes ends too early, or ends elsewhere although it has not grown."""
+        if end_offset < self.end_offset or (end_offset > self.end_offset and size == self.size):
+            raise DamagedLog(f"it ends at offset {end_offset}, but ended at {self.end_offset} at the last stop")
+
+
+def describe(log: PartitionLog, topic_id: bytes | None) -> ClosedLog:
+    """Return the entry for a log that was just closed.  Raises OSError."""
+    # The next start finds the end in the batches.  After a truncation of a compacted log, that is below `log_end_offset`.
+    tail = log.active.batches(log.active.index.batch_at(log.active.size))
+    end_offset = max((batch.last_offset + 1 for _, batch in tail), default=log.active.base_offset)
+    crc = derived_crc(log.disk, log.folder)
+    return ClosedLog(log.log_start_offset, end_offset, (topic_id or b"").hex(), log.size, crc)
+
+
+def segments_in(disk: Disk, folder: str) -> list[int]:
+    """Return the base offsets of the segments in `folder`, in order.  Raises OSError."""
+    names = [name for name in disk.listdir(folder) if name.endswith(LOG)]
+    return sorted(base for name in names if (base := offset_in(name)) is not None)
+
+
+def size_of(disk: Disk, folder: str) -> int:
+    """Return the number of bytes in the segments in `folder`.  Raises OSError."""
+    return sum(disk.size(join(folder, name)) for name in disk.listdir(folder) if name.endswith(LOG))
+
+
+def derived_crc(disk: Disk, folder: str) -> int:
+    """Return a checksum of the leader epochs and the transaction indexes.  Both can be rebuilt from the batches."""
+    names = sorted(name for name in disk.listdir(folder) if name == EPOCHS or name.endswith(TRANSACTIONS))
+    return crc32(b"".join(disk.read(join(folder, name)) for name in names))
+
+
+def write_closed_logs(disk: Disk, path: str, logs: Mapping[Place, ClosedLog], broker_epoch: int = UNKNOWN) -> None:
+    """Replace the file at `path` durably.  Raises OSError."""
+    line = json.dumps({"brokerEpoch": broker_epoch, "logs": [[*place, *log] for place, log in logs.items()]}).encode()
+    replace_file(disk, path, b"%s\n%d\n" % (line, crc32(line)))
+
+
+def read_closed_logs(disk: Disk, path: str, broker_epoch: int = UNKNOWN) -> dict[Place, ClosedLog] | None:
+    """Return the entries of a file, or None if it is missing, damaged or of another broker epoch.  Raises OSError."""
+    if not disk.exists(path):
+        return None
+    line, _, crc = disk.read(path).partition(b"\n")
+    if crc != b"%d\n" % crc32(line):
+        logger.warning("%s is damaged: going on without it", path)
+        return None
+    content = json.loads(line)
+    if content["brokerEpoch"] != broker_epoch:
+        return None
+    return {(topic, index): ClosedLog(*fields) for topic, index, *fields in content["logs"]}
