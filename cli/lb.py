@@ -57,10 +57,13 @@ def check(file: Path) -> None:
     from lb.config.explaining import explain
 
     try:
-        click.echo("\n".join(explain(main.check(file))))
+        configuration = main.check(file)
     except ConfigError as error:
         click.echo(error, err=True)
         sys.exit(1)
+    click.echo("\n".join(explain(configuration)))
+    for warning in configuration.warnings:
+        click.echo(f"warning: {warning}", err=True)
 
 
 @click.command()

@@ -18,10 +18,20 @@ Status = dict[str, Any]
 def admin_options(function: Callable[..., None]) -> Callable[..., None]:
     """Add the options that say where the admin port is."""
     address = click.option(
-        "--admin", default="8404", envvar="MINI_LB_ADMIN_PORT", show_default=True, help="The admin port, or HOST:PORT."
+        "--admin",
+        "--admin-port",
+        default="8404",
+        envvar="MINI_LB_ADMIN_PORT",
+        show_default=True,
+        help="The admin port, or HOST:PORT.",
     )
     password = click.option(
-        "--password", default="", envvar="MINI_LB_ADMIN_PASSWORD", show_envvar=True, help="Its password."
+        "--password",
+        "--admin-password",
+        default="",
+        envvar="MINI_LB_ADMIN_PASSWORD",
+        show_envvar=True,
+        help="Its password.",
     )
     return address(password(function))
 
@@ -75,7 +85,10 @@ def status(as_json: bool, **admin: str) -> None:
 @admin_options
 def reload(**admin: str) -> None:
     """Make a running balancer read its file again.  If the file has a mistake, nothing changes."""
-    source = ask("POST", "reload", **admin)["source"]
+    found = ask("POST", "reload", **admin)
+    source = found["source"]
+    for warning in found.get("warnings", ()):
+        click.echo(f"warning: {warning}", err=True)
     click.echo(f"reloaded {source}" if source else "this balancer was started without a file, so nothing has changed")
 
 

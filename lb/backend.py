@@ -3,7 +3,7 @@
     who             says                  because                              until
     the operator    draining, disabled    of a deployment                      the operator enables it
     active checks   down                  probes fail                          probes pass
-    ejection        ejected               real connections fail                some time has passed
+    ejection        ejected               real connections fail                some time has passed, or a probe passes
     the breaker     open, half-open       real requests fail or get errors     a trial request succeeds
 
 A backend lives beside the configuration, so all of this survives a reload.
@@ -24,6 +24,7 @@ from .response_times import ResponseTimes
 
 if TYPE_CHECKING:
     from .l7.backend_connection import BackendConnection
+    from .l7.forwarding_fields import Caller
 
 Mode = Literal["enabled", "draining", "disabled"]
 """What the operator has said.  A draining backend gets nothing new but its sticky sessions; a disabled one gets nothing."""
@@ -42,6 +43,7 @@ class Backend:
         self.well_since = -inf  # slow start counts from here
         self.active = 0  # requests in flight, or connections at L4
         self.idle: dict[BackendConnection, None] = {}  # unused connections, the most recently used one last
+        self.private: dict[Caller, BackendConnection] = {}  # unused connections on which one client has logged in
         self.times = ResponseTimes()
         self.requests = self.failures = 0
         self.last_failure = ""
@@ -57,6 +59,10 @@ class Backend:
         """Return whether checks, ejection and breaker all agree that the backend may get a request."""
         return self.health.up and now >= self.ejection.until and self.admits(now)
 
+    def is_suspected(self, now: float) -> bool:
+        """Return whether the only thing against the backend is an ejection that a bad request may have caused."""
+        return now < self.ejection.until and not self.ejection.confirmed and self.health.up and self.admits(now)
+
     def state(self, now: float) -> str:
         """Return the state to display: the most serious reason against the backend, or "up"."""
         if self.mode == "disabled":
@@ -71,8 +77,8 @@ class Backend:
 
     def close_idle(self, keep: int = 0) -> None:
         """Close unused connections, the oldest first, until `keep` are left."""
-        while len(self.idle) > max(keep, 0):
-            next(iter(self.idle)).retire()
+        while len(self.idle) + len(self.private) > max(keep, 0):
+            next(iter(self.idle or self.private.values())).retire()
 
 
 def reason_of(error: Exception) -> str:

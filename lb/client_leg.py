@@ -16,9 +16,15 @@ from ratelimit.who import Network, pack
 
 from .config.values import host_matches
 from .frontend import Port
-from .leg import Leg
+from .leg import EARLY_BYTES_MAX, Leg
 from .wire import client_hello, proxy_protocol
-from .wire.tls import Tls
+from .wire.tls import RECORD_BYTES, Tls
+
+RECORDS_PER_TURN = 256
+NOT_PLAIN = (
+    b"HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nContent-Length: 50\r\nConnection: close\r\n\r\n"
+    b"400 Bad Request: this port needs TLS; use https://"
+)
 
 
 def is_among(address: str, networks: tuple[Network, ...]) -> bool:
@@ -119,6 +125,10 @@ class ClientLeg(Leg):
         if not config.tls_contexts:
             self._open_plain(data)  # the backend gets the ClientHello, and does the handshake itself
             return
+        if config.settings.mode == "http" and data[:1].isalpha():
+            self.write(NOT_PLAIN)
+            self.turn_away("TLS handshake", "the client speaks plain HTTP")
+            return
         fitting = (index for index, each in enumerate(config.settings.tls) if host_matches(each.host, name))
         self.tls, self._step = Tls(config.tls_contexts[next(fitting, 0)]), self._decrypt
         self._decrypt(data)
@@ -132,9 +142,9 @@ class ClientLeg(Leg):
     def _decrypt(self, data: bytes) -> None:
         tls = self.tls
         assert tls is not None
-        was_established = tls.established
+        was_established, was_large = tls.established, len(data) > EARLY_BYTES_MAX
         try:
-            data = tls.decrypt(data)
+            data = tls.decrypt(data, RECORDS_PER_TURN)
         except ssl.SSLError as error:
             if tls.established:
                 self.abort(f"TLS: {error.reason}")
@@ -150,6 +160,12 @@ class ClientLeg(Leg):
             self.plain_received(data)
         if tls.ended:
             self.eof_received()
+        elif tls.has_more or was_large:
+            self.give_way()
+
+    def go_on(self) -> None:
+        if self.tls is not None and self.tls.has_more:
+            self._decrypt(b"")
 
     # An opening that is never finished
 
@@ -177,7 +193,12 @@ class ClientLeg(Leg):
 
     def post(self, data: bytes) -> None:
         """Send bytes of the stream itself.  `write` is below TLS, and is not for subclasses."""
-        Leg.post(self, data if self.tls is None or self.closing else self.tls.encrypt(data))
+        if self.tls is None or self.closing:
+            Leg.post(self, data)
+        elif len(data) <= RECORD_BYTES:
+            Leg.post(self, self.tls.encrypt(data))
+        else:
+            self.write_pieces(self.tls.encrypt_in_pieces(data))
 
     def sender(self) -> Callable[[bytes], None]:
         return self.write if self.tls is None else self.post

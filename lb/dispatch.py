@@ -32,7 +32,9 @@ OUR_OWN_ERRORS = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM, errno
 class Dispatch(ABC, Generic[Connection]):
     """The attempts of one request or connection.  A subclass opens the connection, and uses it."""
 
-    __slots__ = ("_pending", "_ticket", "backend", "began", "deadline", "frontend", "pool", "settings", "tried")
+    __slots__ = (
+        "_has_blamed", "_pending", "_ticket", "backend", "began", "deadline", "frontend", "pool", "settings", "tried",
+    )  # fmt: skip
 
     def __init__(self, frontend: Frontend, pool: str) -> None:
         self.frontend = frontend
@@ -43,6 +45,7 @@ class Dispatch(ABC, Generic[Connection]):
         self.began = 0.0  # the backend's response time counts from here
         self.deadline = inf  # of all attempts together
         self._ticket: Ticket | None = None
+        self._has_blamed = False  # whether a backend that got this request has been blamed for failing on it
         self._pending: asyncio.Task[None] | asyncio.TimerHandle | None = None  # the dialling, or the queue's timeout
 
     @abstractmethod
@@ -167,18 +170,37 @@ class Dispatch(ABC, Generic[Connection]):
         backend = self.backend
         assert backend is not None
         backend.times.add(now - self.began, now, status >= 500)
+        backend.ejection.answered_at = now
         if self._ticket is not None:
-            breaker = self.settings.breaker
-            self._tell_breaker(backend, breaker is None or status not in breaker.status)
+            if self.settings.breaker is None or status not in self.settings.breaker.status:
+                self._tell_breaker(backend, True)
+            elif not self._has_blamed:
+                self._has_blamed = True
+                self._tell_breaker(backend, False)
         if not backend.well and backend.ejection.since < self.began and now < backend.ejection.until:
             self.pool.readmit(backend, now)
 
-    def blame(self, reason: str, now: float) -> None:
+    def suspect(self, reason: str, now: float, silent: bool) -> None:
+        """Note that the backend has failed on a request that it got.  `silent` means that it has timed out.
+
+        A request blames only one backend in this way.  If it fails on a second one too, it is probably a bad request.
+        """
+        assert self.backend is not None
+        if self._has_blamed:
+            return
+        self._has_blamed, ejection, check = True, self.backend.ejection, self.settings.check
+        # An HTTP check finds out whether the suspicion is right.  Without one, a later request has to confirm it.
+        failed_again = ejection.answered_at < ejection.since < self.began
+        self.blame(reason, now, confirmed=failed_again and (check is None or check.path is None))
+        ejection.silent = silent
+
+    def blame(self, reason: str, now: float, confirmed: bool = True) -> None:
         """Note that the transport to the backend has failed."""
         assert self.backend is not None
         self.backend.times.add(now - self.began, now, failed=True)
         self._tell_breaker(self.backend, False)
-        self.pool.failed(self.backend, reason, now)
+        self.backend.ejection.silent = False
+        self.pool.failed(self.backend, reason, now, confirmed)
 
     def release(self) -> None:
         """End the attempt or the waiting, whatever its outcome was.  A second call does nothing."""

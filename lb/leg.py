@@ -10,26 +10,35 @@
 
 A leg has one deadline, which moves with every request.  Moving it is an assignment: the timer is left where it is, and when
 it fires too early it is set again.  So a busy connection costs a timer every few seconds instead of two for each request.
+
+A slow reader looks silent, because the kernel takes megabytes from us at once and hands them over for minutes.  So when a
+deadline passes, `is_delivering` looks whether the output has moved.  If it has, the peer gets the same time again.
 """
 
 from __future__ import annotations
 
 import asyncio
+import fcntl
 import socket
 import struct
 from collections.abc import Callable
 from contextlib import suppress
 from math import inf
 
-from serving.connection import PARTNER_CROWDED, Connection
+from serving.connection import CLOSE_SECONDS, PARTNER_CROWDED, Connection
+from serving.fairness import input_left_in
 from serving.open_connections import OpenConnections
 
 from .config.pools import Timeouts
 
 RESET_ON_CLOSE = struct.pack("ii", 1, 0)
 NOT_YET = "nobody takes the bytes yet"
+GIVING_WAY = "the other connections come first"
+SIOCOUTQNSD = 0x894B
+"""Asks Linux how many bytes of a socket it has not sent yet.  See tcp(7) and linux/sockios.h."""
+YEAR_SECONDS = 365 * 86400
 LAST_BYTES_SECONDS = 3600
-"""The longest time that a peer gets to read the last bytes of a tunnel, even if `timeouts.idle` is "never"."""
+"""The longest time that a peer may pause before the last bytes of a tunnel, even if `timeouts.tunnel` is "never"."""
 EARLY_BYTES_MAX = 64 * 1024
 """This many bytes are read ahead while nobody takes them.  Reading on is how a leg notices that its peer has gone."""
 
@@ -37,7 +46,10 @@ EARLY_BYTES_MAX = 64 * 1024
 class Leg(Connection):
     """A connection with a deadline.  Until it is joined to a partner, its bytes go to `received`."""
 
-    __slots__ = ("_active_at", "_relay", "_timeouts", "_timer", "_timer_at", "deadline", "early", "now", "relayed")
+    __slots__ = (
+        "_active_at", "_relay", "_timeouts", "_timer", "_timer_at", "_unsent", "deadline", "early", "giving_way", "now",
+        "relayed",
+    )  # fmt: skip
     half_closable = True
     partner: Leg | None
     _timeouts: Timeouts  # of the tunnel
@@ -49,6 +61,8 @@ class Leg(Connection):
         self.partner, self.peer_ended = None, False
         self.early = b""  # bytes that have come before the partner
         self.relayed = 0  # bytes that have gone from here to the partner
+        self.giving_way = False  # whether the rest of the input waits for the next turn of the loop
+        self._unsent = 0  # the output that was waiting when `is_delivering` last looked
         self.deadline = self._timer_at = inf
         self._timer: asyncio.TimerHandle | None = None
 
@@ -74,6 +88,43 @@ class Leg(Connection):
     def timed_out(self) -> None:
         """Called when the deadline has passed."""
         self.abort("timed out")
+
+    def go_on(self) -> None:
+        """Called in the turn after `give_way`, to work on the input that was left."""
+
+    # Fairness
+
+    def give_way(self) -> None:
+        """Read nothing until the next turn of the loop, so that the other connections are served first."""
+        if not self.giving_way:
+            self.giving_way = True
+            self.hold(GIVING_WAY, deaf=True)
+            self.loop.call_soon(self._take_turn)
+
+    def _take_turn(self) -> None:
+        self.giving_way = False
+        if not self.closing:
+            self.go_on()
+        if not self.giving_way:
+            self.resume(GIVING_WAY)
+
+    # What the kernel holds
+
+    def is_delivering(self) -> bool:
+        """Return whether the amount of output that waits for the peer has changed since the last call."""
+        before, self._unsent = self._unsent, self.unread_bytes
+        with suppress(OSError, ValueError):  # the socket may be closed, and other kernels do not know the question
+            if (sock := self.transport.get_extra_info("socket")) is not None:
+                self._unsent += struct.unpack("i", fcntl.ioctl(sock.fileno(), SIOCOUTQNSD, bytes(4)))[0]
+        return self._unsent != before
+
+    def resume_writing(self) -> None:
+        self._unsent = 0  # the buffers may fill up to the same amount again, which must not look like a standstill
+        super().resume_writing()
+
+    def last_input(self) -> bytes:
+        """Return the bytes that had arrived, but were not read yet, when the connection broke.  Call this in `lost`."""
+        return input_left_in(self.transport)
 
     # The deadline
 
@@ -141,7 +192,7 @@ class Leg(Connection):
             self.input_ended()
         elif partner.peer_ended:
             for leg in self, partner:
-                leg.close("", min(self._timeouts.idle, LAST_BYTES_SECONDS))
+                leg.close("", min(self._timeouts.tunnel, LAST_BYTES_SECONDS))
         else:
             partner.write_eof()
             self._active_at = self.now()
@@ -150,18 +201,43 @@ class Leg(Connection):
     def _look_at_tunnel(self, partner: Leg) -> None:
         """End a tunnel that has been silent for too long.
 
-        A half-closed tunnel gets the shorter time.  A socket at its end is no longer read, so nobody would see it die.
+        A half-closed tunnel gets the shorter time, unless output waits in it.  A socket at its end is no longer read, so
+        nobody would see it die.
         """
-        seconds = self._timeouts.tunnel
+        now, seconds = self.now(), self._timeouts.tunnel
         if self.peer_ended or partner.peer_ended:
             seconds = min(seconds, self._timeouts.idle)
-        deadline = max(self._active_at, partner._active_at) + seconds
-        if self.now() < deadline:
+        active_at = max(self._active_at, partner._active_at)
+        deadline = active_at + seconds
+        if now >= deadline:
+            if self.is_delivering() | partner.is_delivering():  # not `or`, since both must note their amount
+                self._active_at, deadline = now, now + seconds
+            elif self._unsent or partner._unsent:
+                deadline = min(now + seconds, active_at + self._timeouts.tunnel)
+        if now < deadline:
             self.expire_at(deadline)
-        else:
-            self.abort("the tunnel was idle")
+            return
+        for leg in self, partner:  # a peer that was sent a whole stream may still be reading it, so it is not reset
+            (leg.close if leg.eof_written and not leg._unsent else leg.abort)("the tunnel was idle")
 
     # The end
+
+    def close(self, why: str = "closed by the server", seconds: float | None = None) -> None:
+        """Close the connection when its output is sent.  Reset it if the peer takes nothing for `seconds`."""
+        if self.closing:
+            return
+        super().close(why, YEAR_SECONDS)  # the limit of the base class would also cut a peer that is reading
+        if self.transport.get_write_buffer_size():
+            if self._timer is not None:
+                self._timer.cancel()
+            self._unsent = 0
+            self._look_at_last_bytes(seconds or CLOSE_SECONDS)
+
+    def _look_at_last_bytes(self, seconds: float) -> None:
+        if self.is_delivering():
+            self._timer = self.loop.call_later(seconds, self._look_at_last_bytes, seconds)
+        else:
+            self.abort()
 
     def abort(self, why: str = "aborted") -> None:
         """End the connection with a reset.  A plain close would look like the orderly end of the stream."""

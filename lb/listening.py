@@ -1,15 +1,19 @@
 """The listening socket of one listener, which stays open through every reload that keeps its address."""
 
 import asyncio
+import logging
 
-from serving.listener import Listener, Tcp, listen_error
+from serving.listener import Listener, ListenError, Tcp, listen_error
 
 from .client_leg import ClientLeg
 from .config.listeners import ListenerSettings
+from .config.values import EveryAddress
 from .frontend import Frontend, Port
 from .l4.tcp_proxy import TcpClient
 from .l4.udp_proxy import UdpListener
 from .l7.client_connection import ClientConnection
+
+logger = logging.getLogger("lb")
 
 BACKLOG = 4096
 
@@ -21,6 +25,7 @@ class Listening:
         self.port = Port(frontend)
         self.address = frontend.settings.listen
         self._tcp = Listener(self._accept, backlog=BACKLOG)
+        self._tcp6 = Listener(self._accept, backlog=BACKLOG)
         self.udp: UdpListener | None = None
 
     def _accept(self) -> ClientLeg:
@@ -42,6 +47,15 @@ class Listening:
             port = self._tcp.port
         self.address = self.address._replace(port=port)
 
+    async def open_ipv6(self) -> None:
+        """Listen on IPv6 too if the address is `*`, unless the machine has no IPv6 or somebody else has the port there."""
+        settings = self.port.frontend.settings
+        if isinstance(settings.listen, EveryAddress) and settings.mode != "udp":
+            try:
+                await self._tcp6.start([Tcp("-::*", self.address.port)])
+            except ListenError as error:
+                logger.info("%s takes only IPv4: %s", self.address, error)
+
     def switch(self, frontend: Frontend) -> None:
         """Serve with `frontend` from now on.
 
@@ -57,6 +71,7 @@ class Listening:
     def close(self) -> None:
         """Accept nobody new.  Requests and tunnels that have begun go on."""
         self._tcp.stop_accepting()
+        self._tcp6.stop_accepting()
         if self.udp is not None:
             self.udp.transport.close()
         self._drain()

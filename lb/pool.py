@@ -4,7 +4,7 @@ The backends are sorted into tiers, and a request goes to the first tier that ha
 
     1. healthy primaries
     2. healthy standbys          after a failover by the operator, they come first
-    3. ejected backends          an ejection is only a suspicion, so trying one is better than answering 503
+    3. ejected backends          an ejection may be out of date, so trying one is better than answering 503
 
 Within the tier a sticky session decides, or else the algorithm.  If the tier is full, the request waits in the queue.  It
 does not go to a standby then: a standby replaces failed backends, and is not extra capacity.
@@ -98,7 +98,7 @@ class Pool:
                 backend.well = not old  # a backend that joins a running pool starts slowly
             if backend.name not in old or settings.breaker != before.breaker:
                 backend.breaker = _breaker(settings.breaker) if settings.breaker else None
-            if settings.check != before.check:
+            if settings.check is None:  # a changed check must pass before a backend that is down comes back
                 backend.health = Health()
             self.backends[backend.name] = backend
         for name, backend in old.items():
@@ -148,7 +148,7 @@ class Pool:
         sessions, mark = self.sessions, None
         if sessions is not None and (mark := seeker.value_of(sessions.source)):
             own = sessions.backend_of(mark, now)
-            if own is not None and (own in tier or (own not in seeker.tried and _keeps_sessions(own, now))):
+            if own is not None and (own in tier or (own not in seeker.tried and self._keeps_sessions(own, now))):
                 if 0 < self.capacity <= own.active:
                     return NoBackend.OWN_FULL
                 return self._remembered(mark, own, now)
@@ -179,9 +179,27 @@ class Pool:
     def _with_room(self, tier: list[Backend]) -> list[Backend]:
         return [backend for backend in tier if backend.active < self.capacity]
 
+    def _keeps_sessions(self, backend: Backend, now: float) -> bool:
+        """Return whether `backend` serves its sticky sessions outside the first tier: it is drained, or only suspected."""
+        if backend.mode == "disabled":
+            return False
+        if backend.is_suspected(now):
+            return backend.standby or not self.failed_over
+        return (backend.mode == "draining" or not backend.weight) and backend.healthy(now)
+
+    def home_of(self, mark: bytes | None, served_by: Backend, now: float) -> Backend:
+        """Return the backend of the session `mark` after one of its requests has gone to `served_by`.
+
+        A request that was repeated on another backend does not move its session, unless its own backend is really out.
+        """
+        own = self.sessions.backend_of(mark, now) if self.sessions is not None and mark else None
+        if own is None or own is served_by or own.ejection.confirmed:
+            return served_by
+        return own if own in self.tier((), now) or self._keeps_sessions(own, now) else served_by
+
     def _remembered(self, mark: bytes, backend: Backend, now: float) -> Backend:
         if isinstance(self.sessions, TableSessions):
-            self.sessions.remember(mark, backend, now)
+            self.sessions.remember(mark, self.home_of(mark, backend, now), now)
         return backend
 
     def _warm_enough(self, tier: list[Backend], key: bytes, now: float) -> list[Backend]:
@@ -208,8 +226,10 @@ class Pool:
         primaries = [backend for backend in healthy if not backend.standby]
         standbys = [backend for backend in healthy if backend.standby]
         ejected = [backend for backend in enabled if not backend.well and backend.health.up and backend.admits(now)]
-        if standbys and not primaries and not self.settings.fail_back:
-            self.failed_over = True
+        if standbys and not primaries and not self.settings.fail_back and not self.failed_over:
+            # This failover stays until the operator ends it, so a suspicion is not enough for it.
+            primaries = [backend for backend in ejected if not backend.standby and backend.is_suspected(now)]
+            self.failed_over = not primaries
         self._tiers = [standbys, primaries, ejected] if self.failed_over else [primaries, standbys, ejected]
         if len(healthy) * 100 < self.settings.panic_below * len(enabled):
             # The few healthy ones would break under all the traffic, and perhaps it is the check that is broken.
@@ -222,9 +242,19 @@ class Pool:
 
     # Learning
 
-    def checked(self, backend: Backend, trouble: str | None, now: float) -> None:
-        """Take the result of an active check: None if it has passed, and otherwise the reason."""
-        if self.settings.check is None or not backend.health.record(trouble is None, self.settings.check):
+    def checked(self, backend: Backend, trouble: str | None, now: float, began: float = inf) -> None:
+        """Take the result of an active check that `began` then: None if it has passed, and otherwise the reason."""
+        check, ejection = self.settings.check, backend.ejection
+        if check is None:
+            return
+
+        # A passing check ends an ejection, if it could have seen the failure.  A frozen process passes a TCP check.
+        could_see = check.path is not None or not (ejection.silent or check.port)
+        if trouble is None and could_see and ejection.since < began and now < ejection.until and backend.health.up:
+            logger.info("%s/%s is back, since it has passed a check", self.name, backend.name)
+            self.readmit(backend, now)
+
+        if not backend.health.record(trouble is None, check):
             return
         if trouble is None:
             logger.info("%s/%s is up", self.name, backend.name)
@@ -235,19 +265,24 @@ class Pool:
             backend.close_idle()
         self._changed(now)
 
-    def failed(self, backend: Backend, reason: str, now: float) -> None:
-        """Count a failure of the transport to `backend`, which may eject it."""
+    def failed(self, backend: Backend, reason: str, now: float, confirmed: bool = True) -> None:
+        """Count a failure of the transport to `backend`, which may eject it.  Unless `confirmed`, it is a suspicion."""
         backend.failures += 1
         backend.last_failure = reason
+        was_suspected = backend.is_suspected(now)
+        if confirmed:
+            backend.ejection.confirmed_at = now
         if backend.ejection.failed(self.settings.ejection, now):
             logger.warning(
                 "%s/%s is ejected for %.3g s: %s", self.name, backend.name, backend.ejection.until - now, reason
             )
             backend.close_idle()
             self._changed(now)
+        elif confirmed and was_suspected:
+            self._changed(now)
 
     def readmit(self, backend: Backend, now: float) -> None:
-        """End the ejection of a backend that was tried as a last resort and has answered."""
+        """End the ejection of a backend that has answered a later request or check."""
         backend.ejection.end(now)
         self._changed(now)
 
@@ -279,12 +314,6 @@ Ticket = tuple[CircuitBreaker, int]
 
 def _except(tier: list[Backend], tried: Collection[Backend]) -> list[Backend]:
     return [backend for backend in tier if backend not in tried]
-
-
-def _keeps_sessions(backend: Backend, now: float) -> bool:
-    """Return whether `backend` is healthy and being drained, and so serves its sticky sessions though it is in no tier."""
-    draining = backend.mode == "draining" or (backend.mode == "enabled" and not backend.weight)
-    return draining and backend.healthy(now)
 
 
 def _breaker(settings: Breaker) -> CircuitBreaker:

@@ -86,6 +86,7 @@ class Server:
         self.admin: AdminSite | None = None
         self.reloads = {"done": 0, "refused": 0}
         self.trouble: str | None = None  # why the last reload was refused
+        self.warnings: tuple[str, ...] = ()  # about the configuration that is in use
         self._probes: dict[tuple[Backend, Check], asyncio.Task[None]] = {}
         self._followers: list[asyncio.Task[None]] = []
         self._changing = asyncio.Lock()
@@ -161,6 +162,9 @@ class Server:
         self.pools = {name: pool for name, (pool, _) in pools.items()}
         for listening, frontend in zip(listeners, frontends, strict=True):
             listening.switch(frontend)
+        self.warnings = configuration.warnings
+        for warning in self.warnings:
+            logger.warning("%s", warning)
 
         # Clear away what belonged to the old configuration alone.
         for listening in self.listeners:
@@ -191,6 +195,9 @@ class Server:
                     listening = Listening(frontend)
                     await listening.open()
                 found.append(listening)
+            for listening in found:  # this comes last, since another listener may name an address of IPv6 itself
+                if listening not in self.listeners:
+                    await listening.open_ipv6()
         except BaseException:
             for listening in found:
                 if listening not in self.listeners:
@@ -239,4 +246,5 @@ class Server:
 
 
 def _socket_of(frontend: Frontend) -> object:
-    return frontend.settings.listen, frontend.settings.mode == "udp"
+    listen = frontend.settings.listen
+    return listen, type(listen), frontend.settings.mode == "udp"

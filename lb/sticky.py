@@ -7,6 +7,7 @@ A hashing algorithm also keeps a client on its backend, but it moves some client
 """
 
 import hmac
+import logging
 from collections import OrderedDict
 from collections.abc import Iterable
 from hashlib import blake2b
@@ -16,6 +17,8 @@ from .backend import Backend
 from .config.pools import Sticky
 from .config.values import KeySource
 from .wire.heads import Fields
+
+logger = logging.getLogger("lb")
 
 SESSIONS_MAX = 100_000
 REMEMBERED_SECONDS = 1800.0
@@ -33,10 +36,25 @@ class CookieSessions:
         }
         self._backends = {token: backend for backend, token in self._tokens.items()}
         self._lifetime = b"; Max-Age=%d" % ceil(settings.time) if settings.time else b""
+        self._pool, self._looks_for_clash = pool, bool(settings.by.name)
 
     def backend_of(self, mark: bytes, now: float) -> Backend | None:
         """Return the backend that the cookie `mark` stands for, or None if it stands for none."""
         return self._backends.get(mark)
+
+    def look_for_clash(self, answer: Fields) -> None:
+        """Warn once if the fields of a backend's `answer` set a cookie with the name of the balancer's own."""
+        if not self._looks_for_clash:
+            return
+        cookies = (value.partition(b"=")[0].strip() for name, value in answer if name.lower() == b"set-cookie")
+        if self.source.name in cookies:
+            self._looks_for_clash = False
+            logger.warning(
+                "A backend of %s sets %s, but will never get it back: sticky.by names a cookie that the balancer sets "
+                'and removes.  Write sticky.by = "cookie"',
+                self._pool,
+                self.source,
+            )
 
     def fields(self, backend: Backend, mark: bytes | None, secure: bool) -> Fields:
         """Return the fields that give a client the cookie of `backend`, unless its `mark` is that cookie already."""

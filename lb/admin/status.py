@@ -19,6 +19,7 @@ def status_of(server: Server) -> dict[str, Any]:
         "refusals": dict(shared.refusals),
         "reloads": server.reloads,
         "reload_error": server.trouble,
+        "warnings": list(server.warnings),
         "pools": [_pool(pool, now) for pool in server.pools.values()],
     }
 
@@ -47,7 +48,7 @@ def _backend(backend: Backend, serving: bool, now: float) -> dict[str, Any]:
         "standby": backend.standby,
         "weight": backend.weight,
         "active": backend.active,
-        "idle": len(backend.idle),
+        "idle": len(backend.idle) + len(backend.private),
         "requests": backend.requests,
         "failures": backend.failures,
         "last_failure": backend.last_failure,

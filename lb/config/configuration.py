@@ -46,3 +46,4 @@ class Configuration:
     listeners: tuple[ListenerConfig, ...]
     pools: Mapping[str, PoolSettings]
     discovered: Mapping[str, tuple[BackendSettings, ...]]  # what the `backends_file` of each pool held when it was read
+    warnings: tuple[str, ...] = ()  # settings that probably do not do what was meant, each with its line

@@ -1,6 +1,7 @@
 """A configuration in words, for `mini lb check`, and the list of all keys, for `mini lb settings`."""
 
 import json
+import re
 from collections.abc import Iterator, Sequence
 from textwrap import fill
 
@@ -10,7 +11,7 @@ from .configuration import Configuration
 from .consistency import pools_used
 from .declaring import ANY_MODE, REQUIRED, keys_of
 from .listeners import Handling, ListenerSettings, Route
-from .pools import BackendSettings, PoolSettings
+from .pools import BackendSettings, PoolSettings, Timeouts
 
 
 def explain(configuration: Configuration) -> Iterator[str]:
@@ -45,10 +46,17 @@ def _listener(listener: ListenerSettings) -> Iterator[str]:
 
 
 def _conditions(route: Route) -> str:
-    lists = {"host": route.host, "path": route.path, "method": route.method}
+    lists = {"host": route.host, "path": [_path(each) for each in route.path], "method": route.method}
     conditions = [f"the {name} {' or '.join(values)}" for name, values in lists.items() if values]
     conditions += [f"{source} = {value.decode()}" for source, value in route.wanted]
     return " and ".join(conditions) or "any content"
+
+
+def _path(pattern: str) -> str:
+    """Return a pattern of a path with the words that say how much it matches."""
+    notes = ["** is any number of segments"] * ("**" in pattern)
+    notes += [f"{each} is one segment" for each in dict.fromkeys(re.findall(r"\*|\{\w+\}", pattern.replace("**", "")))]
+    return f"{pattern} ({', '.join(notes) or 'exactly'})"
 
 
 def _handling(handling: Handling, listener: ListenerSettings) -> str:
@@ -83,6 +91,12 @@ def _pool(pool: PoolSettings, backends: Sequence[BackendSettings]) -> Iterator[s
         yield f"The weights have no effect with {pool.algorithm}."
     if sticky := pool.sticky:
         yield f"A client keeps its backend by {sticky.by}{'' if sticky.secret else ', until the balancer restarts'}."
+        if sticky.by.kind == "cookie":
+            yield "The balancer sets that cookie itself, and backends never see a cookie of that name."
+    timeouts = {name: getattr(pool.timeouts, name) for name in keys_of(Timeouts)}
+    if changed := {name: seconds for name, seconds in timeouts.items() if seconds != getattr(Timeouts(), name)}:
+        words = (f"{name} {seconds:g} s".replace("inf s", "never") for name, seconds in changed.items())
+        yield f"Timeouts: {', '.join(words)}."
     if check := pool.check:
         how = f"GET {check.path}" if check.path else "a TCP connection"
         yield f"Backends are checked by {how} every {check.interval:g} s (rise {check.rise}, fall {check.fall})."

@@ -12,6 +12,7 @@ from .values import (
     authority,
     backend_address,
     duration,
+    duration_or_off,
     field_value,
     key_source,
     matching,
@@ -94,14 +95,14 @@ class Timeouts:
     idle: float = key(timeout, "1m", "Between pieces of a body, in a half-closed tunnel, and in a UDP session.")
     total: float = key(timeout, "never", "For all attempts and the whole answer, but not for a tunnel.", HTTP)
     tunnel: float = key(timeout, "1h", "Between bytes of a TCP connection or a WebSocket.", STREAMS)
-    keep_alive: float = key(duration, "4s", "How long an unused connection is kept; less than the backend does.", HTTP)
+    keep_alive: float = key(duration_or_off, "4s", "For an unused connection: less than the backend's, or 0.", HTTP)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Sticky:
     """Sticky sessions: sticky.py."""
 
-    by: KeySource = key(SESSION_MARK, "cookie", "cookie, cookie:NAME (the balancer sets it), header:NAME or source.")
+    by: KeySource = key(SESSION_MARK, "cookie", "header:NAME, source, or the balancer's own cookie or cookie:NAME.")
     secret: str | None = key(SECRET, None, "Signs the cookie.  Without it, a restart ends all sessions.", HTTP)
     time: float | None = key(duration, None, "The cookie's Max-Age, or how long a silent client is remembered.")
 

@@ -2,6 +2,7 @@
 
 There are three passes.  Each table is read against its declaration; consistency.py checks what the tables say together; and
 the files that they name are loaded.  No mistake stops a pass, so one run of `mini lb check` shows them all.
+pitfalls.py adds warnings about settings that are valid, but probably do not do what was meant.
 """
 
 import json
@@ -10,12 +11,12 @@ import ssl
 import tomllib
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
 from ratelimit.rules import RuleSet
 from ratelimit.rules_file import RulesError, read_rules
-from ratelimit.toml_reading import Place, Reading, anything, lines_of
+from ratelimit.toml_reading import Place, Reader, Reading, anything, lines_of
 from serving.encodings import decode_utf8
 
 from ..discovery import read_backends
@@ -24,12 +25,14 @@ from .configuration import ConfigError, Configuration, Files, ListenerConfig
 from .consistency import contradictions
 from .declaring import REQUIRED, Key, keys_of
 from .listeners import ListenerSettings
-from .pools import BackendSettings, FixedAnswer, PoolSettings
+from .pitfalls import TIME_READERS, UNSUPPORTED, of_time, pitfalls
+from .pools import BackendSettings, FixedAnswer, PoolSettings, Timeouts
 
 T = TypeVar("T")
 HOMES: dict[str, Mapping[str, object]] = {
     "[[listeners]]": keys_of(ListenerSettings),
     "[pools.NAME]": keys_of(PoolSettings),
+    "[pools.NAME.timeouts]": keys_of(Timeouts),
     "[server]": SERVER_KEYS,
 }
 
@@ -53,6 +56,17 @@ class _Reading(Reading):
     """One document on its way to a Configuration."""
 
     files: Files
+    doubts: list[tuple[Place, str]] = field(default_factory=list)
+
+    def section(self, place: Place, value: Any, keys: Mapping[str, Reader]) -> dict[str, Any]:
+        """Read a table.  A key that is known elsewhere gets its own advice, in place of a guess at a misspelling."""
+        if isinstance(value, dict):
+            known = {name for name in value if name in UNSUPPORTED or any(name in home for home in HOMES.values())}
+            misplaced = [name for name in value if name in known and name not in keys]
+            for name in misplaced:
+                self.error((*place, name), UNSUPPORTED.get(name) or f"unknown{self.hint(name)}")
+            value = {name: each for name, each in value.items() if name not in misplaced}
+        return super().section(place, value, keys)
 
     def hint(self, key: str) -> str:
         homes = [title for title, keys in HOMES.items() if key in keys]
@@ -71,6 +85,11 @@ class _Reading(Reading):
 
         for place, reason in contradictions(listeners, pools):
             self.error(place, reason)
+        for place, reason, leaves_open in pitfalls(listeners, pools):
+            if leaves_open:
+                self.error(place, f"{reason}.  As it is, the route does not close what it is meant to close")
+            else:
+                self.doubts.append((place, reason))
 
         loaded = tuple(self.load_listener(("listeners", i), settings) for i, settings in enumerate(listeners))
         discovered = {}
@@ -80,7 +99,10 @@ class _Reading(Reading):
                     discovered[name] = read_backends(self.files.read(pool.backends_file))
         if self.errors:
             raise ConfigError("\n".join(self.messages()))
-        return Configuration(loaded, pools, discovered)
+        warnings = Reading(self.name, self.lines)
+        for place, reason in self.doubts:
+            warnings.error(place, reason)
+        return Configuration(loaded, pools, discovered, tuple(warnings.messages()))
 
     def table(self, place: Place, raw: Any, kind: type[T]) -> T:
         """Read one table into its dataclass.  A wrong value is reported and gets its default, or None if it has none."""
@@ -89,6 +111,8 @@ class _Reading(Reading):
             raw = {"address": raw}
         found = self.section(place, raw, {name: self.reader((*place, name), key) for name, key in keys.items()})
         for name, key in keys.items():
+            if name in found and key.read in TIME_READERS and (doubt := of_time(raw[name])):
+                self.doubts.append(((*place, name), doubt))
             if key.default is REQUIRED and name not in found:
                 found[name] = None
                 if isinstance(raw, dict) and name not in raw:

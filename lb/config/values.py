@@ -15,6 +15,10 @@ TOKEN = r"[A-Za-z0-9!#$%&'*+.^_`|~-]+"
 LABELS = r"[\w-]{1,63}(?:\.[\w-]{1,63})*"
 SECONDS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86400}
 BYTES = {"": 1, "b": 1, "kb": 2**10, "mb": 2**20, "gb": 2**30}
+ADVICE = {
+    b"host": "; use host to match it, and backend_host to change it",
+    b"connection": "; timeouts.keep_alive = 0 in a pool gives each request a new connection",
+}
 
 
 class Address(NamedTuple):
@@ -25,6 +29,12 @@ class Address(NamedTuple):
 
     def __str__(self) -> str:
         return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
+
+
+class EveryAddress(Address):
+    """The address `*:port`.  It is shown as 0.0.0.0, but a TCP listener also takes the addresses of IPv6."""
+
+    __slots__ = ()
 
 
 class KeySource(NamedTuple):
@@ -60,9 +70,12 @@ def real(low: float, high: float) -> Reader:
 
 
 def duration(value: Any) -> float:
-    """Read "250ms", "2s", "5m", "1h" or a number of seconds, and return seconds."""
-    match = re.fullmatch(r"(\d+(?:\.\d+)?) ?(ms|s|m|h|d)?", str(value))
-    seconds = float(match[1]) * SECONDS[match[2] or "s"] if match else 0
+    """Read "250ms", "2s", "1m30s", "1h" or a number of seconds, and return seconds."""
+    part, words = r"(\d+(?:\.\d+)?) ?(ms|s|m|h|d)", str(value)
+    if re.fullmatch(r"[\d.]+ ?", words):
+        words += "s"
+    parts = re.findall(part, words) if re.fullmatch(f"(?:{part})+", words) else []
+    seconds = sum(float(number) * SECONDS[unit] for number, unit in parts)
     if not 0.001 <= seconds <= 400 * SECONDS["d"]:
         raise ValueError(f'expected a time from "1ms" to "400d", such as "500ms" or "2s", not {value!r}')
     return seconds
@@ -71,6 +84,11 @@ def duration(value: Any) -> float:
 def timeout(value: Any) -> float:
     """Read a duration, or "never"."""
     return inf if value == "never" else duration(value)
+
+
+def duration_or_off(value: Any) -> float:
+    """Read a duration, or 0 or "off", which both give 0."""
+    return 0.0 if str(value) in ("0", "0.0", "0s", "off") else duration(value)
 
 
 def size(value: Any) -> int:
@@ -82,18 +100,24 @@ def size(value: Any) -> int:
 
 
 def listen_address(value: Any) -> Address:
-    """Read "host:port", "[::1]:port", or a port alone, which is on loopback.  The host * stands for every address."""
-    match = re.fullmatch(rf"(?:({LABELS}\.?|\*):|\[(.+)\]:)?(\d{{1,5}})", str(value), re.ASCII)
+    """Read "host:port", "[::1]:port", or a port alone, which is on loopback.  "*:port" and ":port" are every address."""
+    if re.match(r"unix[:@]|/", str(value)) and not re.fullmatch(r"unix:\d+", str(value)):
+        raise ValueError('Unix sockets are not supported; give a TCP address such as "127.0.0.1:8080"')
+    match = re.fullmatch(rf"(?:({LABELS}\.?|\*?):|\[(.+)\]:)?(\d{{1,5}})", str(value), re.ASCII)
     if match is None or int(match[3]) > 65535 or (match[2] and pack(match[2]) is None):
         raise ValueError(f'expected a port or an address such as "127.0.0.1:8080", not {value!r}')
-    return Address((match[1] or match[2] or "127.0.0.1").replace("*", "0.0.0.0").lower(), int(match[3]))
+    if match[1] in ("*", ""):
+        return EveryAddress("0.0.0.0", int(match[3]))
+    return Address((match[1] or match[2] or "127.0.0.1").lower(), int(match[3]))
 
 
 def backend_address(value: Any) -> Address:
     """Read the address of a backend, which may be written as a URL without a path."""
     if str(value).startswith("https://"):
         raise ValueError('connections to backends are not encrypted; use mode = "tcp" to pass a client\'s TLS through')
-    address = listen_address(value.removeprefix("http://").removesuffix("/") if isinstance(value, str) else value)
+    if isinstance(value, str):
+        value = value.removeprefix("http://").removesuffix("/").removeprefix(":")
+    address = listen_address(value)
     if not address.port:
         raise ValueError("a backend cannot have the port 0")
     return address
@@ -150,8 +174,7 @@ def editable_name(value: Any) -> bytes:
     """Read the name of a header field that the configuration may look at and change."""
     name = utf8(matching(TOKEN, "the name of a header field")(value))
     if name.lower() in RESERVED:
-        advice = "; use host to match it, and backend_host to change it" if name.lower() == b"host" else ""
-        raise ValueError(f"the balancer writes {value} itself{advice}")
+        raise ValueError(f"the balancer writes {value} itself{ADVICE.get(name.lower(), '')}")
     return name
 
 

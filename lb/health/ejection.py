@@ -4,6 +4,10 @@ An active check needs seconds to find a dead backend, but a refused connection s
 transport count here: refused, reset, timed out, malformed.  An answer with 500 is a matter for the circuit breaker.
 
 A backend that fails again soon after its return is ejected for longer, so a flapping one disturbs ever fewer requests.
+
+A failure after a request was sent is only a *suspicion*, because the request may be at fault: any visitor can send one that
+crashes or stalls a handler.  A failed connect *confirms* it.  A suspected backend gets no new clients, but nothing that lasts
+is decided because of it: it keeps its sticky sessions, and it causes no failover that stays.
 """
 
 from __future__ import annotations
@@ -21,7 +25,14 @@ class Ejection:
     def __init__(self) -> None:
         self.failures = 0  # in a row
         self.since = self.until = -inf
+        self.answered_at = self.confirmed_at = -inf
+        self.silent = False  # whether the last failure was a timeout on an open connection
         self._repetitions = 0
+
+    @property
+    def confirmed(self) -> bool:
+        """Whether the backend has failed by its own fault, and has not answered since."""
+        return self.confirmed_at > self.answered_at
 
     def failed(self, settings: EjectionSettings, now: float) -> bool:
         """Count a failure, and return whether it has ejected the backend."""
@@ -37,4 +48,4 @@ class Ejection:
 
     def end(self, now: float) -> None:
         """End an ejection early, since the backend has shown that it works."""
-        self.until = min(self.until, now)
+        self.until, self.confirmed_at = min(self.until, now), -inf

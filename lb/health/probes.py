@@ -24,7 +24,7 @@ async def keep_checking(pool: Pool, backend: Backend, check: Check, now: Callabl
     await asyncio.sleep(pool.random.random() * check.interval)  # the probes of a large pool are spread out
     while True:
         began = now()
-        pool.checked(backend, await probe(backend, check, pool.settings.send_proxy), now())
+        pool.checked(backend, await probe(backend, check, pool.settings.send_proxy), now(), began)
         await asyncio.sleep(began + backend.health.interval(check, pool.random) - now())
 
 

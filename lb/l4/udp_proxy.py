@@ -7,13 +7,19 @@
 A reply arrives at the socket of its session, and so the balancer knows whose it is.  Nothing signals that a client is done,
 so a session ends after `timeouts.idle` of silence.  There is no back pressure: what cannot be sent is dropped, as a router
 does.
+
+A DNS client takes a new port for each query, so most of its sessions are finished long before they end.  If the table is
+full, the session that has been silent longest makes room, unless it has only just asked and still waits for the reply.
 """
 
 from __future__ import annotations
 
 import asyncio
 import errno
+import logging
 import socket
+from collections import OrderedDict
+from math import inf
 from typing import Any, cast
 
 from ..backend import Backend, reason_of
@@ -21,6 +27,11 @@ from ..config.values import KeySource
 from ..dispatch import Dispatch
 from ..frontend import Port
 
+logger = logging.getLogger("lb")
+
+REPLY_SECONDS = 1.0
+"""A session that waits for a reply keeps its place for this long, even if the table is full."""
+WARNING_SECONDS = 60.0
 EARLY_BYTES_MAX, EARLY_DATAGRAMS_MAX = 64 * 1024, 128
 """The most that is kept while a session has no backend yet."""
 UNSENT_BYTES_MAX = 256 * 1024
@@ -33,7 +44,8 @@ class UdpListener(asyncio.DatagramProtocol):
 
     def __init__(self, port: Port) -> None:
         self.port = port
-        self.sessions: dict[Any, Session] = {}
+        self.sessions: OrderedDict[Any, Session] = OrderedDict()  # the one that has been silent longest is first
+        self._warned_at = -inf
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast(asyncio.DatagramTransport, transport)
@@ -45,12 +57,27 @@ class UdpListener(asyncio.DatagramProtocol):
             session.end("its backend is out of service")
             session = None
         if session is not None:
+            self.sessions.move_to_end(source)
             session.send(data)
-        elif len(self.sessions) >= frontend.shared.clients_max:
+        elif len(self.sessions) >= frontend.shared.clients_max and not self._make_room(frontend.now()):
             frontend.shared.refusals["too many UDP sessions"] += 1
         else:
             session = self.sessions[source] = Session(self, source, data)
             session.seek(frontend.now())
+
+    def _make_room(self, now: float) -> bool:
+        """End the session that has been silent longest if it can be spared, and return whether it has ended."""
+        oldest = next(iter(self.sessions.values()))
+        spared = oldest.can_be_spared(now)
+        if spared:
+            oldest.end("")
+        if now >= self._warned_at + WARNING_SECONDS:
+            self._warned_at = now
+            logger.warning(
+                "%s has as many UDP sessions as max-connections allows, so old ones end early or new ones are dropped",
+                self.port.frontend.settings.listen,
+            )
+        return spared
 
     def connection_lost(self, error: Exception | None) -> None:
         for session in list(self.sessions.values()):
@@ -69,6 +96,11 @@ class Session(Dispatch[asyncio.DatagramTransport], asyncio.DatagramProtocol):
         self._upstream: asyncio.DatagramTransport | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._replied_bytes = 0
+        self._awaits_reply = True
+
+    def can_be_spared(self, now: float) -> bool:
+        """Return whether the last datagram of the client has had its reply, or has waited long enough for one."""
+        return not self._awaits_reply or now >= self._active_at + REPLY_SECONDS
 
     @property
     def stranded(self) -> bool:
@@ -99,14 +131,17 @@ class Session(Dispatch[asyncio.DatagramTransport], asyncio.DatagramProtocol):
 
     def send(self, data: bytes) -> None:
         """Pass a datagram of the client on, or keep it until there is a backend."""
-        self._active_at = self.frontend.now()
+        self._active_at, self._awaits_reply = self.frontend.now(), True
         if self._upstream is not None:
             _send(self._upstream, data, None)
         elif len(self._early) < EARLY_DATAGRAMS_MAX and sum(map(len, self._early)) < EARLY_BYTES_MAX:
             self._early.append(data)
 
     def datagram_received(self, data: bytes, source: Any) -> None:
-        self._active_at = self.frontend.now()
+        if self._listener.sessions.get(self._source) is not self:
+            return
+        self._active_at, self._awaits_reply = self.frontend.now(), False
+        self._listener.sessions.move_to_end(self._source)
         if not self._replied_bytes and self.backend is not None:
             self.answered(self._active_at)
             self.backend.ejection.failures = 0

@@ -2,7 +2,8 @@
 
 Connections are shared between clients, and that is their danger: a byte that is left over from one answer would be read as
 the start of the next client's answer.  So a connection is kept only if both the request and the answer have ended exactly,
-and it is closed if anything arrives while it is unused.
+and it is closed if anything arrives while it is unused.  Nor is it kept after a 5xx, since many servers then close it
+without notice.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from ..backend import Backend, reason_of
 from ..frontend import Shared
-from ..leg import NOT_YET, Leg
+from ..leg import EARLY_BYTES_MAX, NOT_YET, Leg
 from ..wire.heads import AnswerHead, BadMessage, Body, Fields, RequestHead
 from ..wire.http1 import encode_chunk, encode_last_chunk, encode_request
 from ..wire.reader import answer_reader
@@ -20,8 +21,10 @@ from .sides import Failure
 
 if TYPE_CHECKING:
     from .forward import Forward
+    from .forwarding_fields import Caller
 
 HEAD_BYTES_MAX = 64 * 1024
+INTERIM_ANSWERS_PER_TURN = 32
 IDLE_MAX = 512
 """The most unused connections that are kept for one backend."""
 
@@ -29,17 +32,20 @@ IDLE_MAX = 512
 class Fault(Enum):
     """The cause of an attempt's failure, which decides what follows."""
 
-    BACKEND = auto()  # it is blamed, and another backend may be tried
+    BACKEND = auto()  # it is suspected, and another backend may be tried
     UNKNOWN = auto()  # nobody is blamed, and another backend may be tried
     NOT_THE_BACKEND = auto()  # another backend would not help
     STALE_CONNECTION = auto()  # a connection that had been used before has ended without a byte: see forward.py
 
 
-def take_idle(backend: Backend, used_since: float) -> BackendConnection | None:
+def take_idle(backend: Backend, used_since: float, caller: Caller | None = None) -> BackendConnection | None:
     """Take the most recently used connection of `backend`, unless it was last used before `used_since`.
 
-    Taking the newest one lets the surplus connections of a past burst grow old and be closed.
+    Taking the newest one lets the surplus connections of a past burst grow old and be closed.  A connection on which
+    `caller` has logged in comes first.
     """
+    if backend.private and caller in backend.private:
+        backend.idle[backend.private.pop(caller)] = None  # the loop below takes it out again at once
     while backend.idle:
         connection = backend.idle.popitem()[0]
         if connection.used_at < used_since:
@@ -53,7 +59,9 @@ def take_idle(backend: Backend, used_since: float) -> BackendConnection | None:
 class BackendConnection(Leg):
     """One connection to `backend`."""
 
-    __slots__ = ("_backend", "_forward", "_head", "_may_be_stale", "_reader", "_sending", "reusable", "used_at")
+    __slots__ = (
+        "_backend", "_forward", "_head", "_may_be_stale", "_reader", "_sending", "owner", "reusable", "used_at",
+    )  # fmt: skip
 
     def __init__(self, shared: Shared, backend: Backend) -> None:
         super().__init__(shared.upstreams, shared.now)
@@ -62,6 +70,7 @@ class BackendConnection(Leg):
         self._sending = False  # the request's body has not ended
         self._may_be_stale = False  # it has been unused, and the backend has sent nothing since
         self.reusable, self.used_at = True, 0.0
+        self.owner: Caller | None = None  # the only client that may use the connection, since it has logged in on it
 
     # From calls to bytes
 
@@ -70,6 +79,8 @@ class BackendConnection(Leg):
         self._forward, self._head, self._sending = forward, head, body is None
         if head.length != 0 and head.method in (b"GET", b"HEAD"):
             self.reusable = False  # some backends do not expect this body, and would answer it as a further request
+        if not forward.settings.timeouts.keep_alive and not head.upgrade:
+            self.reusable, fields = False, (*fields, (b"Connection", b"close"))
         self.post(encode_request(head, fields) + body if body else encode_request(head, fields))
         self._progressed(forward, now)
 
@@ -113,7 +124,7 @@ class BackendConnection(Leg):
     # From bytes to calls
 
     def data_received(self, data: bytes) -> None:
-        forward, reader, now = self._forward, self._reader, self.now()
+        forward, reader, now, interims = self._forward, self._reader, self.now(), 0
         if forward is None:
             if self.partner is None:
                 self.retire()
@@ -123,24 +134,34 @@ class BackendConnection(Leg):
         self._may_be_stale = False
         reader.buffer += data
         try:
-            while reader.buffer and self._forward is forward:
+            while reader.buffer and self._forward is forward and not self.giving_way:
                 if reader.trailers is None:
                     self._read_body(forward, now)
                 elif (head := reader.next_head(HEAD_BYTES_MAX)) is None:
+                    if len(data) > EARLY_BYTES_MAX:
+                        self.give_way()  # empty lines before an answer could go on without end
                     break
                 else:
                     body = reader.begin_body(0 if self._head.method == b"HEAD" else head.length, head.chunked)
                     if head.status < 200:
                         self._read_interim(forward, head, now)
+                        if (interims := interims + 1) >= INTERIM_ANSWERS_PER_TURN:
+                            self.give_way()
                         continue
-                    self.reusable &= head.keep_alive
+                    self.reusable &= head.keep_alive and head.status < 500
                     if body is None:
                         self._progressed(forward, now)
                     else:
                         self._answer_read(forward, now)
                     forward.answer_head(head, body, now)
         except BadMessage as error:
-            self._fail(502, f"the answer is malformed: {error}", Fault.BACKEND)
+            # A backend that speaks HTTP is alive, and its other answers may be good.
+            speaks_http = reader.trailers is None or reader.buffer.lstrip().startswith(b"HTTP/1.")
+            self._fail(502, f"the answer is malformed: {error}", Fault.UNKNOWN if speaks_http else Fault.BACKEND)
+
+    def go_on(self) -> None:
+        if self._forward is not None and self._reader.buffer:
+            self.data_received(b"")
 
     def _read_interim(self, forward: Forward, head: AnswerHead, now: float) -> None:
         if head.status != 101:
@@ -149,9 +170,10 @@ class BackendConnection(Leg):
             self._forward, self.early, self._reader.buffer = None, self._reader.buffer, b""
             forward.answer_upgrade(head, self, now)
         else:
-            raise BadMessage(502, "nobody has asked to switch protocols")
+            self._fail(502, "the answer is malformed: nobody has asked to switch protocols", Fault.UNKNOWN)
 
     def _read_body(self, forward: Forward, now: float) -> None:
+        costly = len(self._reader.buffer) > EARLY_BYTES_MAX and self._reader.reads_chunks  # the chunks may be tiny
         piece, trailers = self._reader.next_piece(), self._reader.trailers
         if piece:
             forward.asker.answer_data(piece)
@@ -159,6 +181,8 @@ class BackendConnection(Leg):
             return
         if trailers is None:
             self._progressed(forward, now)
+            if costly:
+                self.give_way()
         else:
             self._answer_read(forward, now)
             forward.answer_end(trailers)
@@ -168,7 +192,12 @@ class BackendConnection(Leg):
         self._forward, backend = None, self._backend
         clean = self.reusable and not self._sending and not self._reader.buffer and not self.is_crowded
         if clean and backend.mode != "disabled" and len(backend.idle) < IDLE_MAX:
-            backend.idle[self] = None
+            if self.owner is None:
+                backend.idle[self] = None
+            else:
+                if (older := backend.private.get(self.owner)) is not None:
+                    older.retire()
+                backend.private[self.owner] = self
             self._may_be_stale, self.used_at = True, now
             self.expire_at(now + forward.settings.timeouts.keep_alive)
             if self.held:
@@ -190,6 +219,10 @@ class BackendConnection(Leg):
     def lost(self, why: Exception | str | None) -> None:
         super().lost(why)
         if isinstance(why, OSError):
+            # A backend may refuse an upload and close.  Our next write then fails, perhaps before its answer was read.
+            if self._forward is not None and (data := self.last_input()):
+                self.reusable = self.giving_way = False
+                self.data_received(data)
             self._ended(reason_of(why))
         else:
             self._fail(502, f"the connection was closed: {why}", Fault.NOT_THE_BACKEND)
@@ -201,14 +234,18 @@ class BackendConnection(Leg):
             self._fail(502, reason, Fault.UNKNOWN if self._sending or self.held else Fault.BACKEND)
 
     def timed_out(self) -> None:
-        if self.held:
+        forward, paused = self._forward, self.held and not self.giving_way
+        in_time = forward is not None and self.deadline < forward.deadline
+        if forward is not None and in_time and (forward.client_is_reading() if paused else self.is_delivering()):
+            self._progressed(forward, self.now())
+        elif paused:
             self._fail(408, "the client does not read the answer", Fault.NOT_THE_BACKEND)
         elif self._sending and not self.is_crowded:
             self._fail(408, "the request came too slowly", Fault.NOT_THE_BACKEND)
-        elif self._forward is not None and self.deadline >= self._forward.deadline:
+        elif forward is not None and not in_time:
             # The queue, other backends or a long body may have used up the time.  Otherwise this backend is slow.
             silent = not self._sending and self._reader.trailers is not None
-            slow = silent and self.now() - self._forward.began > self._forward.settings.timeouts.total / 2
+            slow = silent and self.now() - forward.began > forward.settings.timeouts.total / 2
             self._fail(504, "the total timeout has passed", Fault.BACKEND if slow else Fault.NOT_THE_BACKEND)
         else:
             self._fail(504, "the backend did not answer in time", Fault.BACKEND)
@@ -231,9 +268,11 @@ class BackendConnection(Leg):
     def retire(self) -> None:
         """Close a connection that carries no request."""
         self._backend.idle.pop(self, None)
+        if self.owner is not None and self._backend.private.get(self.owner) is self:
+            del self._backend.private[self.owner]
         self.close()
 
     def drain(self) -> None:
         self.reusable = False
-        if self in self._backend.idle:
+        if self in self._backend.idle or self in self._backend.private.values():
             self.retire()

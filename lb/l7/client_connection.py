@@ -8,11 +8,16 @@ One request is served at a time.  Pipelined requests wait in the reader as bytes
     the next KB of a body             body_timeout      408
     the answer                        (the backend's connection keeps these timeouts)
 
+A client that has closed and a client that has only ended its direction both send a FIN, but the second still wants its
+answer.  Only a write shows the difference, because a closed socket replies with a reset.  So after a FIN, one byte that is
+certain to come next is sent early: the "H" of "HTTP/1.1", or a leading zero of the next chunk's size.
+
 Source: RFC 9112 §9 (connection management), §9.6 (lingering close).
 """
 
 from __future__ import annotations
 
+import socket
 from math import inf
 
 from ..client_leg import ClientLeg
@@ -28,6 +33,9 @@ from .sides import Failure
 
 LINGER_SECONDS = 5.0
 PROGRESS_BYTES = 1024
+REQUESTS_PER_TURN = 32
+FIRST_LOOK_SECONDS, LOOK_SECONDS_MAX = 0.05, 1.0
+"""After a FIN, the pauses between two looks at the client double from the first of these times to the second."""
 CLOSE, KEEP_ALIVE = (b"Connection", b"close"), (b"Connection", b"keep-alive")
 UNREADABLE = RequestHead(b"", b"", b"", (), {}, b"-", keep_alive=False)
 """Stands in for a request that is refused without having been understood."""
@@ -38,7 +46,7 @@ class ClientConnection(ClientLeg):
 
     __slots__ = (
         "_caller", "_chunked", "_exchange", "_head", "_head_begun", "_last", "_paused", "_progress", "_reader",
-        "_unframed", "_working",
+        "_sent_early", "_streaming", "_unframed", "_working",
     )  # fmt: skip
 
     def __init__(self, port: Port) -> None:
@@ -51,6 +59,8 @@ class ClientConnection(ClientLeg):
         self._paused = False  # the exchange takes nothing of the request's body now
         self._progress = 0  # bytes of the body since the deadline was last moved
         self._chunked = self._unframed = False  # how the end of the current answer is shown, if not by its length
+        self._streaming = False  # the head of the current answer has been sent, and its end has not
+        self._sent_early = b""  # the byte that was sent to find out whether the client has left
         self._working = False
 
     def opened(self) -> None:
@@ -70,16 +80,20 @@ class ClientConnection(ClientLeg):
         if not self.eof_written:
             self._reader.buffer += data
             self._work()
+            if self._exchange is None and len(data) > EARLY_BYTES_MAX:
+                self.give_way()  # empty lines between requests could go on without end
 
     def _work(self) -> None:
         """Hand on as much of the input as is wanted now."""
         if self._working:  # a re-entrant call: the running loop will see the changes
             return
-        self._working, reader = True, self._reader
+        self._working, reader, requests = True, self._reader, 0
         try:
-            while reader.buffer and not self.closing:
+            while reader.buffer and not self.closing and not self.giving_way:
                 if self._exchange is None:
-                    if self.is_crowded or not self._begin_request():
+                    if (requests := requests + 1) > REQUESTS_PER_TURN:
+                        self.give_way()
+                    elif self.is_crowded or not self._begin_request():
                         break
                 elif reader.trailers is None and not self._paused:
                     self._continue_request(self._exchange)
@@ -92,11 +106,32 @@ class ClientConnection(ClientLeg):
         if reader.buffer or self.held or self.peer_ended:
             self._look_at_input()
 
-    input_ended = _work
+    def go_on(self) -> None:
+        if self.partner is None:
+            self._work()
+        super().go_on()
+
+    def input_ended(self) -> None:
+        self._work()
+        if not self.closing:
+            self.loop.call_later(FIRST_LOOK_SECONDS, self._look_for_departure, FIRST_LOOK_SECONDS)
+
+    def _look_for_departure(self, seconds: float) -> None:
+        """Give the request up if the client has closed its socket, and otherwise look again later."""
+        if self.closing or self.partner is not None or self.transport.is_closing():
+            return
+        if self.transport.get_extra_info("socket").getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
+            self.abort("the client has left")
+            return
+        if self._exchange is not None and not self._sent_early and (self._chunked or not self._streaming):
+            self._sent_early, seconds = b"0" if self._streaming else b"H", FIRST_LOOK_SECONDS
+            self.post(self._sent_early)
+        self.loop.call_later(seconds, self._look_for_departure, min(2 * seconds, LOOK_SECONDS_MAX))
 
     def _look_at_input(self) -> None:
         """Stop reading if too much input waits, and give up if the client has ended and more input is needed."""
         needed = not self.is_crowded if self._exchange is None else self._reader.trailers is None and not self._paused
+        needed = needed and not self.giving_way
         if not needed and len(self._reader.buffer) >= EARLY_BYTES_MAX:
             self.hold(NOT_YET, deaf=True)
         else:
@@ -128,6 +163,8 @@ class ClientConnection(ClientLeg):
 
     def _continue_request(self, exchange: Exchange) -> None:
         """Hand on the next piece of a streamed body.  Raises BadMessage."""
+        if len(self._reader.buffer) > EARLY_BYTES_MAX and self._reader.reads_chunks:
+            self.give_way()  # the chunks may be tiny, so one such piece is enough for this turn
         piece, trailers = self._reader.next_piece(), self._reader.trailers
         self._progress += len(piece)
         if trailers is not None:
@@ -162,12 +199,17 @@ class ClientConnection(ClientLeg):
 
     # From calls to bytes
 
+    def _encode(self, head: AnswerHead, fields: Fields) -> bytes:
+        """Return the bytes of an answer's head that have not been sent early."""
+        early, self._sent_early = self._sent_early, b""
+        return encode_answer(head, fields)[len(early) :]
+
     def send_interim(self, head: AnswerHead) -> None:
         if self._head.version == b"1.1" and (head.status != 100 or self._head.expects_continue):
-            self._stream(encode_answer(head, head.fields))
+            self._stream(self._encode(head, head.fields))
 
     def send_upgrade(self, head: AnswerHead, fields: Fields, upstream: Leg, timeouts: Timeouts) -> None:
-        self.post(encode_answer(head, (*fields, (b"Connection", b"Upgrade"), (b"Upgrade", head.upgrade))))
+        self.post(self._encode(head, (*fields, (b"Connection", b"Upgrade"), (b"Upgrade", head.upgrade))))
         self.early, self._reader.buffer = self._reader.buffer, b""
         self.join(upstream, timeouts)
 
@@ -183,18 +225,22 @@ class ClientConnection(ClientLeg):
         elif request.version == b"1.0":
             fields += (KEEP_ALIVE,)
         if body is None:
-            self._stream(encode_answer(head, fields))
+            self._streaming = True
+            self._stream(self._encode(head, fields))
             return
+        data = self._encode(head, fields) if self._sent_early else encode_answer(head, fields)
         if type(body) is bytes or self.tls is not None:
-            self.post(encode_answer(head, fields) + body)
+            self.post(data + body)
         else:
-            self.write_pieces([encode_answer(head, fields), body])
+            self.write_pieces([data, body])
         self._answer_sent()
 
     def send_data(self, data: bytes) -> None:
+        self._sent_early = b""
         self._stream(encode_chunk(data) if self._chunked else data)
 
     def send_end(self, trailers: Fields) -> None:
+        self._streaming, self._sent_early = False, b""
         if self._chunked:
             self.post(encode_last_chunk(trailers))
         self._answer_sent()
@@ -202,7 +248,7 @@ class ClientConnection(ClientLeg):
     def send_abort(self) -> None:
         """Break an answer off so that the client notices: its last chunk or its last bytes never come."""
         self._exchange = None
-        if self._unframed or self.is_crowded:
+        if self._unframed or self.is_crowded or self._sent_early:  # an early zero would look like the last chunk
             self.abort("the answer was broken off")
         else:
             self.close("the answer was broken off")
@@ -246,6 +292,10 @@ class ClientConnection(ClientLeg):
             super().timed_out()
         elif self._exchange is not None or (self._reader.buffer and not self.is_crowded):
             self._refuse(Failure(408, "the request came too slowly"))
+        elif self.is_delivering():
+            self.expire_at(self.now() + self.port.frontend.settings.idle_timeout)
+        elif self.is_crowded:
+            self.abort("the client does not read")
         else:
             self._close_in_order()
 

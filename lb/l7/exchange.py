@@ -20,7 +20,7 @@ from ..leg import Leg
 from ..sticky import CookieSessions
 from ..wire.heads import AnswerHead, Body, Fields, RequestHead, without
 from . import limits, own_answers, routes
-from .edits import edited
+from .edits import edited, without_edited, without_names
 from .forward import Forward
 from .forwarding_fields import Caller
 from .idempotency import IdempotentRequest
@@ -61,6 +61,8 @@ class Exchange:
 
     def value_of(self, source: KeySource) -> bytes | None:
         """Return the part of the request that `source` names, or None if it has no such part."""
+        if source.kind == "header":
+            return self.caller.value_of(self.head, source.name)
         return self.client if source.kind == "source" else routes.value_in(self.head, source)
 
     # The way in
@@ -77,7 +79,11 @@ class Exchange:
         """Go on with a request that the rate limits have let pass."""
         head, listener = self.head, self.frontend.settings
         if listener.routes:
-            self.handling = routes.match(listener.routes, head) or listener
+            route = routes.match(listener.routes, head, self.value_of)
+            self.handling = route or listener
+            if self.handling.pool is not None and routes.is_ambiguous(listener.routes, head, self.value_of, route):
+                self.answer_abort(Failure(400, "the route depends on how dots or escaped slashes in the path are read"))
+                return
         handling = self.handling
         if handling.pool is None or (b"max-forwards" in head.values and not self._count_hop()):
             self.answer(*own_answers.in_place_of_a_backend(self))
@@ -119,6 +125,10 @@ class Exchange:
             self._next.request_data(data)
 
     def request_end(self, trailers: Fields) -> None:
+        if trailers:  # some backends take trailers for header fields, so they must not get round an edit or a route
+            listener = self.frontend.settings
+            trailers = without_edited(trailers, listener.request_headers, self.handling.request_headers)
+            trailers = without_names(trailers, [name for route in listener.routes for name, _ in route.header])
         if self._next is not None:
             self._next.request_end(self.caller.believable(trailers))
 
@@ -145,6 +155,10 @@ class Exchange:
         if self._next is not None:
             self._next.resume_answer()
 
+    def client_is_reading(self) -> bool:
+        """Return whether the client has taken some of the answer since the last call."""
+        return self._face.is_delivering()
+
     # The way back
 
     def answer(self, head: AnswerHead, body: bytes, trouble: str = "") -> None:
@@ -156,7 +170,7 @@ class Exchange:
         self._face.send_head(head, self._fields_of(head), body)
 
     def answer_interim(self, head: AnswerHead) -> None:
-        self._face.send_interim(head)
+        self._face.send_interim(replace(head, fields=self._without_edited(head.fields)))
 
     def answer_upgrade(self, head: AnswerHead, upstream: Leg, timeouts: Timeouts) -> None:
         self._status = head.status
@@ -175,7 +189,7 @@ class Exchange:
 
     def answer_end(self, trailers: Fields) -> None:
         self._finish("")
-        self._face.send_end(trailers)
+        self._face.send_end(trailers and self._without_edited(trailers))
 
     def answer_abort(self, failure: Failure) -> None:
         if self._status:
@@ -191,14 +205,23 @@ class Exchange:
     def resume_request(self) -> None:
         self._face.resume_request()
 
+    def _without_edited(self, fields: Fields) -> Fields:
+        return without_edited(fields, self.frontend.settings.response_headers, self.handling.response_headers)
+
     def _fields_of(self, head: AnswerHead) -> Fields:
         """Return the fields that the client gets with an answer."""
         listener, forward = self.frontend.settings, self._forward
         fields = head.fields + (self.added[1:] if b"x-request-id" in head.values else self.added)
+        if b"date" not in head.values:  # RFC 9110 §6.6.1
+            fields += (own_answers.date_field(self.frontend.shared.wall_ms() // 1000),)
         if listener.response_headers or self.handling.response_headers:
             fields = edited(fields, listener.response_headers, self.handling.response_headers)
         if forward is not None and type(sessions := forward.pool.sessions) is CookieSessions:
-            fields += sessions.fields(forward.tried[-1], self.value_of(sessions.source), self.caller.secure)
+            if b"set-cookie" in head.values:
+                sessions.look_for_clash(head.fields)
+            mark = self.value_of(sessions.source)
+            home = forward.pool.home_of(mark, forward.tried[-1], self.frontend.now())
+            fields += sessions.fields(home, mark, self.caller.secure)
         return fields
 
     def _finish(self, trouble: str) -> None:

@@ -4,10 +4,14 @@ retries.py has the rules.  One case needs care beyond them.  A backend may close
 sends a request on it.  That is a race and not a failure, so the request is sent again on a new connection, and nobody is
 blamed.  But the balancer cannot tell this race from a crash in the middle of the request.  So a request that must not be
 repeated avoids the race: it takes only a connection that was used within the last second.
+
+NTLM and Negotiate (RFC 4559) log in a connection, and not a request.  So a backend's connection that has carried such a
+login belongs to that client's connection, and nobody else gets it.
 """
 
 from __future__ import annotations
 
+import re
 from math import inf
 from typing import TYPE_CHECKING
 
@@ -26,6 +30,7 @@ if TYPE_CHECKING:
     from .exchange import Exchange
 
 RECENT_SECONDS = 1.0
+CONNECTION_LOGIN = re.compile(rb",\s*(?:ntlm|negotiate|kerberos)", re.IGNORECASE)
 
 
 class Forward(Dispatch[BackendConnection]):
@@ -51,7 +56,8 @@ class Forward(Dispatch[BackendConnection]):
     def use(self, backend: Backend, now: float) -> None:
         surely_repeatable = self.repeatable and self._exchange.head.length is not None
         used_since = -inf if surely_repeatable else now - RECENT_SECONDS
-        if self.settings.send_proxy is None and (connection := take_idle(backend, used_since)) is not None:
+        caller = self._exchange.caller
+        if self.settings.send_proxy is None and (connection := take_idle(backend, used_since, caller)) is not None:
             self.connected(connection, now)
         else:
             self.dial(backend)
@@ -69,7 +75,11 @@ class Forward(Dispatch[BackendConnection]):
     def connected(self, connection: BackendConnection, now: float) -> None:
         exchange, sessions = self._exchange, self.pool.sessions
         self._connection, self.sent = connection, True
-        fields = exchange.fields
+        fields, values = exchange.fields, exchange.head.values
+        if b"authorization" in values or b"proxy-authorization" in values:
+            credentials = b",%b,%b" % (values.get(b"authorization", b""), values.get(b"proxy-authorization", b""))
+            if CONNECTION_LOGIN.search(credentials):
+                connection.owner = exchange.caller
         if type(sessions) is CookieSessions:
             fields = without_cookie(fields, sessions.source.name)
         connection.request_head(self, exchange.head, fields, exchange.body, now)
@@ -115,6 +125,10 @@ class Forward(Dispatch[BackendConnection]):
 
     # Calls from the backend's connection
 
+    def client_is_reading(self) -> bool:
+        """Return whether the client has taken some of the answer since the last call."""
+        return self._exchange.client_is_reading()
+
     def answer_head(self, head: AnswerHead, body: Body | None, now: float) -> None:
         """Pass the head of the final answer on, unless its status is one to retry."""
         self.answered(now, head.status)
@@ -149,7 +163,7 @@ class Forward(Dispatch[BackendConnection]):
             self.dial(backend)
             return
         if fault is Fault.BACKEND:
-            self.blame(failure.reason, now)
+            self.suspect(failure.reason, now, silent=failure.status == 504)
         self.release()
         if fault is not Fault.NOT_THE_BACKEND and self._spend_retry(now):
             self.seek(now)

@@ -9,16 +9,12 @@ are dropped, so a backend can believe what it gets.  Trace context (traceparent,
 Sources: RFC 7239; RFC 9110 §7.6.3 (Via).
 """
 
-import re
-
 from ..client_leg import is_among
 from ..config.values import Address
 from ..frontend import Frontend
-from ..wire.heads import Fields, RequestHead, without
+from ..wire.heads import CLAIMS, Fields, RequestHead, without
 from ..wire.proxy_protocol import Endpoints
 
-CLAIMS = re.compile(rb"\n(x[-_]forwarded[-_].*|x[-_]real[-_]ip$|forwarded$)", re.MULTILINE)
-"""Finds the names of such fields among lines.  WSGI and CGI read an underscore in a name as a dash."""
 CHAINS = (b"x-forwarded-for", b"forwarded")
 
 
@@ -55,6 +51,12 @@ class Caller:
                 fields += ((name, earlier + b", " + value),)
         chain = head.values.get(b"x-forwarded-for", b"").decode("latin-1")
         return frontend.proxies.client(self.address.decode(), chain).encode(), fields
+
+    def value_of(self, head: RequestHead, name: bytes) -> bytes | None:
+        """Return the field `name` of `head`.  A forwarding field that is dropped has the value that the balancer writes."""
+        if self._trusted or not CLAIMS.match(b"\n" + name):
+            return head.values.get(name)
+        return next((value for own, value in self._fields if own.lower() == name), None)
 
     def believable(self, fields: Fields) -> Fields:
         """Return `fields` without those that claim who the client is, unless the peer is trusted."""

@@ -43,7 +43,9 @@ class IdempotentRequest:
     def __init__(self, exchange: Exchange, settings: Idempotency, authority: bytes) -> None:
         self._exchange, self._bytes_max = exchange, settings.max_body
         self._handler = exchange.frontend.shared.stores.handler(settings)
-        head, owner = exchange.head, b"%b %b" % (authority.lower(), exchange.value_of(settings.who) or b"")
+        self._who, who = settings.who, exchange.value_of(settings.who)
+        self._has_owner = bool(who) or settings.who.kind == "anyone"
+        head, owner = exchange.head, b"%b %b" % (authority.lower(), who or b"")
         self._request = Request(head.method.decode(), head.target, _lowered(head.fields), user=owner.decode("latin-1"))
         self._gathered = bytearray()  # first the body of the request, then that of the answer
         self._forward: Forward | None = None
@@ -60,6 +62,8 @@ class IdempotentRequest:
         exchange, key = self._exchange, self._handler.key(self._request)
         if isinstance(key, Answer):
             self._tell(key)
+        elif not self._has_owner:  # all such clients would count as one user, and get each other's answers
+            exchange.answer_abort(Failure(400, f"an Idempotency-Key needs {self._who}, which says whose key it is"))
         elif (exchange.head.length or 0) > self._bytes_max:
             self._tell(self._handler.too_large())
         elif exchange.body is not None:

@@ -14,7 +14,7 @@ from ratelimit.problem import denial
 from ratelimit.rules import Request, RuleSet, Verdict
 
 from . import own_answers
-from .routes import path_of
+from .routes import ambiguous_target, path_of
 
 if TYPE_CHECKING:
     from .exchange import Exchange
@@ -23,8 +23,14 @@ if TYPE_CHECKING:
 def check(exchange: Exchange, rules: RuleSet) -> None:
     """Count a request.  Now or later it is either answered with a denial, or passed to `Exchange.admitted`."""
     head, shared = exchange.head, exchange.frontend.shared
-    headers = {name: head.values[raw].decode("latin-1") for raw, name in rules.reads_raw.items() if raw in head.values}
-    request = Request(head.method.decode(), path_of(head), exchange.client.decode(), headers)
+    headers = {
+        name: value.decode("latin-1")
+        for raw, name in rules.reads_raw.items()
+        if (value := exchange.caller.value_of(head, raw)) is not None
+    }
+    request = Request(
+        head.method.decode(), path_of(head), exchange.client.decode(), headers, target=ambiguous_target(head)
+    )
     store = shared.stores.limits
     if isinstance(store, GuardedStore):
         exchange.waiting = shared.background.start(_ask_redis(exchange, rules, request, store), "rate limit")

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from email.utils import formatdate
+from functools import lru_cache
 from http import HTTPStatus
 from typing import TYPE_CHECKING
 
@@ -23,10 +24,16 @@ Answer = tuple[AnswerHead, bytes]
 REASONS = {status.value: status.phrase for status in HTTPStatus}
 
 
+@lru_cache(1)
+def date_field(seconds: int) -> Field:
+    """Return the Date field for a time in seconds since 1970."""
+    return b"Date", formatdate(seconds, usegmt=True).encode()
+
+
 def whole(frontend: Frontend, status: int, fields: Iterable[Field], body: bytes) -> Answer:
     """Return an answer with the given fields, and with its length and the date."""
-    date = formatdate(frontend.shared.wall_ms() // 1000, usegmt=True).encode()
-    fields = (*without(tuple(fields), {b"content-length", b"date"}), (b"Date", date))
+    date = date_field(frontend.shared.wall_ms() // 1000)
+    fields = (*without(tuple(fields), {b"content-length", b"date"}), date)
     if status in (204, 304):
         body = b""
     else:

@@ -1,32 +1,51 @@
 """Looking at a request: which route it matches, and on which side of a split its user is.
 
-A path is compared as a backend would understand it, so `//admin`, `/%61dmin` and `/x/../admin` all match `/admin`.  The
-backend still gets the target byte for byte.
+A path is compared in its normal form, so `//admin`, `/%61dmin` and `/x/../admin` all match `/admin`.  The backend gets the
+target byte for byte, and backends disagree about two things: whether `%2F` is a slash, and whether `..` is resolved.  For
+some of them, `/admin/../x` is below `/admin`.  So a request is forwarded only if all these readings choose the same route.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from functools import partial
 from urllib.parse import unquote_to_bytes
 
 from hashring import position_of
-from ratelimit.paths import normal_path
+from ratelimit.paths import if_ambiguous, normal_path, readings
 
 from ..config.listeners import Route, Split
 from ..config.values import KeySource, host_matches
 from ..wire.heads import RequestHead
 
+ValueOf = Callable[[KeySource], bytes | None]
 
-def match(routes: Sequence[Route], head: RequestHead) -> Route | None:
-    """Return the first route whose conditions all hold, or None."""
-    host, method, path = host_of(head).decode().lower(), head.method.decode(), path_of(head)
+
+def match(routes: Sequence[Route], head: RequestHead, value_of: ValueOf | None = None) -> Route | None:
+    """Return the first route whose conditions all hold, or None.  `value_of` returns the parts of the request."""
+    return _first(routes, head, path_of(head), value_of or partial(value_in, head))
+
+
+def is_ambiguous(routes: Sequence[Route], head: RequestHead, value_of: ValueOf, chosen: Route | None) -> bool:
+    """Return whether another reading of the request's path leads to another route than `chosen`."""
+    if not (target := ambiguous_target(head)):
+        return False
+    return any(_first(routes, head, path, value_of) is not chosen for path, *_ in readings(path_of(head), "", target))
+
+
+def ambiguous_target(head: RequestHead) -> str:
+    """Return the path of a request as it was sent if it may have several readings, and otherwise ""."""
+    return if_ambiguous(head.target.decode(errors="replace"))
+
+
+def _first(routes: Sequence[Route], head: RequestHead, path: str, value_of: ValueOf) -> Route | None:
+    host, method = host_of(head).decode().lower(), head.method.decode()
     for route in routes:
         at_its_place = (not route.host or host_matches(route.host, host)) and route.where.matches(method, path)
-        if at_its_place and all(_has(head, source, wanted) for source, wanted in route.wanted):
+        if at_its_place and all(_fits(value_of(source), wanted) for source, wanted in route.wanted):
             return route
     return None
 
 
-def _has(head: RequestHead, source: KeySource, wanted: bytes) -> bool:
-    value = value_in(head, source)
+def _fits(value: bytes | None, wanted: bytes) -> bool:
     return value is not None and wanted in (b"*", value)
 
 

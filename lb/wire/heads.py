@@ -7,6 +7,7 @@ is kept in attributes.  Heads are shared between requests, so nobody changes one
 Source: RFC 9110 §6 (message abstraction) and §7.6.1 (hop-by-hop fields).
 """
 
+import re
 from dataclasses import dataclass
 
 Field = tuple[bytes, bytes]
@@ -17,6 +18,8 @@ Body = bytes | memoryview
 HOP_BY_HOP = frozenset((b"connection", b"keep-alive", b"proxy-connection", b"te", b"transfer-encoding", b"upgrade"))
 RESERVED = HOP_BY_HOP | {b"content-length", b"host"}
 """Fields that decide where a message ends or where it goes.  No trailer and no edit of the configuration may add one."""
+CLAIMS = re.compile(rb"\n(x[-_]forwarded[-_].*|x[-_]real[-_]ip$|forwarded$)", re.MULTILINE)
+"""Finds, among lines, the names of fields that claim who the client is.  WSGI and CGI read an underscore as a dash."""
 
 
 class BadMessage(Exception):

@@ -19,6 +19,8 @@ AUTHORITY = re.compile(rb"(?:[\w.~%-]+|\[[0-9A-Fa-f:.]+\])(?::\d*)?")
 ABSOLUTE_TARGET = re.compile(rb"https?://([^/?]*)/?(.*)", re.IGNORECASE)
 REQUEST_LINE = re.compile(rb"([\w-]+) ([^\x00-\x20\x7f#]+) HTTP/(\d\.\d)\r\n")
 STATUS_LINE = re.compile(rb"HTTP/(1\.[01]) ([1-9]\d\d)(?: ([^\x00-\x08\x0a-\x1f\x7f]*))?\r\n")
+HARMLESS_CONTROLS = re.compile(rb"[\x01-\x08\x0e-\x1f\x7f]")
+"""Control bytes that end no line, and that HTTP does not take for a space.  Real cookies hold them (RFC 9110 §5.5)."""
 NOT_IN_REQUESTS = HOP_BY_HOP | {b"host"}
 CHUNKED = (b"Transfer-Encoding", b"chunked")
 NEVER_UPGRADED = re.compile(rb"\b(h2c?|http|tls)\b", re.IGNORECASE)
@@ -35,13 +37,16 @@ class _Section:
 
     __slots__ = ("_names_apart", "apart", "fields", "options", "values")
 
-    def __init__(self, data: bytes, parser: Parser, names_apart: frozenset[bytes]) -> None:
+    def __init__(self, data: bytes, parser: Parser, names_apart: frozenset[bytes], lenient: bool = False) -> None:
         self._names_apart = names_apart
         self.fields: list[Field] = []
         self.values: dict[bytes, bytes] = {}
         self.apart: dict[bytes, bytes] = {}
+        parsing = parser(self)
+        if lenient:
+            parsing.set_dangerous_leniencies(lenient_headers=True)
         try:
-            parser(self).feed_data(data)
+            parsing.feed_data(data)
         except httptools.HttpParserUpgrade:
             pass  # the head is complete and valid; the caller reads its Upgrade field
         except httptools.HttpParserInvalidMethodError:
@@ -89,6 +94,17 @@ class _Section:
         return b"" if NEVER_UPGRADED.search(protocols) else protocols
 
 
+def _section(data: bytes, parser: Parser, names_apart: frozenset[bytes]) -> _Section:
+    """Return the fields of a head, whose values may hold harmless control bytes.  Raises BadMessage."""
+    try:
+        return _Section(data, parser, names_apart)
+    except BadMessage:
+        # The lenient parser allows too much.  So the strict one must first accept the head with "@" in place of those
+        # bytes, which is valid in a value, but not in a name or a length.
+        _Section(HARMLESS_CONTROLS.sub(b"@", data), parser, names_apart)
+        return _Section(data, parser, names_apart, lenient=True)
+
+
 def _tokens(value: bytes) -> list[bytes]:
     """Return the members of a comma-separated list in lower case."""
     return value.lower().replace(b",", b" ").split()
@@ -104,7 +120,7 @@ def parse_request(data: bytes) -> RequestHead:
         raise BadMessage(505, "this port speaks HTTP/1.0 and HTTP/1.1")
     if method == b"CONNECT":
         raise BadMessage(501, "this is not a forward proxy")
-    section = _Section(data, httptools.HttpRequestParser, NOT_IN_REQUESTS)
+    section = _section(data, httptools.HttpRequestParser, NOT_IN_REQUESTS)
 
     # Find where the request goes.  Two Host fields have been joined by a comma, which no authority holds.
     authority = section.apart.get(b"host", b"")
@@ -132,7 +148,7 @@ def parse_answer(data: bytes) -> AnswerHead:
     if line is None:
         raise BadMessage(502, "the status line is malformed")
     version, status, reason = line[1], int(line[2]), line[3] or b""
-    section = _Section(data, httptools.HttpResponseParser, HOP_BY_HOP)
+    section = _section(data, httptools.HttpResponseParser, HOP_BY_HOP)
     fields, length, keep_alive = tuple(section.fields), section.length(version, None), section.keeps_alive(version)
     chunked, upgrade = b"transfer-encoding" in section.apart, section.upgrade() if status == 101 else b""
     if status < 200 or status == 204:
@@ -140,6 +156,8 @@ def parse_answer(data: bytes) -> AnswerHead:
         fields, length = without(fields, {b"content-length"}), 0
     elif status == 304:
         length = 0
+    elif status == 426 and b"upgrade" in section.apart:  # the field is the point of this answer (RFC 9110 §15.5.22)
+        fields += ((b"Upgrade", section.apart[b"upgrade"]), (b"Connection", b"Upgrade"))
     return AnswerHead(status, reason, fields, section.values, length, chunked, keep_alive, upgrade)
 
 

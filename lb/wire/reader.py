@@ -11,6 +11,7 @@ Source: RFC 9112 §2.2 (parsing), §6.3 (length), §7.1 (chunks).
 
 from collections.abc import Callable, Iterator
 from functools import lru_cache
+from itertools import islice
 from typing import Generic, TypeVar
 
 import httptools
@@ -23,6 +24,8 @@ Head = TypeVar("Head", RequestHead, AnswerHead)
 EMPTY_LINE = b"\r\n\r\n"
 FRAMING_BYTES_MAX = 16 * 1024
 """The most bytes of a chunked body in a row that are not data: sizes, extensions and trailers."""
+ENDS_PER_PIECE = 1000
+"""One piece of a chunked body ends after this many empty lines, since each of them costs a call of the parser."""
 VIEW_BYTES = 16 * 1024
 """From this size on, copying a body costs more than making a view of it."""
 CACHED_BYTES_MAX = 2048
@@ -68,7 +71,9 @@ class Reader(Generic[Head]):
             self.buffer = buffer[end:]
             return buffer[start:end] if length < VIEW_BYTES else memoryview(buffer)[start:end]
         self.buffer = buffer[start:]
-        self.trailers, self._missing, self._chunks = None, length, ChunkedBody() if chunked else None
+        self.trailers, self._missing, self._chunks = None, length, None
+        if chunked:
+            self._chunks = ChunkedBody(allows_padding=self._parse is parse_answer)
         return None
 
     def next_piece(self) -> bytes:
@@ -83,6 +88,11 @@ class Reader(Generic[Head]):
             self._missing -= len(piece)
             self.trailers = None if self._missing else ()
         return piece
+
+    @property
+    def reads_chunks(self) -> bool:
+        """Whether a chunked body is being read."""
+        return self.trailers is None and self._chunks is not None
 
     @property
     def reads_until_close(self) -> bool:
@@ -101,15 +111,20 @@ def answer_reader() -> Reader[AnswerHead]:
 
 
 class ChunkedBody:
-    """Decodes one chunked body, with a parser that has been shown the shortest head that announces one."""
+    """Decodes one chunked body, with a parser that has been shown the shortest head that announces one.
 
-    def __init__(self) -> None:
+    allows_padding   spaces may follow the size of a chunk, as some servers write it
+    """
+
+    def __init__(self, allows_padding: bool = False) -> None:
         self.trailers: Fields | None = None
         self._fields: list[Field] = []
         self._pieces: list[bytes] = []
         self._framing_bytes = 0
         self.on_body = self._pieces.append
         self._parser = httptools.HttpRequestParser(self)
+        if allows_padding:
+            self._parser.set_dangerous_leniencies(lenient_spaces_after_chunk_size=True)
         self._parser.feed_data(b"PUT / HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n")
 
     def on_header(self, name: bytes, value: bytes) -> None:
@@ -122,9 +137,9 @@ class ChunkedBody:
             raise BadMessage(400, "the trailers are too long")
 
     def decode(self, data: bytes) -> tuple[bytes, bytes]:
-        """Return the content in `data`, and the bytes that follow the end of the body.  Raises BadMessage."""
+        """Return the content at the start of `data`, and the bytes that were not used.  Raises BadMessage."""
         start = 0
-        for end in _possible_ends(data):
+        for end in islice(_possible_ends(data), ENDS_PER_PIECE):
             try:
                 self._parser.feed_data(data[start:end])
             except (httptools.HttpParserError, httptools.HttpParserUpgrade) as error:

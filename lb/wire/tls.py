@@ -2,10 +2,13 @@
 
 asyncio can put TLS under a connection by itself, but then nothing can be read before the handshake (a PROXY header), a
 failed handshake is silent, a client in its handshake counts for no limit, and there is no half-close.
+
+A buffer of the `ssl` module never shrinks.  So large output passes through in pieces, and an idle connection stays small.
 """
 
 import ssl
 from contextlib import suppress
+from math import inf
 
 RECORD_BYTES = 16 * 1024
 
@@ -13,25 +16,33 @@ RECORD_BYTES = 16 * 1024
 class Tls:
     """Decrypts what a client sends and encrypts what it is sent.  After `decrypt`, send what is in `outgoing`."""
 
-    __slots__ = ("_incoming", "_session", "ended", "established", "outgoing")
+    __slots__ = ("_incoming", "_session", "ended", "established", "has_more", "outgoing")
 
     def __init__(self, context: ssl.SSLContext) -> None:
         self._incoming, self.outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._session = context.wrap_bio(self._incoming, self.outgoing, server_side=True)
         self.established = False
         self.ended = False  # the client has sent close_notify
+        self.has_more = False  # input is left for the next call of `decrypt`
 
-    def decrypt(self, data: bytes) -> bytes:
-        """Return the plain text that `data` completes, which may be nothing.  Raises ssl.SSLError."""
+    def decrypt(self, data: bytes, records_max: float = inf) -> bytes:
+        """Return the plain text that `data` completes, which may be nothing.  Raises ssl.SSLError.
+
+        After `records_max` records, the rest is kept for the next call, and `has_more` is set.
+        """
         if self.ended:
             return b""
-        incoming, pieces = self._incoming, []
+        incoming, self.has_more = self._incoming, False
+        pieces: list[bytes] = []
         incoming.write(data)
         try:
             if not self.established:
                 self._session.do_handshake()
                 self.established = True
             while incoming.pending and not self.ended:
+                if len(pieces) >= records_max:
+                    self.has_more = True
+                    break
                 pieces.append(self._session.read(RECORD_BYTES))
                 self.ended = not pieces[-1]
         except ssl.SSLWantReadError:
@@ -40,10 +51,15 @@ class Tls:
             self.ended = True
         return b"".join(pieces)
 
-    def encrypt(self, data: bytes) -> bytes:
+    def encrypt(self, data: bytes | memoryview) -> bytes:
         """Return the records that carry `data`."""
         self._session.write(data)
         return self.outgoing.read()
+
+    def encrypt_in_pieces(self, data: bytes) -> list[bytes | memoryview]:
+        """Return the records that carry `data`, each by itself."""
+        view = memoryview(data)
+        return [self.encrypt(view[start : start + RECORD_BYTES]) for start in range(0, len(data), RECORD_BYTES)]
 
     def close_notify(self) -> bytes:
         """Return the alert that ends our direction.  It lets a client distinguish the end of the stream from a truncation."""

@@ -117,7 +117,7 @@ async def test_traffic_leaves_a_slow_backend_within_a_second(rig, algorithm):
     ("condition", "hit", "miss"),
     [
         ('host = "*.example.org"', {"host": "A.Example.org.:80"}, {"host": "badexample.org"}),
-        ('path = "/admin/**"', {"target": "/x%3F/..//%61dmin?q"}, {"target": "/administrator"}),
+        ('path = "/admin/**"', {"target": "//%61dmin/x%3F/../a%2Fb?q=/../.."}, {"target": "/administrator"}),
         ('method = ["put", "delete"]', {"method": "PUT"}, {}),
         ('header.X-Beta = "*"', {"fields": "x-beta: 1\r\n"}, {}),
         (

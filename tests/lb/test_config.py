@@ -45,10 +45,10 @@ def test_a_good_file_is_told_in_words_however_it_was_saved(check):
 
 
 def test_all_mistakes_are_told_at_once(check):
-    content = SMALL.format("queue = 1", 'algoritm = "random"\ncheck.fall = 0\n[server]\nadmin_prot = 1')
+    content = SMALL.format("sticky = 1", 'algoritm = "random"\ncheck.fall = 0\n[server]\nadmin_prot = 1')
     assert check(content.replace('"web"', '"wep"')) == (1, [
         "lb.toml, line 3: listeners.1.pool: there is no [pools.wep]; do you mean web?",
-        "lb.toml, line 4: listeners.1.queue: unknown; it belongs in [pools.NAME]",
+        "lb.toml, line 4: listeners.1.sticky: unknown; it belongs in [pools.NAME]",
         "lb.toml, line 7: pools.web.algoritm: unknown; do you mean algorithm?",
         "lb.toml, line 8: pools.web.check.fall: expected 1 to 1000, not 0",
         "lb.toml, line 10: server.admin_prot: unknown; do you mean admin_port?",
@@ -74,12 +74,78 @@ def test_all_mistakes_are_told_at_once(check):
         ("", 'fallback_pool = "web"', "lead back"),
         ("", 'check.body = "ok"', "need a path"),
         ("", '[pools.b]\nbackends = "https://b:443"', "not encrypted"),
+        ("max_body = 5", "", "size of bodies is not supported"),
+        ('routes = { path = "/a", pool = "web", limit = "1/s" }', "", "it belongs in [[listeners]]"),
+        ('routes = { path = "/a", pool = "web", strip_prefix = true }', "", "changing the path is not supported"),
+        ("", '[pools.b]\nbackends = "unix:/a.sock"', "Unix sockets are not supported"),
+        ("", "[pools.b]\nbackends = { address = 1, backup = true }", "standby = true"),
+        ("", "keep_alive = 0", "it belongs in [pools.NAME.timeouts]"),
+        ('request_headers.set.Connection = "close"', "", "timeouts.keep_alive = 0"),
         ("", '[server]\nadmin_bind = "0.0.0.0"', "set admin-password"),
     ],
 )
 def test_a_mistake_is_named(check, listener, pool, said):
     code, (line,) = check(SMALL.format(listener, pool))
     assert code == 1 and said in line
+
+
+def route(condition, action='pool = "web"'):
+    return f"[[listeners.routes]]\n{condition}\n{action}\n"
+
+
+CLOSED = "answer.status = 403"
+NEVER_MATCHED = [
+    ("", 'path = "/projects/:id/secrets"', "one segment is {name}"),
+    ("", 'path = "/projects/<int:id>"', "one segment is {name}"),
+    ("", 'path = "/s?x=1"', "a path has no query"),
+    ("", 'path = "/(a|b)/c"', "regular expressions"),
+    ("", 'method = "ANY"', "takes all methods"),
+    (route('path = "/**"'), 'host = "a.test"', "never reached"),
+    (route('path = "/api/**"\nhost = "*.test"'), 'path = "/api/*/b/**"\nhost = "a.test"', "never reached"),
+]
+
+
+@pytest.mark.parametrize(("above", "condition", "said"), NEVER_MATCHED)
+def test_a_route_that_never_matches_is_a_mistake_only_if_it_closes_something(check, above, condition, said):
+    code, lines = check(SMALL.format(above + route(condition), ""))
+    assert code == 0 and lines[-1].startswith("warning: lb.toml, line") and said in lines[-1]
+    code, (line,) = check(SMALL.format(above + route(condition, CLOSED), ""))
+    assert code == 1 and said in line
+
+
+@pytest.mark.parametrize(
+    ("listener", "pool", "said"),
+    [
+        (route('path = "/internal/"', CLOSED), "", "nothing below it"),
+        (route('path = "/admin/*"', CLOSED), "", "the * is one segment"),
+        (route('path = "/api/.*"', CLOSED), "", "begin with a dot"),
+        (route('method = ["TRACE", "TRACK"]', CLOSED), "", "the method TRACK"),
+        (route('path = "/a"', 'redirect = "https://$host$request_uri"'), "", "sent as it is written"),
+        (route('header.X-Real-IP = "10.0.0.1"'), "", "name it in trusted_proxies"),
+        ('request_headers.set.X-Real-IP = "$remote_addr"', "", "variables in edits are not supported"),
+        ('response_headers.add.A = "%[src]"', "", "variables in edits are not supported"),
+        ("", '[pools.b]\nbackends = "127.0.0.256:8001"', "not an IP address"),
+        ("", "timeouts.connect = 5000", 'write "5000ms" or "5000s"'),
+        ('mode = "udp"', "check = {}", "checks use TCP"),
+        ("", 'sticky.by = "cookie:session"', "breaks a login"),
+    ],
+)
+def test_a_pitfall_is_a_warning(check, listener, pool, said):
+    code, lines = check(SMALL.format(listener, pool))
+    (warning,) = [line for line in lines if line.startswith("warning: lb.toml, line")]
+    assert code == 0 and said in warning
+
+
+def test_what_only_resembles_a_pitfall_is_explained_without_a_warning(check):
+    conditions = 'path = "/*/x/**"', 'path = "/a/**"\nmethod = "GET"', 'path = "/a/{id}"', 'path = ["/", "/v1/b:run"]'
+    listener = 'response_headers.set.Price = "$5"\n' + "".join(map(route, conditions))
+    listener += route('path = "/**/x/y"', CLOSED) + route('path = "/a/**"', CLOSED)
+    pool = 'timeouts = { connect = "1m30s", tunnel = 7200, keep_alive = "off" }'
+    code, lines = check(SMALL.format(listener, pool).replace("8080", '":8080"'))
+    told = "\n".join(lines)
+    assert code == 0 and "warning" not in told and lines[0] == "0.0.0.0:8080 accepts HTTP."
+    assert "/a/{id} ({id} is one segment)" in told and "/v1/b:run (exactly)" in told
+    assert "Timeouts: connect 90 s, tunnel 7200 s, keep_alive 0 s." in told
 
 
 def paths_of(table):
@@ -104,7 +170,9 @@ def test_no_value_of_any_key_ends_in_a_traceback(tmp_path):
 
 def test_the_example_and_the_files_of_the_tour_are_good(check):
     shown = re.findall(r"```toml\n(.*?)```", (LB / "README.md").read_text(), re.S)
-    assert shown and {check(each)[0] for each in [*shown, CliRunner().invoke(main, ["lb", "example"]).output]} == {0}
+    assert shown
+    for code, lines in map(check, [*shown, CliRunner().invoke(main, ["lb", "example"]).output]):
+        assert code == 0 and not lines[-1].startswith("warning")
 
 
 def test_settings_lists_every_key():

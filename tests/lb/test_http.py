@@ -1,11 +1,12 @@
 """What RFC 9110 and RFC 9112 ask of a proxy."""
 
 import asyncio
+import socket
 
 import h11
 import pytest
 
-from tests.lb.rig import now, ok, on_sockets, request, simulated, until
+from tests.lb.rig import HOST, now, ok, on_sockets, request, simulated, until
 
 CHUNKED = "Transfer-Encoding: chunked\r\n"
 CHUNKED_HEAD = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"
@@ -26,6 +27,10 @@ REFUSED = {
     "bare LF": (b"GET / HTTP/1.1\nHost: x\n\n", 400),
     "hidden second request": (b"GET / HTTP/1.1\r\nHost: x\r\n\nGET /b HTTP/1.1\r\n\r\n", 400),
     "NUL": (request(fields="A: b\0\r\n"), 400),
+    "control byte in a name": (request(fields="A\x01: b\r\n"), 400),
+    "control byte in a length": (request("POST", fields="Content-Length: 0\x01\r\n"), 400),
+    "control byte and space before colon": (request(fields="A: \x01\r\nTransfer-Encoding : chunked\r\n"), 400),
+    "space after a chunk's size": (request("POST", fields=CHUNKED) + b"1 \r\na\r\n0\r\n\r\n", 400),
     "no host": (b"GET / HTTP/1.1\r\n\r\n", 400),
     "two hosts": (request(fields="Host: other\r\n"), 400),
     "odd host": (request(host="a/b"), 400),
@@ -75,7 +80,7 @@ async def test_end_to_end_fields_pass_and_hop_by_hop_fields_do_not(rig):
         "X-Forwarded-Proto: http", "X-Forwarded-Host: other:81", 'Forwarded: for=127.0.0.1;proto=http;host="other:81"',
         "Via: 1.1 mini-lb",
     ]  # fmt: skip
-    assert [value for _, value in answer.head.headers] == [b"1", b"a", b"b", b"7"]
+    assert [value for _, value in answer.head.headers] == [b"1", b"a", b"b", b"7", b"Fri, 15 Jan 2027 08:00:00 GMT"]
 
 
 @on_sockets
@@ -160,6 +165,17 @@ async def test_a_bad_answer_becomes_502(rig, answer):
 
 
 @simulated
+async def test_control_bytes_in_cookies_padded_chunks_and_the_upgrade_of_426_pass(rig):
+    origin = await rig.origin()
+    fields = b"Set-Cookie: a=\x01\r\nUpgrade: websocket\r\nDate: today\r\n" + CHUNKED.encode()
+    origin.answer = b"HTTP/1.1 426 No\r\n%b\r\n2 \r\nho\r\n0\r\n\r\n" % fields
+    await rig.start()
+    answer = await rig.ask(fields="Cookie: b=\x01\r\n")
+    assert (origin.requests[0]["cookie"], answer["set-cookie"], answer.body) == ("b=\x01", "a=\x01", b"ho")
+    assert (answer["upgrade"], answer["connection"], answer["date"]) == ("websocket", "Upgrade", "today")
+
+
+@simulated
 async def test_bytes_behind_an_answer_reach_no_other_client(rig):
     origin = await rig.origin()
     await rig.start()
@@ -194,6 +210,23 @@ async def test_a_client_that_is_still_uploading_gets_an_early_answer(rig):
     await rig.start()
     answer = await rig.ask("POST", body=bytes(30_000_000))
     assert (answer.status, len(answer.body), answer["connection"]) == (413, 500_000, "close")
+
+
+@on_sockets
+async def test_an_early_answer_is_read_though_its_backend_has_reset_the_upload(rig):
+    with socket.create_server((HOST, 0)) as listener:
+        listener.setblocking(False)
+        await rig.start(backends=listener.getsockname()[1])
+        client = await rig.connect()
+        client.write(request("POST", body=bytes(9000))[:-5000])
+        backend, _ = await asyncio.get_running_loop().sock_accept(listener)
+    await asyncio.get_running_loop().sock_recv(backend, 1)
+    # The loop does not run between these lines, so the balancer writes to the socket before it reads from it.
+    (leg,) = rig.server.shared.upstreams
+    backend.send(ok(b"too large", status=413))
+    backend.close()
+    leg.write(b"more")
+    assert (await client.ask()).body == b"too large"
 
 
 @on_sockets

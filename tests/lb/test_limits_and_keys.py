@@ -8,7 +8,7 @@ from lab.peers import mini_redis
 from tests.lb.rig import Rig, now, ok, on_sockets, request, simulated
 
 KEYS = 'idempotency = { who = "header:User", max_body = 1000, required = true }'
-KEY = 'Idempotency-Key: "one"\r\n'
+KEY = 'Idempotency-Key: "one"\r\nUser: ann\r\n'
 
 
 @simulated
@@ -44,7 +44,7 @@ async def test_a_key_is_executed_once_even_if_its_client_leaves(rig):
     await asyncio.sleep(30)
     replay = await rig.ask("POST", "/", KEY, b"pay")
     assert (replay.body, replay["idempotent-replayed"], len(origin.requests)) == (b"a", "true", 1)
-    others = (KEY, b"more"), ("", b"pay"), (KEY, bytes(1001)), (KEY + "User: bob\r\n", b"more")
+    others = (KEY, b"more"), ("", b"pay"), (KEY, bytes(1001)), (KEY.replace("ann", "bob"), b"more")
     assert [(await rig.ask("POST", "/", *each)).status for each in others] == [422, 400, 413, 200]
 
 

@@ -151,7 +151,7 @@ async def test_a_connection_that_the_backend_has_given_up_harms_nobody(rig):
 
 @pytest.mark.parametrize(
     ("timeouts", "seconds", "blamed"),
-    [("first_byte = 2", 6, 3), ("first_byte = 2, total = 3", 3, 1), ("total = 3", 3, 1)],
+    [("first_byte = 2", 6, 1), ("first_byte = 2, total = 3", 3, 1), ("total = 3", 3, 1)],
 )
 @simulated
 async def test_silent_backends_give_504(rig, timeouts, seconds, blamed):

@@ -27,16 +27,25 @@ async def test_a_request_keeps_its_configuration_and_its_connection_gets_the_nex
 
 
 @simulated
-async def test_health_survives_a_reload_unless_the_check_changes(rig):
+async def test_health_survives_a_reload_unless_the_check_is_removed(rig):
     origin = await rig.origin()
     await rig.start(pool=(check := 'check = { path = "/", status = 204 }\n'))
     await asyncio.sleep(10)
-    await rig.reload(pool=check + 'algorithm = "random"')
+    await rig.reload(pool=check.replace("}", ", interval = 1 }") + 'algorithm = "random"')
     assert rig.backend(origin).state(now()) == "down"
     await rig.reload()
     probes = len(origin.requests)
     await asyncio.sleep(10)
     assert (rig.backend(origin).state(now()), len(origin.requests)) == ("up", probes)
+
+
+@on_sockets
+async def test_warnings_are_told_at_the_start_and_at_a_reload(rig, caplog):
+    await rig.start(pool="timeouts.connect = 5000", backends=1)
+    assert caplog.text.count("not milliseconds") == 1
+    arguments = ["lb", "reload", "--admin-port", await admin_of(rig)]
+    assert "not milliseconds" in (await asyncio.to_thread(CliRunner().invoke, main, arguments)).output
+    assert caplog.text.count("not milliseconds") == 2
 
 
 @simulated

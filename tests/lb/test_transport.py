@@ -9,9 +9,10 @@ from random import Random
 import pytest
 
 from lab.lb_peers import self_signed
+from lb.l4 import udp_proxy
 from lb.leg import RESET_ON_CLOSE, Leg
 from lb.wire import proxy_protocol
-from tests.lb.rig import HOST, now, ok, on_sockets, request, simulated, until
+from tests.lb.rig import HOST, Peer, now, ok, on_sockets, request, simulated, until
 
 TCP = 'mode = "tcp"\n'
 TLS = 'tls.certificate = "a.test.pem"\n'
@@ -170,7 +171,7 @@ async def test_the_server_name_chooses_a_route_without_decryption_and_a_certific
 async def test_failed_handshakes_are_closed_and_counted(rig):
     origin, options = await rig.origin(), trusting(rig)
     await rig.start(f'{TLS}client_authorities = "a.test.pem"')
-    (await rig.connect()).write(request())
+    assert (await rig.ask()).body.endswith(b"use https://")
     for wrong in options, trusting(rig, "b.test"):
         with suppress(OSError):
             await (await rig.connect(**wrong)).reader.read()
@@ -180,6 +181,43 @@ async def test_failed_handshakes_are_closed_and_counted(rig):
     assert (await (await rig.connect(**options)).ask(request())).body == b"a"
     await rig.reload(f'{TLS}head_timeout = "50ms"')
     assert (await (await rig.connect()).reader.read(), rig.log()[-1]["error"]) == (b"", "TLS handshake: timed out")
+
+
+@on_sockets
+async def test_an_idle_tls_connection_does_not_keep_the_memory_of_a_large_answer(rig):
+    class Buffer:
+        """Notes the most that the real buffer has held, since that is what it keeps."""
+
+        def read(self):
+            sizes.append(real.pending)
+            return real.read()
+
+    (await rig.origin()).answer, options, sizes = ok(bytes(1_000_000)), trusting(rig), []
+    await rig.start(TLS)
+    client = await rig.connect(**options)
+    await client.ask(request())
+    (leg,) = rig.server.shared.clients
+    real, leg.tls.outgoing, Buffer.pending = leg.tls.outgoing, Buffer(), 0
+    assert len((await client.ask(request())).body) == 1_000_000 and max(sizes) < 17_000
+
+
+@on_sockets
+async def test_a_star_is_every_address_of_ipv4_and_ipv6(rig):
+    try:
+        socket.create_server(("::1", 0), family=socket.AF_INET6).close()
+    except OSError:
+        pytest.skip("this machine has no IPv6")
+    await rig.origin()
+    await rig.start(pool=(star := '[[listeners]]\nlisten = "*:0"\npool = "web"'))
+    port = rig.server.addresses()[1][1]
+    assert await rig.reload(pool=star) is None
+    for host in HOST, "::1":
+        client = Peer(*await asyncio.open_connection(host, port))
+        assert (await client.ask(request())).body == b"a"
+        client.writer.close()
+    await rig.reload()
+    with pytest.raises(ConnectionRefusedError):
+        await asyncio.open_connection("::1", port)
 
 
 class Datagrams(asyncio.DatagramProtocol):
@@ -206,18 +244,30 @@ class Datagrams(asyncio.DatagramProtocol):
 
 @on_sockets
 async def test_each_udp_source_has_a_session_that_leaves_a_dead_backend(rig):
-    a, b, c, one, two, three = [await Datagrams.open(name) for name in (b"a", b"b", b"c", b"", b"", b"")]
+    a, b, c, one, two = [await Datagrams.open(name) for name in (b"a", b"b", b"c", b"", b"")]
     await rig.start('mode = "udp"', backends=[a.port, b.port, c.port], max_connections=2)
     assert await one.ask(rig.port, b"1", b"2", b"3") == [b"a1", b"a2", b"a3"]
     assert await two.ask(rig.port, bytes(60_000)) == [b"b" + bytes(60_000)]
-    three.transport.sendto(b"x", (HOST, rig.port))
-    await until(lambda: rig.server.shared.refusals == {"too many UDP sessions": 1})
     a.transport.abort()
     await asyncio.sleep(0)
     one.transport.sendto(b"lost", (HOST, rig.port))
     await until(lambda: rig.backend(a).failures)
     rig.pool.set_mode(rig.backend(b), "disabled", now())
     assert (await one.ask(rig.port, b"4"), await two.ask(rig.port, b"5")) == ([b"c4"], [b"c5"])
+
+
+@on_sockets
+async def test_a_full_udp_table_ends_the_oldest_answered_session_but_none_that_waits(rig, caplog, monkeypatch):
+    monkeypatch.setattr(udp_proxy, "REPLY_SECONDS", 3600)
+    backend, steady, *others = [await Datagrams.open(name) for name in (b"a", *[b""] * 5)]
+    await rig.start('mode = "udp"', backends=backend.port, max_connections=2)
+    for client in others:
+        assert (await steady.ask(rig.port, b"1"), await client.ask(rig.port, b"2")) == ([b"a1"], [b"a2"])
+    assert (rig.backend(backend).requests, caplog.text.count("as many UDP sessions")) == (5, 1)
+    backend.name = b""  # it stops replying
+    for client in others[:3]:
+        client.transport.sendto(b"x", (HOST, rig.port))
+    await until(lambda: rig.server.shared.refusals == {"too many UDP sessions": 1})
 
 
 @on_sockets

@@ -1,0 +1,147 @@
+"""Settings that are valid, but probably do not do what was meant.  Most of them are habits from another proxy.
+
+A pitfall is a warning.  It is a mistake only in a route that is meant to close something and certainly does not.
+The settings that come here may lack a required value, which has been reported already.
+"""
+
+import re
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+from ratelimit.paths import PART, Where, normal_path
+from ratelimit.toml_reading import Place
+from ratelimit.who import pack
+
+from ..wire.heads import CLAIMS, BadMessage
+from ..wire.http1 import parse_request
+from .consistency import Pools, pools_used
+from .listeners import Handling, ListenerSettings, Route
+from .pools import PoolSettings
+from .values import KeySource, duration, duration_or_off, host_matches, timeout
+
+Pitfalls = Iterator[tuple[Place, str, bool]]
+"""The place of each pitfall, the reason, and whether it leaves open what a route is meant to close."""
+
+UNSUPPORTED = {
+    "max_body": "a limit on the size of bodies is not supported; only idempotency has one, for requests with a key",
+    "strip_prefix": "changing the path is not supported; a backend gets the target as the client has sent it",
+    "rewrite": "changing the path is not supported; a backend gets the target as the client has sent it",
+    "backup": "unknown; a backend that serves only when the others fail has standby = true",
+}
+"""Keys that people look for, and what they are told."""
+
+PATH_HABITS = (
+    # a pattern that finds the habit, whether such a path matches nothing that was meant, and the advice
+    (r"/:\w|/<[\w:]+>|\{[^}]*[^\w}][^}]*\}", True, "this matches only these very characters; one segment is {name} or *"),
+    (r"\?", True, "a path has no query; use query = { name = \"value\" }, or %3F for a question mark in the path"),
+    (r"[\\^|]|\[.*\]|\.\+|\$$", True, "regular expressions are not supported; * is one segment and ** any number"),
+    (r"/\.\*", False, "this matches only names that begin with a dot; write /** for all below, or /.{name} for those"),
+    (r"[^*]/$", False, "this matches one path and nothing below it; end it with /**, or drop the last slash"),
+    (r"/\*$", False, "the * is one segment, and nothing below it; end the path with /**, or with /{name} for one segment"),
+)  # fmt: skip
+VARIABLE = re.compile(
+    rb"(?<![\w$])\$\{?[a-z][a-z_]{2,}\b(?!=)|\$(host|request_uri|uri)|%\[\w+|\{(http\.|remote|host\})"
+)
+"""Finds a variable of nginx, haproxy or Caddy."""
+APPLICATION_COOKIE = re.compile(rb"session(_?id)?|sid|jsessionid|phpsessid|connect\.sid|asp\.net_sessionid|.*_session")
+TIME_READERS = (duration, duration_or_off, timeout)
+
+
+def of_time(value: Any) -> str | None:
+    """Return a warning if `value` is a time without a unit that looks like milliseconds, and otherwise None."""
+    if str(value).isdecimal() and int(value) > 0 and int(value) % 250 == 0:
+        return f'a number alone is seconds, not milliseconds; write "{value}ms" or "{value}s"'
+    return None
+
+
+def pitfalls(listeners: Sequence[ListenerSettings], pools: Pools) -> Pitfalls:
+    """Yield the pitfalls of all listeners and pools."""
+    for index, listener in enumerate(listeners):
+        place = ("listeners", index)
+        yield from _of_handling(place, listener, listener)
+        for number, route in enumerate(listener.routes):
+            yield from _of_handling((*place, "routes", number), route, listener)
+            yield from _of_route((*place, "routes", number), route, listener.routes[:number])
+    for name, pool in pools.items():
+        yield from _of_pool(("pools", name), pool, [each for each in listeners if name in pools_used(each, pools)])
+
+
+def _of_handling(place: Place, handling: Handling, listener: ListenerSettings) -> Pitfalls:
+    if handling.redirect is not None and VARIABLE.search(handling.redirect.replace(b"{host}", b"")):
+        yield (*place, "redirect"), "this is sent as it is written; the only variables are {host} and {target}", False
+    for key, edits in ("request_headers", handling.request_headers), ("response_headers", handling.response_headers):
+        for name, value in (*edits.set, *edits.add) if edits else ():
+            if VARIABLE.search(value):
+                reason = f"variables in edits are not supported, so {name.decode()} is sent as it is written"
+                yield (*place, key), f"{reason}; backends find the client in X-Forwarded-For", False
+    for source, _ in handling.wanted if isinstance(handling, Route) else ():
+        yield from _of_source((*place, "header"), source, [listener])
+    if handling.split is not None:
+        yield from _of_source((*place, "split"), handling.split.by, [listener])
+    if handling.idempotency is not None:
+        yield from _of_source((*place, "idempotency"), handling.idempotency.who, [listener])
+
+
+def _of_source(place: Place, source: KeySource | None, listeners: Sequence[ListenerSettings]) -> Pitfalls:
+    is_claim = source is not None and source.kind == "header" and CLAIMS.match(b"\n" + source.name)
+    if is_claim and not all(listener.trusted_proxies for listener in listeners):
+        reason = f"without trusted_proxies, {source} of a request is dropped, and only the balancer's own value counts"
+        yield place, f"{reason}; if a proxy stands in front, name it in trusted_proxies", False
+
+
+def _of_route(place: Place, route: Route, earlier: Sequence[Route]) -> Pitfalls:
+    closes = route.answer is not None and route.answer.status >= 400
+    for path in route.path:
+        habits = ((certain, advice) for pattern, certain, advice in PATH_HABITS if re.search(pattern, path))
+        if habit := next(habits, None):
+            yield (*place, "path"), f"{path}: {habit[1]}", closes and habit[0]
+    for method in route.method:
+        if not _is_known(method):
+            reason = (
+                f"no request with the method {method} is accepted; without the key method, a route takes all methods"
+            )
+            yield (*place, "method"), reason, closes and method in ("ANY", "ALL")
+    for number, other in enumerate(earlier, 1):
+        has_condition = other.host or other.path or other.method or other.wanted  # consistency.py reports the others
+        if has_condition and _covers(other, route):
+            reason = f"this route is never reached, since route {number} takes all its traffic; move it above that one"
+            yield place, reason, closes and other.pool is not None
+            break
+
+
+def _is_known(method: str) -> bool:
+    try:
+        parse_request(b"%b / HTTP/1.0\r\n\r\n" % method.encode())
+    except BadMessage:
+        return False
+    return True
+
+
+def _covers(first: Route, second: Route) -> bool:
+    """Return whether `first` matches every request that `second` matches."""
+    hosts = not first.host or (second.host and all(host_matches(first.host, host) for host in second.host))
+    methods = not first.method or (second.method and second.where.methods <= first.where.methods)
+    # A short and a deep path stand for all that a pattern matches.  No pattern names the character in them.
+    samples = [_sample(path, depth) for path in second.path or ("/**",) for depth in (0, 9)]
+    paths = all(Where(first.path).matches("GET", sample) for sample in samples)
+    return bool(hosts and methods and paths and set(first.wanted) <= set(second.wanted))
+
+
+def _sample(pattern: str, depth: int) -> str:
+    """Return a path that `pattern` matches, with `depth` segments for each `**`."""
+    return normal_path(PART.sub(lambda part: "\0" if part[3] else "/\0" * depth, pattern))
+
+
+def _of_pool(place: Place, pool: PoolSettings, users: Sequence[ListenerSettings]) -> Pitfalls:
+    for host in (backend.address.host for backend in pool.backends if backend.address):
+        if re.fullmatch(r"\d+(\.\d+){3,}", host) and pack(host) is None:
+            yield (*place, "backends"), f"{host} is not an IP address, so it is looked up as a name", False
+    if pool.check and not pool.check.port and any(user.mode == "udp" for user in users):
+        reason = "checks use TCP, so a backend that has only UDP is always down; drop the check, or name its TCP port"
+        yield (*place, "check"), reason, False
+    yield from _of_source((*place, "hash_by"), pool.hash_by, users)
+    if pool.sticky is not None:
+        yield from _of_source((*place, "sticky"), by := pool.sticky.by, users)
+        if by.kind == "cookie" and APPLICATION_COOKIE.fullmatch(by.name.lower()):
+            reason = f"the balancer sets {by} itself and hides it from backends, which breaks a login that uses it"
+            yield (*place, "sticky"), f'{reason}; write by = "cookie"', False
