@@ -2,9 +2,9 @@
 
     clients (lb_clients.py) ──▶ the balancer ──▶ primaries a, b, c and the standby d (lb_backend.py)
 
-A round has one fault, and ends when all backends are up again.  So a healthy backend is always there, and the checker
-(lb_checker.py) can be strict.  A `Stage` provides the processes: simulated hosts in `mini simulate lb`, and real ones in
-`mini chaos run`.
+A round has one fault or one awkward visitor (lb_visitors.py), and ends when all backends are up again.  So a healthy
+backend is always there, and the checker (lb_checker.py) can be strict.  A `Stage` provides the processes: simulated hosts in
+`mini simulate lb`, and real ones in `mini chaos run`.
 """
 
 import asyncio
@@ -16,9 +16,10 @@ from typing import Any, Protocol
 from scenarios.lb_backend import MISBEHAVIOURS
 from scenarios.lb_checker import PRIMARIES, STANDBY, Fault, Violated, violations
 from scenarios.lb_clients import Call, Clients
+from scenarios.lb_visitors import VISITS, Visitors
 
-FAULTS = ("kill", "kill_all", "flap", "freeze", "power_loss", "drain", *MISBEHAVIOURS)
-HARMLESS = ("drain", "slow", "slow_bytes", "leftover")
+FAULTS = ("kill", "kill_all", "flap", "freeze", "power_loss", "drain", *MISBEHAVIOURS, *VISITS)
+HARMLESS = ("drain", "slow", "slow_bytes", "leftover", *VISITS)
 NOTICED_S = 2.5
 """With an interval of 1 s, a fall of 2 and a timeout of 0.5 s, a silent backend gets nothing new after this time."""
 PATIENCE_S, POLL_S = 40.0, 0.05
@@ -84,6 +85,7 @@ def lb_toml(stage: Stage, plan: Plan, algorithm: str) -> str:
         'idempotency = { who = "anyone", max_body = "200KB" }',
         f'[[listeners]]\nlisten = "{stage.tcp[0]}:{stage.tcp[1]}"\npool = "raw"\nmode = "tcp"',
         *("[pools.web]", *common, "timeouts.first_byte = 3\nretry.status = 500\nretry.reserve = 1000", *plan.extras),
+        'sticky.by = "cookie"',
         'hash_by = "header:x-user"' if algorithm in ("ip_hash", "ring_hash", "maglev") else "",
         *("[pools.raw]", *common, "timeouts.tunnel = 8"),
     ]
@@ -119,13 +121,16 @@ class Run:
 
     async def _round(self, kind: str) -> None:
         victim, stage = self._random.choice(PRIMARIES), self._stage
-        fault = Fault(kind, PRIMARIES if kind == "kill_all" else (victim,), self._now())
+        victims = PRIMARIES if kind == "kill_all" else () if kind in VISITS else (victim,)
+        fault = Fault(kind, victims, self._now())
         self.report.faults.append(fault)
         self._note(f"round {len(self.report.faults)} of {self._plan.rounds}: {kind} {', '.join(fault.victims)}")
         if kind in MISBEHAVIOURS:
             self._clients.trouble = f"{victim} {kind}"
             await self._reload_within(2.0)
             self._clients.trouble = "none"
+        elif kind in VISITS:
+            await Visitors(stage.http, stage.tcp, stage.status, self._plan.lag_s).visit(kind)
         elif kind == "flap":
             for action in ("kill", "start") * 3:
                 await stage.act(action, victim)

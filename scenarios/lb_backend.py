@@ -37,6 +37,8 @@ async def _answer(name: str, reader: asyncio.StreamReader, writer: asyncio.Strea
     if target == "/health":
         writer.writelines(message("HTTP/1.1 200 OK", {}, b"well", False))
         return False
+    if target.startswith("/visit/"):
+        return await _answer_visitor(name, target.removeprefix("/visit/"), reader, writer)
 
     # Read the request.
     number = int(target[1:])
@@ -67,6 +69,16 @@ async def _answer(name: str, reader: asyncio.StreamReader, writer: asyncio.Strea
             await asyncio.sleep(0.1)
             await writer.drain()
         writer.write(data[start : start + step])
+    return True
+
+
+async def _answer_visitor(name: str, wish: str, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> bool:
+    """Answer a request of lb_visitors.py, which all backends treat alike.  Returns whether the connection stays open."""
+    if wish == "poll":
+        await reader.read()
+    if not wish.isdecimal():
+        return False
+    writer.writelines(message("HTTP/1.1 200 OK", {"x-backend": name}, content_of(0, int(wish)), False))
     return True
 
 

@@ -6,7 +6,8 @@
     no excuse    any other request fails only if it was under way while a backend was failing
     standby      the standby gets nothing while a primary is healthy
 
-lb.py checks the promises about time and about the balancer's own counts while the faults last.
+lb.py checks the promises about time and about the balancer's own counts while the faults last.  lb_visitors.py checks
+that one client harms neither the others nor itself.
 """
 
 from collections import Counter

@@ -42,6 +42,9 @@ class Watcher:
         candidates = [each for each in usable if not 0 < pool.capacity <= each.active]
         situation, name = (pool.algorithm, candidates), pool.algorithm_name
         last, self._last[pool] = self._last.get(pool), (situation, choice)
+        if pool.sessions is not None and seeker.value_of(pool.sessions.source):  # a session comes before the algorithm
+            del self._last[pool]
+            return None
         if usable and choice not in candidates:
             return "is full" if choice in usable else "is not a healthy primary"
         if not usable or pool.settings.slow_start or pool.settings.breaker:  # those hold candidates back for a moment

@@ -6,7 +6,9 @@ Each bug replaces one method while a seed runs.  It gets the honest method as it
 from dataclasses import replace
 from unittest.mock import patch
 
+from lb.backend import Backend
 from lb.balancing import IpHash, LeastConnections
+from lb.dispatch import Dispatch
 from lb.health.checks import Health
 from lb.health.ejection import Ejection
 from lb.l7.backend_connection import BackendConnection
@@ -33,7 +35,9 @@ async def judge_planted(world, name, planted=True):
     owner, method, wrong, _, needs = BUGS[name]
     honest = getattr(owner, method)
     plan = replace(drawn_plan(world.random("plan")), rounds=1, rate=30, extras=(), algorithms=("round_robin",))
-    with patch.object(owner, method, (lambda *arguments: wrong(honest, *arguments)) if planted else honest):
+    with patch.object(
+        owner, method, (lambda *arguments, **named: wrong(honest, *arguments, **named)) if planted else honest
+    ):
         await lb_run(world, replace(plan, **needs))
 
 
@@ -98,6 +102,37 @@ def a_slow_client_does_not_hold_the_backend(honest, self):
 @bug(Leg, "half_closed", "failed that should not", "slow", "tcp")
 def a_half_close_ends_both_directions(honest, self):
     self.close()
+
+
+@bug(Leg, "is_delivering", "a slow receiver", "slow_receiver", rate=3)
+def a_draining_buffer_is_taken_for_silence(honest, self):
+    return False
+
+
+@bug(Dispatch, "suspect", "one bad request was blamed on", "bad_request", rate=3)
+def a_request_blames_every_backend_that_it_tries(honest, self, *arguments, **named):
+    self._has_blamed = False
+    honest(self, *arguments, **named)
+
+
+@bug(Pool, "checked", "still out after passing", "bad_request", rate=3)
+def a_passing_check_ends_no_ejection(honest, self, backend, trouble, now, began):
+    honest(self, backend, trouble, now, -1e9)
+
+
+@bug(Backend, "is_suspected", "moved a session", "bad_request", rate=3)
+def a_suspicion_moves_sessions(honest, self, now):
+    return False
+
+
+@bug(ClientConnection, "_look_for_departure", "a client that had left", "departure", rate=3)
+def a_closed_client_is_taken_for_a_half_closed_one(honest, self, seconds):
+    pass
+
+
+@bug(ClientConnection, "_look_for_departure", "failed that should not", "slow", "half_close")
+def a_half_closed_client_is_taken_for_a_closed_one(honest, self, seconds):
+    self.abort()
 
 
 @bug(Ejection, "failed", "a killed backend got new requests", "kill")
