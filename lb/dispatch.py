@@ -170,7 +170,7 @@ class Dispatch(ABC, Generic[Connection]):
         backend = self.backend
         assert backend is not None
         backend.times.add(now - self.began, now, status >= 500)
-        backend.ejection.answered_at = now
+        backend.ejection.answered_at, backend.ejection.confirmed = now, False
         if self._ticket is not None:
             if self.settings.breaker is None or status not in self.settings.breaker.status:
                 self._tell_breaker(backend, True)

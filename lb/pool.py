@@ -270,8 +270,7 @@ class Pool:
         backend.failures += 1
         backend.last_failure = reason
         was_suspected = backend.is_suspected(now)
-        if confirmed:
-            backend.ejection.confirmed_at = now
+        backend.ejection.confirmed |= confirmed
         if backend.ejection.failed(self.settings.ejection, now):
             logger.warning(
                 "%s/%s is ejected for %.3g s: %s", self.name, backend.name, backend.ejection.until - now, reason

@@ -25,14 +25,10 @@ class Ejection:
     def __init__(self) -> None:
         self.failures = 0  # in a row
         self.since = self.until = -inf
-        self.answered_at = self.confirmed_at = -inf
+        self.answered_at = -inf
+        self.confirmed = False  # whether the backend has failed by its own fault, and has not answered since
         self.silent = False  # whether the last failure was a timeout on an open connection
         self._repetitions = 0
-
-    @property
-    def confirmed(self) -> bool:
-        """Whether the backend has failed by its own fault, and has not answered since."""
-        return self.confirmed_at > self.answered_at
 
     def failed(self, settings: EjectionSettings, now: float) -> bool:
         """Count a failure, and return whether it has ejected the backend."""
@@ -48,4 +44,4 @@ class Ejection:
 
     def end(self, now: float) -> None:
         """End an ejection early, since the backend has shown that it works."""
-        self.until, self.confirmed_at = min(self.until, now), -inf
+        self.until, self.confirmed = min(self.until, now), False

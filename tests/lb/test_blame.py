@@ -80,6 +80,16 @@ async def test_a_session_stays_until_a_suspicion_is_confirmed(rig, by):
 
 
 @simulated
+async def test_a_failure_in_the_same_millisecond_as_an_answer_is_still_confirmed(rig):
+    origin = await rig.origin()
+    await rig.start()
+    await rig.ask()
+    backend = rig.backend(origin)
+    rig.pool.failed(backend, "connection refused", backend.ejection.answered_at)
+    assert (states(rig), backend.is_suspected(now())) == (["ejected"], False)
+
+
+@simulated
 async def test_bad_requests_cause_no_failover_that_stays_but_a_dead_primary_does(rig):
     primary, _ = await crashing(rig, "ps")
     await rig.start("", f"{CHECK}fail_back = false\nretry.attempts = 1", with_standby(rig))
