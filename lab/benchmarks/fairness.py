@@ -115,19 +115,20 @@ def read_forever(connection: socket.socket) -> None:
 
 def waits_ms(port: int, protocol: Protocol, seconds: float) -> list[float]:
     """Flood the server, and return how long each probe waited, the shortest first.  Raises OSError."""
-    waits = []
+    waits: list[float] = []
     with protocol.connect(port) as flooding, protocol.connect(port) as probing, ThreadPoolExecutor(2) as threads:
         sending = threads.submit(send_forever, flooding, protocol.flood)
         threads.submit(read_forever, flooding)
         try:
             began = time.perf_counter()
-            for number in range(round(seconds / PROBE_SECONDS)):
-                due = began + number * PROBE_SECONDS
-                time.sleep(max(0, due - time.perf_counter()))
-                probing.sendall(protocol.probe)
+            while len(waits) < seconds / PROBE_SECONDS:
+                time.sleep(max(0, began + len(waits) * PROBE_SECONDS - time.perf_counter()))
+                due = range(len(waits), int((time.perf_counter() - began) / PROBE_SECONDS) + 1)
+                probing.sendall(protocol.probe)  # after a stall, one request stands for all probes that are due
                 if not probing.recv(65536) or sending.done():
                     raise ConnectionError("the server has closed a connection")
-                waits.append(1000 * (time.perf_counter() - due))
+                answered = time.perf_counter() - began
+                waits += [1000 * (answered - number * PROBE_SECONDS) for number in due]
         finally:
             with suppress(OSError):
                 flooding.shutdown(socket.SHUT_RDWR)
