@@ -29,6 +29,8 @@ logger = logging.getLogger("kvstore")
 
 DATA_FILE = re.compile(r"([0-9]{8,})\.data")
 MERGED_FILE = re.compile(r"([0-9]{8,})\.merged")
+RECENT_MAX = 2048
+"""How many entries are encoded together for the hint file."""
 NO_ENTRY = bytes(ENTRY.size)
 
 
@@ -115,9 +117,10 @@ class Bitcask:
         size = self._appender.append(record.encode(kind, key, value, digest, position)) - position
         self.total_bytes += size
         _, _, _, old_size, old_digest = unpack_entry(entries.get(key, NO_ENTRY))
-        entries[key] = entry = pack_entry(kind, self.active, position, size, digest)
-        self._active_keys.append(key)
-        self._active_entries.append(entry)
+        recent = self._hint.recent
+        entries[key] = recent[key] = pack_entry(kind, self.active, position, size, digest)
+        if len(recent) >= RECENT_MAX:
+            self._hint.encode_recent()
         self.live_bytes += size - old_size
         if kind == DROPPED:
             self.forget(partition, key)
@@ -202,7 +205,7 @@ class Bitcask:
                 self._damaged_bytes[number] = lost
                 self._report_loss(number, f"has {lost} damaged or missing bytes")
         else:
-            self._write_hint_file(number, index.entries)
+            self._write_hint_file(number, record.GrowingHint(index.entries))
         return index.entries.items()
 
     def remove_file(self, number: int) -> None:
@@ -287,18 +290,20 @@ class Bitcask:
             raise
         self._load(index.entries.items())
         self.active, self.files[number] = number, file
-        self._active_keys, self._active_entries = list(index.entries), list(index.entries.values())  # for the hint file
+        self._hint = record.GrowingHint(index.entries)
+        self._hint.encode_recent()
         self._appender = Appender(file, on_durable=self._on_durable, on_broken=self._on_broken)
 
     def _begin_next_file(self) -> None:
         self._appender.sync_now()
-        self._write_hint_file(self.active, dict(zip(self._active_keys, self._active_entries, strict=True)))
+        self._write_hint_file(self.active, self._hint)
         self._activate(self.active + 1, record.Index())
 
-    def _write_hint_file(self, number: int, entries: dict[bytes, bytes]) -> None:
+    def _write_hint_file(self, number: int, hint: record.GrowingHint) -> None:
         """Write a hint file if the disk allows.  It needs no fsync, since the data file can replace it."""
         with suppress(OSError), closing(self._disk.open(self._path(number, "hint"), "w")) as file:
-            file.append(record.encode_hint_file(entries, self.files[number].size()))
+            for piece in hint.pieces(self.files[number].size()):
+                file.append(piece)
 
     def _report_loss(self, number: int, what: str) -> None:
         if self._refuses_loss:

@@ -73,8 +73,36 @@ def scan(data: bytes, file_number: int) -> Index:
 
 def encode_hint_file(entries: dict[bytes, bytes], data_size: int) -> bytes:
     """Return the hint file of a data file that has `data_size` bytes."""
-    body: bytes = msgpack.packb((data_size, list(entries), list(entries.values())))
-    return crc32(body).to_bytes(4) + body
+    return b"".join(GrowingHint(entries).pieces(data_size))
+
+
+class GrowingHint:
+    """The hint file of the active data file.  It is encoded bit by bit, since all at once would stall the node.
+
+    recent    the entries that are not encoded yet.  A key may be in the file twice, and then its later entry counts
+    """
+
+    def __init__(self, recent: dict[bytes, bytes]) -> None:
+        self.recent = recent
+        self._keys, self._entries, self._count = bytearray(), bytearray(), 0
+
+    def encode_recent(self) -> None:
+        """Append the recent keys and entries to their encoded arrays, without an array's header."""
+        skipped = len(msgpack.Packer().pack_array_header(len(self.recent)))
+        self._keys += msgpack.packb(list(self.recent))[skipped:]
+        self._entries += msgpack.packb(list(self.recent.values()))[skipped:]
+        self._count += len(self.recent)
+        self.recent = {}
+
+    def pieces(self, data_size: int) -> list[bytes | bytearray]:
+        """Return the whole hint file in pieces: a CRC-32, and the msgpack array [data_size, keys, entries]."""
+        self.encode_recent()
+        packer, checksum = msgpack.Packer(), 0
+        header = packer.pack_array_header(self._count)
+        body = [packer.pack_array_header(3) + packer.pack(data_size) + header, self._keys, header, self._entries]
+        for piece in body:
+            checksum = crc32(piece, checksum)
+        return [checksum.to_bytes(4), *body]
 
 
 def size_in_hint_file(content: bytes) -> int:

@@ -135,3 +135,14 @@ def test_a_power_failure_in_a_merge_loses_and_revives_nothing(operation):
     merge_all(store := opened(disk, inventory=inventory))
     assert (content(store), store.damaged) == (model, False)
     assert store.total_bytes <= 2 * store.live_bytes + store.file_bytes
+
+
+def test_a_hint_file_that_names_a_key_twice_gives_its_later_entry(disk, monkeypatch):
+    monkeypatch.setattr("kvstore.storage.bitcask.RECENT_MAX", 3)
+    model = churn(opened(disk, file_bytes=2000), Random(2))
+    keys, entries = record.decode_hint_file(disk.read("d/00000001.hint"), disk.size(FIRST))
+    assert len(set(keys)) < len(keys) == len(entries)
+    store = opened(disk, file_bytes=2000)
+    assert content(store) == model
+    merge_all(store)
+    assert content(opened(disk)) == model
