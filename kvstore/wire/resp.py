@@ -5,6 +5,7 @@
 miniredis/wire/ teaches the whole protocol.  Source: the Redis serialization protocol specification.
 """
 
+import re
 from collections.abc import Mapping, Sequence
 
 LINE_MAX = 64 * 1024
@@ -14,6 +15,7 @@ REQUEST_BYTES_MAX = 64 * 1024 * 1024
 SHORT_BYTES = 2048
 LENGTHS = {b"$%d" % length: length for length in range(SHORT_BYTES)}
 COUNTS = {b"*%d" % count: count for count in range(1, 16)}
+EMPTY_REQUESTS = re.compile(rb"(?:[ \t\r]*+\n|\*0\r\n)++")
 
 Value = bytes | str | int | None | Sequence["Value"] | Mapping[bytes, "Value"]
 """A reply.  Bytes are a bulk string, and a text is a status such as OK."""
@@ -75,6 +77,8 @@ class RequestReader:
                 self._missing, self._size = _length(line, b"*", ARGUMENTS_MAX, "invalid multibulk length"), 0
             else:
                 self._arguments = _inline(line)
+            if not self._missing and not self._arguments and (empty := EMPTY_REQUESTS.match(buffer, end)):
+                end = empty.end()  # one by one, a flood of them would stall the node
             del buffer[:end]
         request, self._arguments = self._arguments, []
         return request

@@ -74,3 +74,9 @@ def test_the_same_frames_come_out_wherever_the_stream_is_cut():
 def test_a_stranger_cannot_announce_a_large_frame():
     with pytest.raises(ValueError, match="too large"):
         peer.FrameReader().receive(b"GET / HTTP/1.1\r\n")
+
+
+def test_empty_requests_are_skipped_wherever_the_stream_is_cut():
+    stream = b"\n \r\n*0\r\n\r\n GET k\r\n\n\n*1\r\n$1\r\n\n\r\n"
+    for cut in range(len(stream)):
+        assert requests_in(stream[:cut], stream[cut:]) == [[b"GET", b"k"], [b"\n"]]
