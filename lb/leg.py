@@ -18,15 +18,14 @@ deadline passes, `is_delivering` looks whether the output has moved.  If it has,
 from __future__ import annotations
 
 import asyncio
-import fcntl
 import socket
 import struct
 from collections.abc import Callable
 from contextlib import suppress
 from math import inf
 
-from serving.connection import CLOSE_SECONDS, PARTNER_CROWDED, Connection
-from serving.fairness import input_left_in
+from serving.connection import PARTNER_CROWDED, Connection
+from serving.kernel_buffers import input_left_in
 from serving.open_connections import OpenConnections
 
 from .config.pools import Timeouts
@@ -34,9 +33,6 @@ from .config.pools import Timeouts
 RESET_ON_CLOSE = struct.pack("ii", 1, 0)
 NOT_YET = "nobody takes the bytes yet"
 GIVING_WAY = "the other connections come first"
-SIOCOUTQNSD = 0x894B
-"""Asks Linux how many bytes of a socket it has not sent yet.  See tcp(7) and linux/sockios.h."""
-YEAR_SECONDS = 365 * 86400
 LAST_BYTES_SECONDS = 3600
 """The longest time that a peer may pause before the last bytes of a tunnel, even if `timeouts.tunnel` is "never"."""
 EARLY_BYTES_MAX = 64 * 1024
@@ -47,7 +43,7 @@ class Leg(Connection):
     """A connection with a deadline.  Until it is joined to a partner, its bytes go to `received`."""
 
     __slots__ = (
-        "_active_at", "_relay", "_timeouts", "_timer", "_timer_at", "_unsent", "deadline", "early", "giving_way", "now",
+        "_active_at", "_relay", "_timeouts", "_timer", "_timer_at", "deadline", "early", "giving_way", "now",
         "relayed",
     )  # fmt: skip
     half_closable = True
@@ -62,7 +58,6 @@ class Leg(Connection):
         self.early = b""  # bytes that have come before the partner
         self.relayed = 0  # bytes that have gone from here to the partner
         self.giving_way = False  # whether the rest of the input waits for the next turn of the loop
-        self._unsent = 0  # the output that was waiting when `is_delivering` last looked
         self.deadline = self._timer_at = inf
         self._timer: asyncio.TimerHandle | None = None
 
@@ -95,7 +90,10 @@ class Leg(Connection):
     # Fairness
 
     def give_way(self) -> None:
-        """Read nothing until the next turn of the loop, so that the other connections are served first."""
+        """Read nothing until the next turn of the loop, so that the other connections are served first.
+
+        Unlike the base class, a leg does not go on with its input once the connection has broken.
+        """
         if not self.giving_way:
             self.giving_way = True
             self.hold(GIVING_WAY, deaf=True)
@@ -109,18 +107,6 @@ class Leg(Connection):
             self.resume(GIVING_WAY)
 
     # What the kernel holds
-
-    def is_delivering(self) -> bool:
-        """Return whether the amount of output that waits for the peer has changed since the last call."""
-        before, self._unsent = self._unsent, self.unread_bytes
-        with suppress(OSError, ValueError):  # the socket may be closed, and other kernels do not know the question
-            if (sock := self.transport.get_extra_info("socket")) is not None:
-                self._unsent += struct.unpack("i", fcntl.ioctl(sock.fileno(), SIOCOUTQNSD, bytes(4)))[0]
-        return self._unsent != before
-
-    def resume_writing(self) -> None:
-        self._unsent = 0  # the buffers may fill up to the same amount again, which must not look like a standstill
-        super().resume_writing()
 
     def last_input(self) -> bytes:
         """Return the bytes that had arrived, but were not read yet, when the connection broke.  Call this in `lost`."""
@@ -221,23 +207,6 @@ class Leg(Connection):
             (leg.close if leg.eof_written and not leg._unsent else leg.abort)("the tunnel was idle")
 
     # The end
-
-    def close(self, why: str = "closed by the server", seconds: float | None = None) -> None:
-        """Close the connection when its output is sent.  Reset it if the peer takes nothing for `seconds`."""
-        if self.closing:
-            return
-        super().close(why, YEAR_SECONDS)  # the limit of the base class would also cut a peer that is reading
-        if self.transport.get_write_buffer_size():
-            if self._timer is not None:
-                self._timer.cancel()
-            self._unsent = 0
-            self._look_at_last_bytes(seconds or CLOSE_SECONDS)
-
-    def _look_at_last_bytes(self, seconds: float) -> None:
-        if self.is_delivering():
-            self._timer = self.loop.call_later(seconds, self._look_at_last_bytes, seconds)
-        else:
-            self.abort()
 
     def abort(self, why: str = "aborted") -> None:
         """End the connection with a reset.  A plain close would look like the orderly end of the stream."""

@@ -16,7 +16,7 @@ that method, and `write` adds only one comparison.  The base class acts in the u
     that is sent to it                since it may need the peer's acknowledgements to continue.
     it never reads                    the output limits: hard at once, soft after so many seconds
     it sends no whole request         the query-buffer limit and the idle timeout
-    it does not read its last reply   `close` waits CLOSE_SECONDS, then aborts
+    it does not read its last reply   `close` aborts when the peer has taken nothing for CLOSE_SECONDS
 
 A proxy needs two things more.  A connection that is `half_closable` stays open when the peer has ended its direction, and
 `write_eof` ends ours.  A connection with a `partner` writes what the partner reads, so the partner is not read while this
@@ -35,7 +35,8 @@ import asyncio
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, cast
 
-from serving.fairness import READ_BYTES, SLICE_BYTES, TURN_SECONDS, BrokenTransport, input_left_in
+from serving.fairness import SLICE_BYTES, SLICE_BYTES_MAX, TURN_SECONDS, BrokenTransport
+from serving.kernel_buffers import input_left_in, output_left_in
 
 if TYPE_CHECKING:
     from serving.open_connections import OpenConnections
@@ -46,7 +47,7 @@ TURN = "the turn of the others"
 READ_AHEAD = 256 * 1024
 """Bytes that are read while requests are held.  This is enough for a pipeline, and too little to exhaust memory."""
 CLOSE_SECONDS = 10
-"""How long a peer may take to read what was written before `close`."""
+"""How long a peer may pause while it reads what was written before `close`."""
 JOIN_BYTES = 64 * 1024
 """Pieces whose total size is below this are joined before they are written."""
 POST_BYTES = 8 * 1024
@@ -105,6 +106,7 @@ class Link(asyncio.BaseProtocol):
     """Input that the server has not seen yet, because the connection is held."""
     _worked = 0.0  # seconds, since the connection last gave way
     _has_given_way = False
+    _unsent = 0  # the output that was waiting when `is_delivering` last looked
     _deaf = False  # whether one of the holds is deaf
 
     def __init__(self, connections: OpenConnections, limits: Limits | None = None) -> None:
@@ -223,7 +225,10 @@ class Link(asyncio.BaseProtocol):
             self.abort("reset by the peer")
 
     def close(self, why: str = "closed by the server", seconds: float | None = None) -> None:
-        """Read no more requests, and close once the output is sent.  Abort after `seconds` (by default CLOSE_SECONDS)."""
+        """Read no more requests, and close once the output is sent.
+
+        Abort if the peer takes nothing of it for `seconds` (by default CLOSE_SECONDS).
+        """
         if self.closing:
             return
         self.flush()
@@ -232,8 +237,20 @@ class Link(asyncio.BaseProtocol):
         self._begin_end()
         self._why = why
         if self.transport.get_write_buffer_size():
-            self._close_timer = self.loop.call_later(seconds or CLOSE_SECONDS, self.abort)
+            self._unsent = 0
+            self._look_at_last_bytes(seconds or CLOSE_SECONDS)
         self.transport.close()
+
+    def _look_at_last_bytes(self, seconds: float) -> None:
+        if self.is_delivering():
+            self._close_timer = self.loop.call_later(seconds, self._look_at_last_bytes, seconds)
+        else:
+            self.abort()
+
+    def is_delivering(self) -> bool:
+        """Return whether the amount of output that waits for the peer has changed since the last call."""
+        before, self._unsent = self._unsent, self.unread_bytes + output_left_in(self.transport)
+        return self._unsent != before
 
     def abort(self, why: str = "aborted by the server") -> None:
         """End the connection now.  Output that has not been sent is lost."""
@@ -459,6 +476,7 @@ class Link(asyncio.BaseProtocol):
         self._check_output()
 
     def resume_writing(self) -> None:
+        self._unsent = 0  # the buffers may fill up to the same amount again, which must not look like a standstill
         self._congested = False
         self._judge_writes()
         if self._soft_timer is not None:
@@ -548,7 +566,7 @@ class Connection(Link, asyncio.Protocol):
         if was_held or seconds >= TURN_SECONDS:
             self.slice_bytes = max(SLICE_BYTES, self.slice_bytes // 4)
         elif seconds < TURN_SECONDS / 4 and len(piece) == self.slice_bytes:
-            self.slice_bytes = min(READ_BYTES, self.slice_bytes * 2)
+            self.slice_bytes = min(SLICE_BYTES_MAX, self.slice_bytes * 2)
 
     def backlog_grew(self, size: int) -> None:
         """Called when `size` more bytes wait in `backlog`.  The default stops reading after READ_AHEAD bytes."""

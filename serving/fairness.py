@@ -13,37 +13,18 @@ Giving way has one danger.  A client may send everything and close without readi
 break the connection while requests still wait.  These requests were received, so they are still carried out: those in
 the backlog, and those that the kernel holds (unless they are encrypted).
 
-`Link` in connection.py does all this.  This module has the limits, and the parts for a connection that has broken.
+`Link` in connection.py does all this.  This module has the limits, and a transport for a connection that has broken.
 Redis reads 16 KB from each client in a turn (networking.c, PROTO_IOBUF_LEN).
 """
 
 import asyncio
-import os
-from contextlib import suppress
 
 SLICE_BYTES = 16 * 1024
 """The size of a connection's first slice.  Even the smallest requests of this much input take only milliseconds."""
 TURN_SECONDS = 0.002
 """How long one connection may work before it gives way.  Shorter turns would make the batches of a log too small."""
-READ_BYTES = 256 * 1024
+SLICE_BYTES_MAX = 256 * 1024
 """The size of the largest slice.  Cutting large values into small slices would halve their rate."""
-
-
-def plain_fd(transport: asyncio.Transport) -> int:
-    """Return the file descriptor of a transport, or -1 if it uses TLS or has no socket."""
-    bound = transport.get_extra_info("socket")
-    if bound is None or transport.get_extra_info("sslcontext") is not None:
-        return -1
-    return int(bound.fileno())
-
-
-def input_left_in(transport: asyncio.Transport) -> bytes:
-    """Return the bytes that the kernel had received, but nobody had read, when the connection broke."""
-    pieces = []
-    with suppress(OSError, ValueError):
-        while piece := os.read(plain_fd(transport), READ_BYTES):
-            pieces.append(piece)
-    return b"".join(pieces)
 
 
 class BrokenTransport(asyncio.Transport):

@@ -23,7 +23,7 @@ from collections.abc import Callable, Iterable
 from typing import Any
 
 from serving.connection import Connection, Link
-from serving.fairness import plain_fd
+from serving.kernel_buffers import plain_fd
 from serving.open_connections import OpenConnections
 
 READ_BYTES = 64 * 1024

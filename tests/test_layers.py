@@ -87,7 +87,7 @@ MEETS_THE_MACHINE = {
     "serving/logs.py",  # the log file
     "serving/program.py",  # the configuration file, the environment, signals
     "serving/rescue.py",  # sockets, while the loop stands still
-    "serving/fairness.py",  # the last bytes of a broken socket
+    "serving/kernel_buffers.py",
     "serving/admin.py",
 }
 """The modules that may use files, clocks, threads and processes.  A simulation omits or replaces them."""

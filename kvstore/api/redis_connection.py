@@ -7,7 +7,8 @@ A long pipeline gives way to the other connections after TURN_SECONDS, and is ca
 from typing import Any
 
 from serving.connection import Connection, Limits
-from serving.fairness import TURN_SECONDS, input_left_in
+from serving.fairness import TURN_SECONDS
+from serving.kernel_buffers import input_left_in
 from serving.open_connections import OpenConnections
 
 from ..errors import KvError

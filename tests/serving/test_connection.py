@@ -1,5 +1,7 @@
 import asyncio
 import socket
+from functools import partial
+from types import SimpleNamespace
 
 from serving import connection as connection_module
 from serving.connection import READ_AHEAD, Limits
@@ -243,3 +245,17 @@ async def test_a_request_that_breaks_the_server_breaks_its_connection_only():
         assert isinstance(await within(broken.over), RuntimeError)
         writer.write(b"still\n")
         assert await within(reader.readexactly(7)) == b">still\n"
+
+
+async def test_close_waits_for_a_peer_that_goes_on_reading():
+    async with Service(OpenConnections(limits=Limits(slow_reader_bytes=0))) as service:
+        reader, writer, served = await service.dial()
+        timers = []
+        served.loop = SimpleNamespace(call_later=lambda _, *call: timers.append(partial(*call)))
+        writer.transport.pause_reading()
+        writer.write(b"BIG %d\nQUIT\n" % FLOOD)
+        await until(lambda: timers)
+        writer.transport.resume_reading()
+        await within(reader.readexactly(1024 * 1024))
+        timers.pop()()  # CLOSE_SECONDS have passed
+        assert len(await within(reader.read())) == FLOOD + len(b"bye\n") - 1024 * 1024

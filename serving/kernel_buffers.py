@@ -1,0 +1,36 @@
+"""What the kernel holds for a socket.  A transport knows only its own buffer, and the kernel's may hold megabytes."""
+
+import asyncio
+import fcntl
+import os
+import struct
+from contextlib import suppress
+
+SIOCOUTQNSD = 0x894B
+"""Asks Linux how many bytes of a socket it has not sent yet.  See tcp(7) and linux/sockios.h."""
+READ_BYTES = 256 * 1024
+
+
+def plain_fd(transport: asyncio.Transport) -> int:
+    """Return the file descriptor of a transport, or -1 if it uses TLS or has no socket."""
+    bound = transport.get_extra_info("socket")
+    if bound is None or transport.get_extra_info("sslcontext") is not None:
+        return -1
+    return int(bound.fileno())
+
+
+def input_left_in(transport: asyncio.Transport) -> bytes:
+    """Return the bytes that the kernel had received, but nobody had read, when the connection broke."""
+    pieces = []
+    with suppress(OSError, ValueError):
+        while piece := os.read(plain_fd(transport), READ_BYTES):
+            pieces.append(piece)
+    return b"".join(pieces)
+
+
+def output_left_in(transport: asyncio.Transport) -> int:
+    """Return how many bytes the kernel has not sent yet, or 0 if the socket is closed or the kernel does not say."""
+    with suppress(OSError, ValueError):
+        if (bound := transport.get_extra_info("socket")) is not None:
+            return int(struct.unpack("i", fcntl.ioctl(bound.fileno(), SIOCOUTQNSD, bytes(4)))[0])
+    return 0
