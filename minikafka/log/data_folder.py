@@ -69,6 +69,7 @@ class DataFolder:
         self.starts: Offsets = {}
         self.cleaned: Offsets = {}
         self.horizons_ms: Offsets = {}
+        self._outdated: set[Place] = set()  # the logs that have left, but may still have offsets in the checkpoints
 
     @property
     def id(self) -> bytes:
@@ -149,10 +150,13 @@ class DataFolder:
 
     async def checkpoint_recovery_points(self) -> None:
         """Write the checkpoints of the recovery points and of the log start offsets."""
+        left = set(self._outdated)
         points = self.recovery_points = {key: log.recovery_point for key, log in self.logs.items()}
-        self.starts = {key: log.log_start_offset for key, log in self.logs.items() if log.log_start_offset}
+        starts = self.starts = {key: log.log_start_offset for key, log in self.logs.items() if log.log_start_offset}
         await self._write(RECOVERY_POINT, points, lambda: self.recovery_points is points)
-        await self._write(LOG_START, self.starts)
+        await self._write(LOG_START, starts, lambda: self.starts is starts)
+        if self.recovery_points is points:
+            self._outdated -= left
 
     async def checkpoint_cleaner(self) -> None:
         """Write down up to where the logs are compacted, and their delete horizons, if these have changed."""
@@ -183,5 +187,19 @@ class DataFolder:
     def forget(self, partition: tuple[str, int]) -> None:
         """Forget a partition whose log has left this folder."""
         del self.logs[partition]
+        if self.recovery_points.get(partition) or self.starts.get(partition):
+            self._outdated.add(partition)
         for offsets in (self.watermarks, self.recovery_points, self.starts):
             offsets.pop(partition, None)
+
+    def make_room_for(self, partition: Place) -> None:
+        """Remove the offsets of an earlier log of this name from the checkpoints, before a new log is created.
+
+        Otherwise a start after a crash would empty the new log, because it ends below the old log start offset.
+        """
+        if partition in self._outdated:
+            self.replace_recovery_points()
+            self.starts = dict(self.starts)  # a new object, so that a checkpoint which is being written is dropped
+            path = join(self.path, LOG_START)
+            replace_file(self.disk, path, offsets_text(self.starts), temporary=f"{LOG_START}.cut.new")
+            self._outdated.clear()

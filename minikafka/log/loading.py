@@ -81,9 +81,8 @@ class LoadedFolders(FolderSet):
         for folder in self._online():
             try:
                 folder.read_checkpoints()
-                expected |= {
-                    (folder, place): log for place, log in (folder.closed_logs() | folder.read_damaged()).items()
-                }
+                logs = folder.closed_logs() | folder.read_damaged()
+                expected |= {(folder, place): closed for place, closed in logs.items()}
                 found += [(folder, place) for place in self._list(folder)]
             except OSError as error:
                 self._offline(folder, error)
@@ -134,9 +133,9 @@ class LoadedFolders(FolderSet):
             self._open(folder, place, topic_id, LogSettings(), closed, clean=closed is not None)
         except DamagedLog as error:
             closed = closed or ClosedLog(folder.starts.get(place, 0), folder.recovery_points.get(place, 0))
-            self._note_damage(
-                folder, place, closed._replace(topic_id=closed.topic_id or (topic_id or b"").hex()), str(error)
-            )
+            if topic_id is not None and not closed.topic_id:
+                closed = closed._replace(topic_id=topic_id.hex())
+            self._note_damage(folder, place, closed, str(error))
         except KafkaError as error:
             logger.error("%s", error)
             self._unreadable[place] = str(error)
@@ -200,6 +199,7 @@ class LoadedFolders(FolderSet):
         clean   the log was closed cleanly, even if the last stop of the broker was not clean
         """
         try:
+            folder.make_room_for(partition)
             log = PartitionLog.open(
                 self.disk,
                 path_of(folder, partition),

@@ -459,3 +459,22 @@ def test_a_leader_goes_on_when_its_only_follower_has_stopped():
         return answer.error_code, answer.base_offset
 
     assert in_world(story, nodes=3) == (0, 0)
+
+
+def test_a_topic_that_is_created_again_does_not_inherit_the_checkpoints_of_the_deleted_one():
+    async def story(nodes: Nodes) -> tuple[int, int]:
+        client = await nodes.connect()
+        await client.create("orders")
+        await client.produce("orders", *[b"old"] * 5)
+        nodes.node[1].broker.partition_named("orders", 0).log.advance_log_start(5)
+        await nodes.node[1].folders.checkpoint_recovery_points()
+        await client.ask(DeleteTopicsRequest(topic_names=["orders"], timeout_ms=5000), 4)
+        await client.create("orders")
+        assert (await client.produce("orders", b"new")).error_code == 0
+        await nodes.kill()
+        del nodes.node[1]
+        nodes.start()
+        log = (await nodes.up()).broker.partition_named("orders", 0).log
+        return log.log_start_offset, log.log_end_offset
+
+    assert in_world(story) == (0, 1)
