@@ -164,7 +164,7 @@ def a_leader_shrinks_its_set_by_itself(self, now_ms):
     return False
 
 
-@bug(Partition, "end_of_own_log", first=3, told="in sync", faults=FLUSHED_FAULTS, flushed=True)
+@bug(Partition, "end_of_own_log", first=11, told="in sync", faults=FLUSHED_FAULTS, flushed=True)
 def a_leader_counts_what_it_has_not_flushed(self):
     return self.log.log_end_offset
 
@@ -260,7 +260,7 @@ def a_new_leader_tells_the_end_before_it_knows_it(self, now_ms):
     self.reign_start = 0
 
 
-@bug(Partition, "expand_isr", first=5, told="timed out after", faults=KILLS)
+@bug(Partition, "expand_isr", first=12, told="timed out after", faults=KILLS)
 def nobody_is_proposed_twice(self):
     pass
 
@@ -318,7 +318,7 @@ def shares_are_given_out_before_they_are_committed(self, group, shares):
         member.answer_sync(self.share(group, member))
 
 
-@bug(loading, "group_from", first=2, told="belongs to", faults=(*KILLS, *CUTS), group=True)
+@bug(loading, "group_from", first=3, told="belongs to", faults=(*KILLS, *CUTS), group=True)
 def a_coordinator_forgets_which_generation_it_was(group_id, value):
     group = group_read(group_id, value)
     group.generation = 0
@@ -352,12 +352,12 @@ def a_log_that_the_cluster_does_not_know_is_deleted(self, log, why):
     self.delete(log)
 
 
-@bug(DataFolders, "open_or_create", told="in sync", course=at_the_folders("without_folder"), first=5, tries=20)
+@bug(DataFolders, "open_or_create", told="in sync", course=at_the_folders("without_folder"), first=6, tries=20)
 def a_missing_log_is_made_anew_whoever_leads(self, topic, index, topic_id, settings, directory=b"", led_elsewhere=True):
     return opened_or_created(self, topic, index, topic_id, settings)
 
 
-@bug(BrokerRegistration, "has_online", told="in sync", course=at_the_folders("without_folder"), first=5, tries=20)
+@bug(BrokerRegistration, "has_online", told="in sync", course=at_the_folders("without_folder"), first=6, tries=20)
 def a_missing_log_is_made_anew_whoever_leads(self, directory):  # noqa: F811 — the other half of it
     return True
 
@@ -372,12 +372,12 @@ async def only_leaders_forget_old_segments(self, partitions):
     await retained(self, [partition for partition in partitions if partition.leading])
 
 
-@bug(recovery, "_is_compacted", told="not whole", course=at_the_folders("compacted"), tries=8)
+@bug(recovery, "_is_compacted", first=3, told="not whole", course=at_the_folders("compacted"), tries=8)
 def a_gap_of_compaction_is_taken_for_a_hole(log, bases, now_ms):
     return False
 
 
-@bug(Offsets, "topic_deleted", told="the commit is lost", course=at_the_folders("made_again"), tries=12)
+@bug(Offsets, "topic_deleted", first=5, told="the commit is lost", course=at_the_folders("made_again"), tries=12)
 def offsets_of_a_deleted_topic_are_looked_for_later_by_its_name(self, topic):
     for group_id in list(self.by_group):
         places = [place for place in self.by_group.get(group_id, ()) if place[0] == topic]

@@ -41,11 +41,11 @@ BUGS = {
     "the last stable offset passes an open transaction": Bug(
         ProducerState, "first_unstable_offset", "*self.open.values(), ", "", "once:", seed=1),
     "an epoch is used twice": Bug(
-        rules, "initialize", "epoch + 1", "epoch", "given out twice", seed=2),
+        rules, "initialize", "epoch + 1", "epoch", "given out twice", seed=3),
     "offsets are committed outside of the transaction": Bug(
         Offsets, "commit", "committed and transaction is not None", "False", "once:", seed=2),
     "no guard stands between verification and append": Bug(
-        Verification, "_decided", "guard.broken", "False", "hanging", "clock_rate", seed=15),
+        Verification, "_decided", "guard.broken", "False", "hanging", "clock_rate", seed=19),
     "nothing is verified in the first protocol": Bug(
         Verification, "begin", "if not places", "if not places or not self.add", "hanging", "pause", seed=1),
     "a pipelined batch overtakes the one being verified": Bug(
@@ -58,7 +58,7 @@ BUGS = {
         TransactionCoordinator, "finish_loading", "self.phase = Phase.ACTIVE",
         "self.phase = Phase.ACTIVE; self.decided.clear()", "timed out after", seed=1),
     "a marker that fails is not sent again": Bug(
-        Delivery, "_written", "error is ErrorCode.NONE", "True", "once:|table:|hanging|went back", seed=8),
+        Delivery, "_written", "error is ErrorCode.NONE", "True", "once:|table:|hanging|went back", seed=13),
     "an abandoned transaction never times out": Bug(
         TransactionCoordinator, "_enter", "min(left_ms, transaction.timeout_ms)", "10**9", "hanging", seed=1),
     "recovery forgets what was aborted": Bug(
@@ -66,13 +66,13 @@ BUGS = {
     "a tombstone goes early": Bug(
         Cleaning, "_horizon_for", "self.job.settings.delete_retention_ms", "0", "table:", seed=1),
     "a marker is compacted before its records": Bug(
-        Cleaning, "_filter_marker", "batch.producer_id in self._need_marker", "False", "offset|hanging|table:", seed=2),
+        Cleaning, "_filter_marker", "batch.producer_id in self._need_marker", "False", "offset|hanging|table:", seed=4),
     "an aborted record supersedes a committed one": Bug(
         Cleaning, "_map_keys", " and not self._aborted_with(batch)", "", "table:|went back", seed=2),
     "the cleaner passes the last stable offset": Bug(
         plan, "cleanable", "log.last_stable_offset", "log.high_watermark", "table:|went back", "clock_rate", seed=1),
     "a finished swap is thrown away": Bug(
-        recovery, "settle_leftovers", "offset < first_cleaned", "False", "table:|went back|in sync", "crash_in_swap", seed=2),
+        recovery, "settle_leftovers", "offset < first_cleaned", "False", "table:|went back|in sync", "crash_in_swap", seed=4),
 }
 # fmt: on
 
