@@ -23,8 +23,9 @@ SLICE_BYTES = 16 * 1024
 """The size of a connection's first slice.  Even the smallest requests of this much input take only milliseconds."""
 TURN_SECONDS = 0.002
 """How long one connection may work before it gives way.  Shorter turns would make the batches of a log too small."""
-SLICE_BYTES_MAX = 256 * 1024
-"""The size of the largest slice.  Cutting large values into small slices would halve their rate."""
+SLICE_BYTES_MAX = 128 * 1024
+"""The size of the largest slice.  Cutting large values into small slices would halve their rate.  The price is one
+long turn, of some tens of milliseconds, if tiny requests follow large ones."""
 
 
 class BrokenTransport(asyncio.Transport):

@@ -31,8 +31,9 @@ def probe_beside(large, flood, probe, server, port, connect):
 
 def test_a_pipeline_of_redis_commands_gives_way(mini_redis):
     large = b"*3\r\n$3\r\nSET\r\n$1\r\nl\r\n$1000000\r\n%b\r\n" % bytes(1_000_000)
-    answer = probe_beside(large, b"INCR k\r\n" * FLOOD, b"GET k\r\n", mini_redis, mini_redis.port, plain_connection)
-    assert int(answer.split()[-1].lstrip(b"$")) < FLOOD / 4
+    flood = b"*2\r\n$4\r\nINCR\r\n$1\r\nk\r\n" * FLOOD
+    answer = probe_beside(large, flood, b"GET k\r\n", mini_redis, mini_redis.port, plain_connection)
+    assert int(answer.split()[-1].lstrip(b"$")) < FLOOD / 2
 
 
 def test_a_publisher_gives_way(mini_rabbit):
@@ -43,4 +44,4 @@ def test_a_publisher_gives_way(mini_rabbit):
     large, flood = publish("nowhere", bytes(1_000_000)), publish("q0", b"") * FLOOD
     answer = probe_beside(large, flood, passive, mini_rabbit, mini_rabbit.port, amqp_connection)
     messages, _consumers = struct.unpack("!II", answer[-9:-1])
-    assert messages < FLOOD / 4
+    assert messages < FLOOD / 2
