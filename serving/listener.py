@@ -247,6 +247,7 @@ class Listener:
                 self.make_connection, EVERYWHERE.get(host, host), port, backlog=self.backlog, **_tls(tls)
             )
         except OSError as error:
+            error.errno = error.errno or errno.EADDRNOTAVAIL  # a newer asyncio gives this error no number
             if optional and error.errno in OPTIONAL_ERRORS:
                 self.skipped.append(host)
                 return 0

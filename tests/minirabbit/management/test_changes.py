@@ -198,7 +198,7 @@ async def test_a_user_who_is_deleted_while_its_body_arrives_changes_nothing():
 )
 async def test_a_limit_that_was_accepted_is_enforced_until_it_is_deleted(limit):
     async with site() as (live, ask, _):
-        await live.client()
+        _connected = await live.client()  # from Python 3.12 on, a stream that nobody keeps is closed
         assert (await ask("PUT", limit, {"value": 1}))[0] == 204
         assert "limit" in last_answer(live.broker).reply_text
         assert (await ask("DELETE", limit))[0] == 204
