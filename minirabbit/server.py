@@ -67,6 +67,9 @@ class Client(Connection):
     octets_in, octets_out  what came and what left
     """
 
+    slice_bytes_max = 256 * 1024
+    """A whole read, so that large messages are not copied into slices.  AMQP has no requests as tiny as those of Redis."""
+
     def __init__(self, server: Server) -> None:
         super().__init__(server.connections)
         self.server = server

@@ -544,6 +544,7 @@ class Connection(Link, asyncio.Protocol):
     """The most input that `data_received` may work on without calling `receive_in_slices`."""
     slice_bytes = SLICE_BYTES
     """The size of the next slice.  It grows while slices take little time, as those of large values do."""
+    slice_bytes_max = SLICE_BYTES_MAX
 
     def receive_in_slices(self, data: bytes) -> None:
         """Call `data_received` with one slice of `data` after the other.  Keep what is left when the connection is held."""
@@ -566,7 +567,7 @@ class Connection(Link, asyncio.Protocol):
         if was_held or seconds >= TURN_SECONDS:
             self.slice_bytes = max(SLICE_BYTES, self.slice_bytes // 4)
         elif seconds < TURN_SECONDS / 4 and len(piece) == self.slice_bytes:
-            self.slice_bytes = min(SLICE_BYTES_MAX, self.slice_bytes * 2)
+            self.slice_bytes = min(self.slice_bytes_max, self.slice_bytes * 2)
 
     def backlog_grew(self, size: int) -> None:
         """Called when `size` more bytes wait in `backlog`.  The default stops reading after READ_AHEAD bytes."""

@@ -149,7 +149,6 @@ def consumer_group_heartbeat(
     reply: Callable[[ConsumerGroupHeartbeatResponse], None],
 ) -> None:
     """Answer UNSUPPORTED_VERSION, as an Apache Kafka does in which these groups are turned off."""
-    logger.warning(
-        "The group %r is refused.  %s", request.group_id, ONLY_CLASSIC_GROUPS
-    )  # librdkafka drops the message
+    # librdkafka does not show the message of the response, so the log has it too.
+    logger.warning("The group %r is refused.  %s", request.group_id, ONLY_CLASSIC_GROUPS)
     reply(ConsumerGroupHeartbeatResponse(error_code=ErrorCode.UNSUPPORTED_VERSION, error_message=ONLY_CLASSIC_GROUPS))
