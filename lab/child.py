@@ -18,7 +18,6 @@ import socket
 import subprocess
 import sys
 import time
-from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -182,25 +181,32 @@ def python_path() -> str:
     return os.pathsep.join(filter(None, [str(ROOT), os.environ.get("PYTHONPATH")]))
 
 
-_recent_ports: deque[int] = deque(maxlen=256)
-"""The kernel may choose a port again before the child that got it has started."""
-
-
 def free_port(preferred: int = 0, host: str = "127.0.0.1") -> int:
-    """Return `preferred` or the next free port after it.  For 0, the kernel chooses one that was not returned lately.
+    """Return `preferred` or the next free port after it.  For 0, the kernel chooses one, and it is held back.
 
-    The port is not reserved, so another program can still take it.  A child then exits with PORT_TAKEN.
+    A program that asks for the port by its number can still take it.  A child then exits with PORT_TAKEN.
     """
     wanted = range(preferred, min(preferred + 100, 65536)) if preferred else ()
-    for port in (*wanted, *[0] * 100):
+    for port in (*wanted, 0):
         with socket.socket() as probe, suppress(OSError):
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             probe.bind((host, port))
+            if not port:
+                _hold_back(probe)
             bound: int = probe.getsockname()[1]
-            if port or bound not in _recent_ports:
-                _recent_ports.append(bound)
-                return bound
+            return bound
     raise ChildError(f"{host} has no free port")
+
+
+def _hold_back(probe: socket.socket) -> None:
+    """Keep the kernel from choosing the port of `probe` again in the next minute, for any process.
+
+    A connection that its server closes first stays in TIME_WAIT for that long.  A server with SO_REUSEADDR can still
+    listen on the port.
+    """
+    probe.listen()
+    with socket.create_connection(probe.getsockname()):
+        probe.accept()[0].close()
 
 
 def free_ports(preferred: int, count: int, host: str = "127.0.0.1") -> int:

@@ -232,9 +232,10 @@ class Server:
             self.over = True  # no part of a failed start is written
             raise StartError(str(error)) from error
         self.started = True
+        # A client that is answered may turn to the management port next, so that port is opened first.
+        self.sites = open_sites(self, self.background, places_of(self.settings))
         for client in list(self.clients.values()):  # they connected during the start
             client.resume(STARTING)
-        self.sites = open_sites(self, self.background, places_of(self.settings))
         self.background.every(lambda: LOOK_SECONDS, self._look, "look")
         logger.info("%s", kept_by(self.settings))
         for site in self.sites:

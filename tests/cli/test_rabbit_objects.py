@@ -67,7 +67,7 @@ def test_an_export_can_be_imported_again(run, tmp_path):
     [
         (("import", "-"), {"input": "{}}"}, "Error: bad_request: "),
         (("queues", "--vhost", "none"), {}, "Error: Object Not Found: Not Found"),
-        (("queues",), {"at": f"http://127.0.0.1:{free_port()}"}, "Error: cannot reach 127.0.0.1:"),
+        (("queues",), {"at": "http://127.0.0.1:1"}, "Error: cannot reach 127.0.0.1:"),
         (("queues",), {"at": "here"}, "Error: Invalid value for --api: 'here' is no URL"),
     ],
 )

@@ -112,3 +112,11 @@ def test_a_taken_port_is_passed_over():
 
 def test_the_ports_of_a_cluster_differ_although_none_is_bound_yet():
     assert len({free_port() for _ in range(250)}) == 250
+
+
+def test_the_kernel_gives_a_chosen_port_to_no_other_server():
+    chosen = {free_port() for _ in range(100)}
+    for _ in range(1000):
+        with socket.create_server(("127.0.0.1", 0)) as other:
+            assert other.getsockname()[1] not in chosen
+    socket.create_server(("127.0.0.1", chosen.pop())).close()
