@@ -122,10 +122,10 @@ simulate: setup  ## SEEDS=1000 seeds of crashes and power failures under virtual
 real-kafka: $(REAL_KAFKA)/.fetched  ## fetch Apache Kafka's jars from Maven Central; a second run costs nothing
 
 # Java 17 or later runs them, Maven fetches them; neither is needed for `make up` or `make test`.
-$(REAL_KAFKA)/.fetched: lab/kafka/pom.xml
+$(REAL_KAFKA)/.fetched: lab/processes/apache_kafka/pom.xml
 	@command -v java >/dev/null && command -v mvn >/dev/null || { \
 	    echo "Apache Kafka needs Java 17 and Maven: apt-get install openjdk-17-jre-headless maven" >&2; exit 1; }
-	mvn -q -B -f lab/kafka/pom.xml dependency:copy-dependencies -DoutputDirectory=$(abspath $(REAL_KAFKA))
+	mvn -q -B -f lab/processes/apache_kafka/pom.xml dependency:copy-dependencies -DoutputDirectory=$(abspath $(REAL_KAFKA))
 	@touch $@
 
 record-kafka: setup real-kafka  ## ask Apache Kafka again for everything in tests/golden/kafka

@@ -25,9 +25,9 @@ def bench() -> None:
 )
 def redis(quick: bool, rounds: int | None, json_file: Path | None) -> None:
     """Measure miniredis, redis-server, fakeredis and a floor: rates, CPU, bulk load and memory."""
-    from lab.benchmarks import redis as benchmark
-    from lab.benchmarks import redis_tables
-    from lab.peers import PeerMissing
+    from lab.bench.redis import rows as benchmark
+    from lab.bench.redis import tables as redis_tables
+    from lab.processes.redis import PeerMissing
 
     size = benchmark.QUICK if quick else benchmark.FULL
     if rounds:
@@ -60,9 +60,10 @@ def kafka(
     quick: bool, rounds: int | None, seconds: float | None, rows: str, servers: str, json_file: Path | None
 ) -> None:
     """Measure minikafka, Apache Kafka and a floor, with one broker and three: rates, CPU, latency, start and memory."""
-    from lab.benchmarks import kafka as benchmark
-    from lab.benchmarks import kafka_servers, kafka_tables
-    from lab.peers import PeerMissing
+    from lab.bench.kafka import rows as benchmark
+    from lab.bench.kafka import servers as kafka_servers
+    from lab.bench.kafka import tables as kafka_tables
+    from lab.processes.redis import PeerMissing
 
     size = benchmark.QUICK if quick else benchmark.FULL
     size = replace(size, rounds=rounds or size.rounds, seconds=seconds or size.seconds)
@@ -82,8 +83,8 @@ def kafka(
 @click.option("--seconds", default=2.0, type=click.FloatRange(min=0.1), help="How long a row is measured (2).")
 def kafka_transactions(rounds: int, seconds: float) -> None:
     """Measure transactions and compaction in minikafka and Apache Kafka."""
-    from lab.benchmarks import kafka_transactions as benchmark
-    from lab.peers import PeerMissing
+    from lab.bench.kafka import transactions as benchmark
+    from lab.processes.redis import PeerMissing
 
     try:
         click.echo("\n".join(benchmark.run(rounds, seconds, note=lambda text: click.echo(text, err=True))))
@@ -110,9 +111,9 @@ def rabbit(
     quick: bool, rounds: int | None, seconds: float | None, rows: str, servers: str, json_file: Path | None
 ) -> None:
     """Measure minirabbit, RabbitMQ and a floor: rates, CPU, latency, connections, start, memory and restart."""
-    from lab.benchmarks import rabbit as benchmark
-    from lab.benchmarks import rabbit_tables
-    from lab.peers import PeerMissing
+    from lab.bench.rabbit import rows as benchmark
+    from lab.bench.rabbit import tables as rabbit_tables
+    from lab.processes.redis import PeerMissing
 
     size = benchmark.QUICK if quick else benchmark.FULL
     size = replace(size, rounds=rounds or size.rounds, seconds=seconds or size.seconds)
@@ -138,8 +139,8 @@ def rabbit(
 )
 def ratelimit(quick: bool, rounds: int | None, sections: str, json_file: Path | None) -> None:
     """Measure our limiters, limits, throttled-py and pyrate-limiter: in process, over Redis and under attack."""
-    from lab.benchmarks import ratelimit as benchmark
-    from lab.benchmarks import ratelimit_tables
+    from lab.bench.ratelimit import rows as benchmark
+    from lab.bench.ratelimit import tables as ratelimit_tables
 
     size = benchmark.QUICK if quick else benchmark.FULL
     size = replace(size, rounds=rounds or size.rounds)
@@ -156,7 +157,7 @@ def ratelimit(quick: bool, rounds: int | None, sections: str, json_file: Path | 
 )
 def slices(wall: bool) -> None:
     """Measure the longest callbacks of a Kafka broker with 1,000 partitions and large snapshots."""
-    from cli import kafka_slices
+    from lab.bench.kafka import slices as kafka_slices
 
     kafka_slices.run(wall)
 
@@ -169,9 +170,9 @@ def slices(wall: bool) -> None:
 @click.option("--rows", default="", help="Only these, separated by commas: small,varied,tls,large,tcp,slow,crowd.")
 def lb(rounds: int, seconds: int, rows: str) -> None:
     """Measure the load balancer, haproxy, nginx and a floor, also with a slow backend and with many connections."""
-    from lab.benchmarks import lb as benchmark
-    from lab.child import ChildError
-    from lab.peers import PeerMissing
+    from lab.bench.lb import rows as benchmark
+    from lab.processes.child import ChildError
+    from lab.processes.redis import PeerMissing
 
     wanted = named(rows, {name: name for name in benchmark.NAMES}, "--rows")
     try:
@@ -188,9 +189,9 @@ def lb(rounds: int, seconds: int, rows: str) -> None:
 )
 def kv(rounds: int, seconds: float, keys: int) -> None:
     """Measure the key-value store, miniredis and a floor, also with a frozen node; and time a start."""
-    from lab.benchmarks import kv as benchmark
-    from lab.child import ChildError
-    from lab.peers import PeerMissing
+    from lab.bench.kv import rows as benchmark
+    from lab.processes.child import ChildError
+    from lab.processes.redis import PeerMissing
 
     try:
         click.echo("\n".join(benchmark.run(rounds, seconds, keys, note=lambda text: click.echo(text, err=True))))
@@ -202,7 +203,7 @@ def kv(rounds: int, seconds: float, keys: int) -> None:
 @click.option("--rounds", default=5, type=click.IntRange(min=1), help="How often each start is measured.")
 def start(rounds: int) -> None:
     """Measure how long our servers, their fixtures and the real servers take to start."""
-    from lab.benchmarks import start as benchmark
+    from lab.bench import start as benchmark
 
     for line in benchmark.run(rounds):
         click.echo(line)
@@ -213,8 +214,8 @@ def start(rounds: int) -> None:
 @click.option("--servers", default="", help="Only these, separated by commas: miniredis,minirabbit,RabbitMQ,lb ...")
 def fairness(seconds: float, servers: str) -> None:
     """Measure how long other clients wait beside one that floods a server."""
-    from lab.benchmarks import fairness as benchmark
-    from lab.child import ChildError
+    from lab.bench import fairness as benchmark
+    from lab.processes.child import ChildError
     from mini_infra.testing import ServerError
 
     try:

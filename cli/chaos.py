@@ -11,10 +11,14 @@ from typing import Any
 import click
 
 from cli.words import Choice, Group
-from lab import chaos as redis_chaos
-from lab import kafka_chaos, kafka_exactly_once, kv_chaos, lb_chaos, rabbit_chaos
-from lab.child import ChildError
-from lab.peers import PeerMissing
+from lab.faults.kafka import real as kafka_chaos
+from lab.faults.kafka.transactions import real as kafka_exactly_once
+from lab.faults.kv import real as kv_chaos
+from lab.faults.lb import real as lb_chaos
+from lab.faults.rabbit import real as rabbit_chaos
+from lab.faults.redis import real as redis_chaos
+from lab.processes.child import ChildError
+from lab.processes.redis import PeerMissing
 
 SERVERS: dict[ModuleType, tuple[str, ...]] = {
     redis_chaos: ("rounds", "real"),

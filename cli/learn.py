@@ -12,12 +12,17 @@ import textwrap
 import time
 from collections.abc import Iterator
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import click
 
 from cli.words import Group
 from raft.ready import Role
-from testbeds.lessons.raft_stage import WIDTH, Line, Stage
+
+if TYPE_CHECKING:
+    from learn.raft import WIDTH, Line, Stage
+else:
+    from mini_infra.learn.raft import WIDTH, Line, Stage
 
 PAUSE_S = (0.02, 1.2)  # between two lines, at speed 1
 
@@ -158,7 +163,7 @@ def raft(seed: int, speed: float, no_color: bool) -> None:
 @click.option("--speed", default=1.0, show_default=True, help="2 is twice as fast; 0 does not wait at all.")
 def kafka(seed: int, speed: float) -> None:
     """A leader dies and comes back, played by three brokers of minikafka."""
-    from testbeds.lessons.kafka_stage import perform as perform_failover  # the brokers take a moment to import
+    from mini_infra.learn.kafka import perform as perform_failover  # the brokers take a moment to import
 
     for line in perform_failover(seed):
         click.echo(line)
@@ -175,7 +180,8 @@ def kafka(seed: int, speed: float) -> None:
 def balancing(algorithms: tuple[str, ...], seed: int, svg: Path | None) -> None:
     """Where each algorithm of the load balancer sends requests: with equal, unequal and failing backends."""
     from lb.balancing import ALGORITHMS
-    from testbeds.lessons import balancing_plot, balancing_stage
+    from mini_infra.learn import balancing as balancing_stage
+    from mini_infra.learn import balancing_plot
 
     if unknown := set(algorithms) - set(ALGORITHMS):
         raise click.BadParameter(f"{', '.join(sorted(unknown))}; there are {', '.join(ALGORITHMS)}")
@@ -191,7 +197,7 @@ def balancing(algorithms: tuple[str, ...], seed: int, svg: Path | None) -> None:
 @learn.command()
 def hashing() -> None:
     """How many keys move when a node joins, by modulo and on a ring, and what virtual nodes are for."""
-    from testbeds.lessons import hashing_stage
+    from mini_infra.learn import hashing as hashing_stage
 
     for line in hashing_stage.perform():
         click.echo(line)
@@ -200,7 +206,7 @@ def hashing() -> None:
 @learn.command()
 def quorums() -> None:
     """How R + W > N prevents stale reads on five nodes of kvstore, and why a sloppy quorum promises less."""
-    from testbeds.lessons import kv_stage
+    from mini_infra.learn import kv as kv_stage
 
     click.echo("\n".join(kv_stage.perform(kv_stage.quorums)))
 
@@ -208,6 +214,6 @@ def quorums() -> None:
 @learn.command()
 def siblings() -> None:
     """A shopping cart is changed on both sides of a partition, played by five nodes of kvstore."""
-    from testbeds.lessons import kv_stage
+    from mini_infra.learn import kv as kv_stage
 
     click.echo("\n".join(kv_stage.perform(kv_stage.siblings)))

@@ -1,19 +1,19 @@
-"""`mini simulate`: one command for each testbed in testbeds/."""
+"""`mini simulate`: one command for each folder in lab/faults/."""
 
 from typing import Any
 
 import click
 
 from cli.words import Group
-from testbeds import simulate_redis
-from testbeds.simulate_idempotency import idempotency
-from testbeds.simulate_kafka import kafka
-from testbeds.simulate_kv import kv
-from testbeds.simulate_lb import lb
-from testbeds.simulate_rabbit import rabbit
-from testbeds.simulate_raft import raft
-from testbeds.simulate_ratelimit import ratelimit
-from testbeds.simulate_redis import redis
+from lab.faults.idempotency.simulated import idempotency
+from lab.faults.kafka.simulated import kafka
+from lab.faults.kv.simulated import kv
+from lab.faults.lb.simulated import lb
+from lab.faults.rabbit.simulated import rabbit
+from lab.faults.raft.simulated import raft
+from lab.faults.ratelimit.simulated import ratelimit
+from lab.faults.redis import simulated as simulate_redis
+from lab.faults.redis.simulated import redis
 
 
 @click.group(cls=Group, commands=[redis, raft, kafka, rabbit, kv, lb, ratelimit, idempotency])

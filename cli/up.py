@@ -14,11 +14,11 @@ from pathlib import Path
 import click
 
 from cli.words import suggestion
-from lab import control
-from lab.child import POLL_S, our_program, python_path
-from lab.overview import mini, table
-from lab.servers import SERVERS, with_dependencies
-from lab.supervisor import Supervisor
+from lab.processes.child import POLL_S, our_program, python_path
+from lab.up import control
+from lab.up.overview import mini, table
+from lab.up.servers import SERVERS, with_dependencies
+from lab.up.supervisor import Supervisor
 
 SERVER_NAMES = [server.name for server in SERVERS]
 ALL_NAMES = list(dict.fromkeys(name for server in SERVERS for name in (server.name, *server.names())))

@@ -15,7 +15,7 @@ import os
 from math import inf
 from typing import TYPE_CHECKING, Literal
 
-from ratelimit.circuit_breaker import CircuitBreaker, State
+from ratelimit.stores.circuit_breaker import CircuitBreaker, State
 
 from .config.values import Address
 from .health.checks import Health

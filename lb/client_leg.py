@@ -12,7 +12,7 @@ from __future__ import annotations
 import ssl
 from collections.abc import Callable
 
-from ratelimit.who import Network, pack
+from ratelimit.matching.who import Network, pack
 
 from .config.values import host_matches
 from .frontend import Port

@@ -11,7 +11,7 @@ A file with a mistake changes nothing.  Nor does an empty file, since a crashed 
 import logging
 from collections.abc import Callable
 
-from ratelimit.watched_file import WatchedFile
+from ratelimit.config.watched_file import WatchedFile
 from serving.encodings import decode_utf8
 
 from .config.configuration import Files

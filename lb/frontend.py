@@ -15,7 +15,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 
-from ratelimit.who import Proxies
+from ratelimit.matching.who import Proxies
 from serving.background import Background
 from serving.open_connections import OpenConnections
 

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from pathlib import Path
 from random import Random
 
-from ratelimit.watched_file import read_text, signature
+from ratelimit.config.watched_file import read_text, signature
 from serving.clock import SystemClock
 from serving.listener import ListenError, tls_context
 from serving.open_files import allow_many_files

@@ -6,7 +6,7 @@ import tomllib
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from ratelimit.options import read_file
+from ratelimit.service.options import read_file
 from serving.config import SettingError
 from serving.encodings import decode_utf8
 from serving.logs import LEVELS

@@ -6,8 +6,8 @@ They are read once, at the start.  Listeners and pools are in config/, and a rel
 from functools import partial
 from typing import Any
 
-from ratelimit.options import fixed, store_url
-from ratelimit.redis_address import RedisAddress
+from ratelimit.service.options import fixed, store_url
+from ratelimit.stores.redis_address import RedisAddress
 from serving.config import Option, SettingError, Settings, Table
 from serving.kinds import Choice, Integer, Milliseconds, Text, Words
 from serving.logs import LEVELS

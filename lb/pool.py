@@ -22,7 +22,7 @@ from random import Random
 from typing import Protocol
 
 from hashring import position_of
-from ratelimit.circuit_breaker import CircuitBreaker, State
+from ratelimit.stores.circuit_breaker import CircuitBreaker, State
 
 from .backend import Backend, Mode
 from .balancing import ALGORITHMS

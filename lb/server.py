@@ -19,8 +19,8 @@ from itertools import count
 from random import Random
 from typing import TYPE_CHECKING
 
-from ratelimit.memory_store import MemoryStore
-from ratelimit.watched_file import SETTLE_MS
+from ratelimit.config.watched_file import SETTLE_MS
+from ratelimit.stores.memory import MemoryStore
 from serving.background import Background
 from serving.config import Settings
 from serving.connection import RELAY_LIMITS

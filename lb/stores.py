@@ -4,16 +4,16 @@ from collections.abc import Callable
 from random import Random
 
 from ratelimit import idempotency
-from ratelimit.circuit_breaker import CircuitBreaker
-from ratelimit.failing import GuardedStore
 from ratelimit.idempotency import field
 from ratelimit.idempotency.handler import Handler
 from ratelimit.idempotency.policy import Policy
 from ratelimit.idempotency.redis_store import RedisStore as KeysInRedis
 from ratelimit.idempotency.store import Store
-from ratelimit.memory_store import MemoryStore
-from ratelimit.redis_link import RedisLink
-from ratelimit.redis_store import RedisStore
+from ratelimit.stores.circuit_breaker import CircuitBreaker
+from ratelimit.stores.failing import GuardedStore
+from ratelimit.stores.memory import MemoryStore
+from ratelimit.stores.redis import RedisStore
+from ratelimit.stores.redis_link import RedisLink
 
 from .config.listeners import Idempotency
 

@@ -8,7 +8,9 @@ It is not enough that `parts` is the last folder on `sys.path`.  Python would st
 So Python's search of the path is made blind for `parts`.  A finder of ours asks all other finders first, and offers our
 package if they have found no Python code.  `parts` stays on the path, because type checkers look there.
 
-The wheel has this file as `parts/mini_infra_bare_names.py`.  zz_mini_infra.pth runs it at every start of Python, so it
+The same finder offers the packages that have only former names (moved.py), in an editable installation too.
+
+An installation has this file as `mini_infra_bare_names.py`.  zz_mini_infra.pth runs it at every start of Python, so it
 imports as little as it can.
 """
 
@@ -19,6 +21,7 @@ from types import ModuleType
 
 PARTS = os.path.dirname(__file__)
 SITE_PACKAGES = os.path.dirname(os.path.dirname(PARTS))
+FORMER_PACKAGES = {"scenarios", "testbeds"}
 
 
 def is_put_first() -> bool:
@@ -45,13 +48,13 @@ class BlindFinder(FileFinder):
 class BareNames:
     """The first finder that Python asks.  It answers only for the names of our packages."""
 
-    def __init__(self) -> None:
-        self._names = set(os.listdir(PARTS))
+    def __init__(self, names: set[str]) -> None:
+        self._names = names
         self._ours = FileFinder(PARTS, (SourceFileLoader, SOURCE_SUFFIXES))
 
     def find_spec(self, name: str, path: object = None, target: ModuleType | None = None) -> ModuleSpec | None:
         """Return the project's package of that name if it holds Python, and otherwise ours."""
-        if name not in self._names or PARTS not in sys.path or is_put_first():
+        if name not in FORMER_PACKAGES and (name not in self._names or PARTS not in sys.path or is_put_first()):
             return None
         for finder in sys.meta_path[sys.meta_path.index(self) + 1 :]:
             spec = finder.find_spec(name, None, target) if hasattr(finder, "find_spec") else None
@@ -60,11 +63,16 @@ class BareNames:
             is_only_folders = spec.origin in (None, "namespace") and spec.submodule_search_locations is not None
             if not is_only_folders or any(map(holds_python, spec.submodule_search_locations or ())):
                 return spec
+        if name in FORMER_PACKAGES:
+            from mini_infra.moved import FormerNames
+
+            return FormerNames().find_spec(name)
         return self._ours.find_spec(name, target)
 
 
-def install() -> None:
-    """Add both finders to Python's import system.  A second call changes nothing."""
-    sys.path_importer_cache[PARTS] = BlindFinder(PARTS, (SourceFileLoader, SOURCE_SUFFIXES))
+def install(editable: bool = False) -> None:
+    """Add the finders to Python's import system.  An editable installation has no `parts`."""
+    if not editable:
+        sys.path_importer_cache[PARTS] = BlindFinder(PARTS, (SourceFileLoader, SOURCE_SUFFIXES))
     if not any(isinstance(finder, BareNames) for finder in sys.meta_path):
-        sys.meta_path.insert(0, BareNames())
+        sys.meta_path.insert(0, BareNames(set() if editable else set(os.listdir(PARTS))))

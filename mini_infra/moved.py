@@ -1,56 +1,26 @@
-"""Modules that have moved can still be imported by their former names.
+"""Modules that have moved can still be imported, and run with `python -m`, by their former names.
 
 Both names give the same module object, so classes compare equal and a patch under one name is seen under the other.
+The names are in moved_modules.py.  Each package that has former names installs the finder when it is imported.
 """
 
 import sys
+from contextlib import AbstractContextManager, nullcontext
 from importlib import import_module
 from importlib.machinery import ModuleSpec
-from types import ModuleType
+from types import CodeType, ModuleType
+from typing import Any
 
-MOVED = {
-    "minikafka.broker_options": "minikafka.settings.broker_options",
-    "minikafka.effective": "minikafka.settings.effective",
-    "minikafka.feature_options": "minikafka.settings.feature_options",
-    "minikafka.group_options": "minikafka.settings.group_options",
-    "minikafka.java_values": "minikafka.settings.java_values",
-    "minikafka.kinds": "minikafka.settings.kinds",
-    "minikafka.log_settings": "minikafka.settings.log_settings",
-    "minikafka.options": "minikafka.settings.options",
-    "minikafka.security_options": "minikafka.settings.security_options",
-    "minikafka.setting_rules": "minikafka.settings.setting_rules",
-    "minikafka.silent_options": "minikafka.settings.silent_options",
-    "minikafka.topic_options": "minikafka.settings.topic_options",
-    "cli.balancing_plot": "testbeds.lessons.balancing_plot",
-    "cli.balancing_stage": "testbeds.lessons.balancing_stage",
-    "cli.campaign": "testbeds.campaign",
-    "cli.hashing_stage": "testbeds.lessons.hashing_stage",
-    "cli.idempotency_stage": "testbeds.idempotency_shop",
-    "cli.kafka_folders": "testbeds.kafka_folders",
-    "cli.kafka_stage": "testbeds.lessons.kafka_stage",
-    "cli.kafka_transactions": "testbeds.kafka_transactions",
-    "cli.kv_stage": "testbeds.lessons.kv_stage",
-    "cli.raft_stage": "testbeds.lessons.raft_stage",
-    "cli.simulate_idempotency": "testbeds.simulate_idempotency",
-    "cli.simulate_kafka": "testbeds.simulate_kafka",
-    "cli.simulate_kv": "testbeds.simulate_kv",
-    "cli.simulate_lb": "testbeds.simulate_lb",
-    "cli.simulate_rabbit": "testbeds.simulate_rabbit",
-    "cli.simulate_raft": "testbeds.simulate_raft",
-    "cli.simulate_ratelimit": "testbeds.simulate_ratelimit",
-    "cli.simulated_kafka": "testbeds.kafka_cluster",
-    "cli.simulated_kv": "testbeds.kv_cluster",
-    "cli.simulated_rabbit": "testbeds.rabbit_host",
-    "cli.simulated_redis": "testbeds.redis_host",
-    "cli.watched_kafka": "testbeds.kafka_invariants",
-    "cli.watched_kv": "testbeds.kv_invariants",
-    "cli.watched_lb": "testbeds.lb_invariants",
-    "cli.watched_raft": "testbeds.raft_invariants",
-}
+from mini_infra import PARTS
+from mini_infra.moved_modules import FORMER_PACKAGES, SPLIT
+from mini_infra.moved_modules import MOVED as MOVED
+from mini_infra.our_packages import our_packages
+
+PREFIX = "mini_infra."
 
 
 class FormerNames:
-    """The finder and loader of the names in MOVED.  Python asks it only after it has found no file."""
+    """The finder and loader of the former names.  Python asks it only after it has found no file."""
 
     @classmethod
     def install(cls) -> None:
@@ -59,13 +29,78 @@ class FormerNames:
             sys.meta_path.append(cls())
 
     def find_spec(self, name: str, path: object = None, target: object = None) -> ModuleSpec | None:
-        """Claim the import of `name` if it is a former name."""
-        return ModuleSpec(name, self) if name.removeprefix("mini_infra.") in MOVED else None  # type: ignore[arg-type]
+        """Claim the import of `name` if it is a former name, unless its package belongs to the user's project."""
+        bare = name.removeprefix(PREFIX)
+        if (bare not in MOVED and bare not in FORMER_PACKAGES) or not _is_ours(name.partition(".")[0]):
+            return None
+        return ModuleSpec(name, self, is_package=bare in FORMER_PACKAGES)  # type: ignore[arg-type]
 
     def create_module(self, spec: ModuleSpec) -> None:
         """Let Python create an empty module as a placeholder."""
 
     def exec_module(self, placeholder: ModuleType) -> None:
-        """Replace the placeholder with the module at its new place."""
+        """Replace the placeholder with the module at its new place.  A former package stays empty."""
         name = placeholder.__name__
-        sys.modules[name] = import_module(MOVED[name.removeprefix("mini_infra.")])
+        bare = name.removeprefix(PREFIX)
+        if bare in FORMER_PACKAGES:
+            self.install()
+            return
+        parts = [_imported(name, present) for present in (MOVED[bare], *SPLIT.get(bare, ()))]
+        sys.modules[name] = parts[0] if len(parts) == 1 else SplitModule(name, parts)
+
+    def get_code(self, name: str) -> CodeType:
+        """Return the program that `python -m` runs for a former name."""
+        return compile(f"from mini_infra.moved import run; run({name!r})", name, "exec")
+
+
+class SplitModule(ModuleType):
+    """A former module whose names lie in several modules today.  Reading and patching a name reach its module."""
+
+    def __init__(self, name: str, parts: list[ModuleType]) -> None:
+        super().__init__(name, parts[0].__doc__)
+        public = sorted({each for part in parts for each in vars(part) if not each.startswith("_")})
+        vars(self).update(_parts=parts, __all__=public, __file__=parts[0].__file__, __spec__=ModuleSpec(name, None))
+
+    def _holders(self, name: str) -> list[ModuleType]:
+        return [part for part in self._parts if hasattr(part, name)] or self._parts[:1]
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._holders(name)[0], name)
+
+    def __setattr__(self, name: str, value: Any) -> None:
+        for part in self._holders(name):
+            setattr(part, name, value)
+
+    def __delattr__(self, name: str) -> None:
+        for part in self._holders(name):
+            delattr(part, name)
+
+
+def run(former: str) -> None:
+    """Run the module that was called `former` as the main program."""
+    import runpy
+
+    present = MOVED[former.removeprefix(PREFIX)]
+    with _finding(former, present):
+        runpy.run_module(present, run_name="__main__", alter_sys=True)
+
+
+def _is_ours(package: str) -> bool:
+    """Return whether the package that was imported under this name is ours, or whether none was."""
+    module = sys.modules.get(package)
+    if module is None or package == "mini_infra" or isinstance(module.__loader__, FormerNames):
+        return True
+    return getattr(module, "__file__", None) == str(PARTS / package / "__init__.py")
+
+
+def _imported(former: str, present: str) -> ModuleType:
+    """Import the module `present`.  A name below `mini_infra.ratelimit` stays below it, and so on."""
+    if former.startswith(PREFIX + present.partition(".")[0] + "."):
+        return import_module(PREFIX + present)
+    with _finding(former, present):
+        return import_module(present)
+
+
+def _finding(former: str, present: str) -> AbstractContextManager[None]:
+    """Return a block in which `present` is found.  The user of our `scenarios` may have a `lab` of their own."""
+    return nullcontext() if former.partition(".")[0] == present.partition(".")[0] else our_packages()

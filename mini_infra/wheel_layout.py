@@ -1,7 +1,7 @@
 """How the wheel is laid out: our packages under `mini_infra/parts`, and beside them the line that makes them importable.
 
 Hatch calls this hook for each wheel it builds.  An editable installation is a wheel as well, but one that only points to the
-checkout: a copy of the packages beside it would soon be an old one, so it gets none.
+checkout: a copy of the packages beside it would soon be an old one, so it gets only the finder of former names.
 """
 
 from pathlib import Path
@@ -20,12 +20,15 @@ class WheelLayout(BuildHookInterface[Any]):
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
         """Tell hatch which files to take from where.  `version` is "standard" or "editable"."""
+        root, included = Path(self.root), build_data["force_include"]
+        finder = str(root / "mini_infra/bare_names.py")
         if version == "editable":
+            included[finder] = "mini_infra_bare_names.py"
+            included[str(root / "mini_infra/editable.pth")] = PATH_LINE
             return
-        root = Path(self.root)
         for package in self.config["parts"]:
-            build_data["force_include"][str(root / package)] = f"mini_infra/parts/{package}"
-        build_data["force_include"][str(root / "mini_infra" / PATH_LINE)] = PATH_LINE
-        build_data["force_include"][str(root / "mini_infra/bare_names.py")] = (
-            "mini_infra/parts/mini_infra_bare_names.py"
-        )
+            included[str(root / package)] = f"mini_infra/parts/{package}"
+        for package in self.config["without-bare-name"]:
+            included[str(root / package)] = f"mini_infra/{package}"
+        included[finder] = "mini_infra/parts/mini_infra_bare_names.py"
+        included[str(root / "mini_infra" / PATH_LINE)] = PATH_LINE

@@ -3,6 +3,10 @@
 The study tour is README.md beside this file; `server.py` is where the process begins.
 """
 
+from mini_infra.moved import FormerNames
+
+FormerNames.install()
+
 PRODUCT = "RabbitMQ"
 RABBIT_VERSION = "3.13.7"
 """The version reported to clients.  Celery uses it to choose how to limit deliveries: with a 4.x version, a worker stalls

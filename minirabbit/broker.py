@@ -19,25 +19,25 @@ from collections.abc import Iterable, Iterator, Mapping
 from random import Random
 from typing import TYPE_CHECKING, Any
 
-from minirabbit.access import Permission, TopicPermission, User, Users, check_patterns
-from minirabbit.alarms import DISK, Alarms
+from minirabbit.connections.subscription import stop_forbidden_consumers
 from minirabbit.counters import Counts
-from minirabbit.definitions_transfer import import_definitions
+from minirabbit.definitions.access import Permission, TopicPermission, User, Users, check_patterns
+from minirabbit.definitions.policies import OPERATOR_POLICY, Policies, Policy, operator_policy_of
+from minirabbit.definitions.stored import check_nothing_is_dropped, check_storable, restore
+from minirabbit.definitions.transfer import import_definitions
 from minirabbit.errors import ConnectionForced, PreconditionFailed
-from minirabbit.paging import holders, memory_of_messages, page_out
-from minirabbit.policies import OPERATOR_POLICY, Policies, Policy, operator_policy_of
 from minirabbit.queues.arguments import default_type_of
 from minirabbit.queues.held_letters import HeldLetters
 from minirabbit.queues.timers import TURN_WORK, WORK_FOR_CLIENTS, Timers
-from minirabbit.stored_definitions import check_nothing_is_dropped, check_storable, restore
-from minirabbit.subscription import stop_forbidden_consumers
+from minirabbit.resources.alarms import DISK, Alarms
+from minirabbit.resources.paging import holders, memory_of_messages, page_out
 from minirabbit.virtual_host import VirtualHost
 
 if TYPE_CHECKING:
-    from minirabbit.channel import Channel
+    from minirabbit.connections.channel import Channel
+    from minirabbit.connections.session import Session
     from minirabbit.message import Message
     from minirabbit.queues.queue import Queue
-    from minirabbit.session import Session
     from minirabbit.store.contract import Store
     from minirabbit.store.definitions import Definitions
     from serving.clock import Clock

@@ -24,13 +24,13 @@ from random import Random
 from typing import Any
 
 from durable.disk import Disk
-from minirabbit.access import is_loopback
-from minirabbit.alarms import Alarms
 from minirabbit.broker import Broker
+from minirabbit.connections.heartbeats import LOOK_SECONDS, Due, look
+from minirabbit.connections.session import Session
+from minirabbit.definitions.access import is_loopback
 from minirabbit.errors import ConnectionForced
-from minirabbit.heartbeats import LOOK_SECONDS, Due, look
-from minirabbit.listening import endpoints_of
-from minirabbit.session import Session
+from minirabbit.resources.alarms import Alarms
+from minirabbit.settings.listening import endpoints_of
 from minirabbit.sites import Site, open_sites, places_of
 from minirabbit.starting import CannotStart, open_folder, restore_broker
 from minirabbit.store.no_log import NoLog

@@ -18,7 +18,7 @@ from importlib import import_module
 from ssl import SSLContext
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from minirabbit.listening import tls_of
+from minirabbit.settings.listening import tls_of
 from serving.background import Background
 from serving.listener import listen_error, shown
 

@@ -12,13 +12,13 @@ from typing import Any
 from durable.disk import Disk
 from durable.replace_file import NO_ROOM
 from minirabbit.broker import Broker
-from minirabbit.definitions_file import BadDefinitions
-from minirabbit.definitions_loading import read_definitions
-from minirabbit.start_warnings import start_warnings
+from minirabbit.definitions.document import BadDefinitions
+from minirabbit.definitions.loading import read_definitions
+from minirabbit.definitions.stored import WouldDrop
+from minirabbit.settings.start_warnings import start_warnings
 from minirabbit.store.data_folder import DamagedFolder, DataFolder
 from minirabbit.store.message_log import Timer
 from minirabbit.store.recovery import DamagedLog
-from minirabbit.stored_definitions import WouldDrop
 
 logger = logging.getLogger("minirabbit")
 

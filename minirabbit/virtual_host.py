@@ -15,9 +15,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, cast
 
+from minirabbit.definitions.policies import merged
 from minirabbit.errors import AccessRefused, CommandInvalid, NotFound, PreconditionFailed
-from minirabbit.option_kinds import INFINITY
-from minirabbit.policies import merged
 from minirabbit.queues.arguments import check_declaration, default_type_of
 from minirabbit.queues.dead_letters import addressed, dead_letter_of, deaths_of, is_circle
 from minirabbit.queues.queue_types import new_queue
@@ -31,17 +30,18 @@ from minirabbit.refusals import (
 )
 from minirabbit.routing.exchanges import Exchange, check_new, check_same
 from minirabbit.routing.routes import KINDS, Removed, Routing, extra_keys
+from minirabbit.settings.option_kinds import INFINITY
 from minirabbit.wire.properties import Properties, changed, properties_of
 from minirabbit.wire.types import with_entries
 
 if TYPE_CHECKING:
     from minirabbit.broker import Broker
-    from minirabbit.channel import Channel
+    from minirabbit.connections.channel import Channel
+    from minirabbit.connections.session import Session
     from minirabbit.message import Message
     from minirabbit.queues.held_letters import HeldLetters
     from minirabbit.queues.queue import Queue
     from minirabbit.queues.timers import Timers
-    from minirabbit.session import Session
     from minirabbit.store.contract import Store
 
 

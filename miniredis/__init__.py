@@ -3,5 +3,9 @@
 The study tour is README.md beside this file.  The process begins in main.py.
 """
 
+from mini_infra.moved import FormerNames
+
+FormerNames.install()
+
 REDIS_VERSION = "7.2.4"
 """The version of Redis whose commands, replies and encodings this server has.  HELLO and INFO report it."""

@@ -15,8 +15,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from miniredis.buckets import Buckets
 from miniredis.errors import WrongType
+from miniredis.keyspace.buckets import Buckets
 from miniredis.values.streams import Stream
 from miniredis.values.strings import STRING
 

@@ -19,22 +19,22 @@ from random import Random, SystemRandom
 from typing import TYPE_CHECKING, Any, Protocol
 
 from miniredis.acl.control import AccessControl
-from miniredis.blocking import Waiting
+from miniredis.clients.blocking import Waiting
+from miniredis.clients.pausing import Pause
+from miniredis.clients.pubsub import PubSub
+from miniredis.clients.tracking import Tracking
 from miniredis.command import Command, Flag, commands_of
 from miniredis.database import Database
 from miniredis.errors import RedisError
-from miniredis.eviction import Eviction
-from miniredis.expiry import ExpiryCycle
-from miniredis.host import Host, NoHost
-from miniredis.latency import LatencyMonitor
-from miniredis.notifications import EVENT_CLASSES, Notifications
-from miniredis.pausing import Pause
+from miniredis.keyspace.eviction import Eviction
+from miniredis.keyspace.expiry import ExpiryCycle
+from miniredis.keyspace.notifications import EVENT_CLASSES, Notifications
+from miniredis.monitoring.latency import LatencyMonitor
+from miniredis.monitoring.slowlog import Slowlog
+from miniredis.monitoring.stats import EXACT_US, Rates, Stats
 from miniredis.persistence.contract import NoPersistence, Persistence
-from miniredis.pubsub import PubSub
+from miniredis.process.host import Host, NoHost
 from miniredis.scripting.functions import Functions
-from miniredis.slowlog import Slowlog
-from miniredis.stats import EXACT_US, Rates, Stats
-from miniredis.tracking import Tracking
 from miniredis.wire.replies import Status
 from miniredis.wire.requests import Request
 from serving.clock import Clock

@@ -12,9 +12,9 @@ from random import Random
 
 from durable.real_disk import RealDisk
 from miniredis import REDIS_VERSION
-from miniredis.file_claims import claim_files
-from miniredis.listening import follow
-from miniredis.machine import (
+from miniredis.persistence.fork_snapshotter import ForkSnapshotter
+from miniredis.process.file_claims import claim_files
+from miniredis.process.machine import (
     Machine,
     allow_clients,
     change_folder,
@@ -22,9 +22,9 @@ from miniredis.machine import (
     refuse_too_many_clients,
     wish_of,
 )
-from miniredis.options import OPTIONS
-from miniredis.persistence.fork_snapshotter import ForkSnapshotter
 from miniredis.server import Server
+from miniredis.settings.listening import follow
+from miniredis.settings.options import OPTIONS
 from serving.clock import SystemClock
 from serving.garbage import collect_seldom
 from serving.logs import LEVELS, Syslog
@@ -72,7 +72,7 @@ def build(process: Process, arguments: Sequence[str] = ()) -> Server:
     server.use_host(Machine(settings, process.config_file, server.shut_down, start_folder, overrides))
     follow_settings(process, server)
     if settings.admin_port:
-        from miniredis.metrics import admin_of  # aiohttp, which takes a while to import
+        from miniredis.monitoring.metrics import admin_of  # aiohttp, which takes a while to import
 
         server.admin = admin_of(server)
     return server

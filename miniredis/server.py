@@ -32,11 +32,11 @@ from miniredis.client import STRANGER, STRANGER_LIMIT
 from miniredis.client import Client as Client
 from miniredis.client import shown_address as shown_address
 from miniredis.engine import Engine
-from miniredis.host import Host, ShutdownWish
-from miniredis.listening import endpoints_of as endpoints_of
 from miniredis.persistence.files import FilePersistence, LoadFailed
 from miniredis.persistence.snapshotter import Snapshotter
+from miniredis.process.host import Host, ShutdownWish
 from miniredis.session import REPLY_BUFFER
+from miniredis.settings.listening import endpoints_of as endpoints_of
 from serving.background import Background
 from serving.clock import Clock
 from serving.connection import Limits

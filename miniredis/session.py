@@ -18,11 +18,11 @@ from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any
 
 from miniredis.acl.users import User
-from miniredis.blocking import Wait
+from miniredis.clients.blocking import Wait
 from miniredis.command import Command, CommandTable, Flag, find
 from miniredis.errors import RedisError, unknown_command, unknown_subcommand, wrong_arity
 from miniredis.errors import printed as printed
-from miniredis.stats import rough
+from miniredis.monitoring.stats import rough
 from miniredis.wire.replies import (
     BULK_FORMATS,
     NO_REPLY,
@@ -38,9 +38,9 @@ from miniredis.wire.replies import (
 from miniredis.wire.requests import Request
 
 if TYPE_CHECKING:
+    from miniredis.clients.tracking import Tracker
     from miniredis.database import Database
     from miniredis.engine import Engine
-    from miniredis.tracking import Tracker
 
 SUBSCRIBING = {"subscribe", "ssubscribe", "psubscribe", "unsubscribe", "sunsubscribe", "punsubscribe"}
 """The commands that answer with one push per channel."""

@@ -6,15 +6,19 @@ The middleware and the Redis stores are imported at first use, since a plain `Li
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
+from mini_infra.moved import FormerNames
+
 from .decision import Ask, CostTooHigh, Decision
 from .limit import Limit, LimitError
 from .limiter import AsyncLimiter, Limiter, RateLimited
-from .memory_store import MemoryStore
+from .stores.memory import MemoryStore
 
 if TYPE_CHECKING:
     from .asgi import RateLimitMiddleware
-    from .redis_store import RedisStore, SyncRedisStore
     from .routes import RouteLimit
+    from .stores.redis import RedisStore, SyncRedisStore
+
+FormerNames.install()
 
 __all__ = [
     "Ask", "AsyncLimiter", "CostTooHigh", "Decision", "Limit", "LimitError", "Limiter", "MemoryStore", "RateLimitMiddleware",
@@ -23,9 +27,9 @@ __all__ = [
 
 LATER = {
     "RateLimitMiddleware": ".asgi",
-    "RedisStore": ".redis_store",
+    "RedisStore": ".stores.redis",
     "RouteLimit": ".routes",
-    "SyncRedisStore": ".redis_store",
+    "SyncRedisStore": ".stores.redis",
 }
 
 

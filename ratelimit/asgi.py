@@ -23,21 +23,21 @@ import asyncio
 from collections.abc import Awaitable, Callable, MutableMapping, Sequence
 from typing import Any, cast
 
-from .callers import Request
-from .circuit_breaker import CircuitBreaker
 from .clock import steady_ms
+from .config.reload import RulesFile, Source, rules_of
+from .config.rules_file import RulesError
 from .decision import CostTooHigh
-from .failing import GuardedStore
-from .headers import Field, added
 from .late_start import fail_the_start, in_a_loop
 from .limiter import AsyncStore, Store, awaits, check_functions
-from .memory_store import MemoryStore
-from .paths import if_ambiguous
-from .problem import Denial, answer, denial, never
-from .reload import RulesFile, Source, rules_of
-from .rules import Asked, RuleSet
-from .rules_file import RulesError
-from .who import UNIX_SOCKET
+from .matching.callers import Request
+from .matching.paths import if_ambiguous
+from .matching.rules import Asked, RuleSet
+from .matching.who import UNIX_SOCKET
+from .responses.headers import Field, added
+from .responses.problem import Denial, answer, denial, never
+from .stores.circuit_breaker import CircuitBreaker
+from .stores.failing import GuardedStore
+from .stores.memory import MemoryStore
 
 Scope = MutableMapping[str, Any]
 Message = MutableMapping[str, Any]

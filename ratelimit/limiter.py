@@ -23,7 +23,7 @@ from typing import Any, ParamSpec, Protocol, TypeVar, cast
 
 from .decision import Ask, Decision
 from .limit import Limit
-from .memory_store import MemoryStore
+from .stores.memory import MemoryStore
 
 VARIADIC = (inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.VAR_KEYWORD, inspect.Parameter.POSITIONAL_ONLY)
 

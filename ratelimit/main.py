@@ -13,9 +13,9 @@ from serving.logs import LEVELS
 from serving.program import Process, Program, StartError
 from serving.program import main as run
 
-from .options import OPTIONS, read_file
-from .reload import RulesFile
-from .rules_file import RulesError
+from .config.reload import RulesFile
+from .config.rules_file import RulesError
+from .service.options import OPTIONS, read_file
 
 if TYPE_CHECKING:
     from .server import Server
@@ -44,7 +44,7 @@ def build(process: Process) -> Server:
     random = Random(SystemRandom().getrandbits(128))
     server = Server(process.settings, rules, store_of(process.settings, random), process.background)
     if process.settings.admin_port:
-        from .metrics import admin_of
+        from .service.metrics import admin_of
 
         server.admin = admin_of(server)
     return server

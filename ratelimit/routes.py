@@ -29,16 +29,16 @@ from starlette.exceptions import HTTPException
 from starlette.requests import Request
 from starlette.responses import Response
 
-from .callers import short
-from .circuit_breaker import CircuitBreaker
 from .decision import Ask, CostTooHigh, Decision
-from .failing import Blind, GuardedStore, OnFailure
-from .headers import HeaderWriter, Spoken, limit_prefix, policy_item, retry_after
 from .limit import Limit, LimitError
 from .limiter import AsyncStore, Store, awaits, check_functions
-from .memory_store import MemoryStore
-from .verdicts import strictness
-from .who import UNIX_SOCKET, Prefixes
+from .matching.callers import short
+from .matching.verdicts import strictness
+from .matching.who import UNIX_SOCKET, Prefixes
+from .responses.headers import HeaderWriter, Spoken, limit_prefix, policy_item, retry_after
+from .stores.circuit_breaker import CircuitBreaker
+from .stores.failing import Blind, GuardedStore, OnFailure
+from .stores.memory import MemoryStore
 
 Result = TypeVar("Result")
 HowMuch = str | Limit | Sequence[Limit] | None

@@ -35,19 +35,20 @@ from serving.listener import listen_error
 from serving.program import StartError
 from serving.site import Guard, Site
 
-from . import problem, questions
-from .answers import described, described_rule
-from .busiest import Busiest
-from .circuit_breaker import CircuitBreaker
 from .clock import steady_ms
+from .config.reload import SETTLE_MS, RulesFile
 from .decision import CostTooHigh
-from .failing import GuardedStore
-from .headers import Field
-from .memory_store import MemoryStore
-from .problem import Denial
-from .reload import SETTLE_MS, RulesFile
-from .rules import Asked, Policy, RuleSet
-from .verdicts import Verdict
+from .matching.rules import Asked, Policy, RuleSet
+from .matching.verdicts import Verdict
+from .responses import problem
+from .responses.headers import Field
+from .responses.problem import Denial
+from .service import questions
+from .service.answers import described, described_rule
+from .service.busiest import Busiest
+from .stores.circuit_breaker import CircuitBreaker
+from .stores.failing import GuardedStore
+from .stores.memory import MemoryStore
 
 logger = logging.getLogger("ratelimit")
 
@@ -74,8 +75,8 @@ def store_of(settings: Settings, random: Random) -> MemoryStore | GuardedStore:
     if settings.store == "memory":
         return MemoryStore(settings.max_keys)
     try:
-        from .redis_link import AddressError, RedisLink
-        from .redis_store import RedisStore
+        from .stores.redis import RedisStore
+        from .stores.redis_link import AddressError, RedisLink
     except ImportError:
         raise StartError("a store in Redis needs hiredis: pip install hiredis") from None
 
@@ -161,7 +162,7 @@ class Server:
     async def start_grpc(self, port: int) -> None:
         """Listen for Envoy; 0 lets the kernel choose.  Raises AddressInUse, ListenError, StartError."""
         try:
-            from .envoy import RateLimitService, grpc_server
+            from .service.envoy import RateLimitService, grpc_server
         except ImportError:
             raise StartError("grpc-port needs grpclib: pip install grpclib") from None
         self._grpc = grpc_server(RateLimitService(lambda: self.rules_file.rules, self.decide, self.now_ms, self._asked))

@@ -16,18 +16,18 @@ from http import HTTPStatus
 from typing import Any
 from urllib.parse import quote
 
-from .callers import Request
-from .circuit_breaker import CircuitBreaker
 from .clock import steady_ms
+from .config.reload import RulesFile, Source, rules_of
 from .decision import CostTooHigh
-from .failing import SyncGuardedStore
-from .headers import Field
 from .limiter import Store, check_functions
-from .memory_store import MemoryStore
-from .problem import Denial, answer, denial, never
-from .reload import RulesFile, Source, rules_of
-from .rules import RuleSet
-from .who import UNIX_SOCKET
+from .matching.callers import Request
+from .matching.rules import RuleSet
+from .matching.who import UNIX_SOCKET
+from .responses.headers import Field
+from .responses.problem import Denial, answer, denial, never
+from .stores.circuit_breaker import CircuitBreaker
+from .stores.failing import SyncGuardedStore
+from .stores.memory import MemoryStore
 
 Environ = dict[str, Any]
 StartResponse = Callable[..., Any]

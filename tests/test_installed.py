@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from lab.child import free_port
-from lab.peers import redis_answers
+from lab.processes.child import free_port
+from lab.processes.redis import redis_answers
 from mini_infra.package_page import PackagePage
 from tests.lab.waiting import until
 

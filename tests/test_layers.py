@@ -1,6 +1,6 @@
 """The house rules that can be checked: who may import whom, and that server code can be simulated.
 
-    cli → lab, testbeds → scenarios, simulation, servers      servers → serving, durable      wire → nothing of ours
+    cli → learn → lab → simulation, servers      servers → serving, durable      wire → nothing of ours
 
 An import against the arrows could make a codec depend on sockets.  A call of `open()` in a server would make a
 simulation touch the real disk.  These tests find both mistakes.
@@ -20,34 +20,32 @@ PACKAGES = (
     "kvstore",
     "lab",
     "lb",
+    "learn",
     "mini_infra",
     "minikafka",
     "minirabbit",
     "miniredis",
     "raft",
     "ratelimit",
-    "scenarios",
     "serving",
     "simulation",
-    "testbeds",
 )
 
 MAY_IMPORT = {
     "durable": set(),
     "serving": set(),
     "simulation": {"durable", "serving"},
-    "scenarios": set(),
-    "minirabbit": {"durable", "serving"},
-    "miniredis": {"durable", "serving"},
+    "minirabbit": {"durable", "mini_infra", "serving"},
+    "miniredis": {"durable", "mini_infra", "serving"},
     "raft": {"durable", "serving"},
     "minikafka": {"durable", "mini_infra", "raft", "serving"},
-    "ratelimit": {"serving"},
+    "ratelimit": {"mini_infra", "serving"},
     "hashring": set(),
     "kvstore": {"durable", "hashring", "serving"},
     "lb": {"hashring", "ratelimit", "serving"},
-    "lab": {"mini_infra", "scenarios", "serving"},
+    "lab": set(PACKAGES) - {"cli", "learn"},
     "mini_infra": {"cli", "durable", "miniredis", "serving"},
-    "testbeds": set(PACKAGES) - {"cli", "lab", "mini_infra"},
+    "learn": set(PACKAGES) - {"cli", "mini_infra"},
     "cli": set(PACKAGES),
 }
 """For each package, our other packages that it may import."""
@@ -74,14 +72,14 @@ MEETS_THE_MACHINE = {
     "durable/real_disk.py",  # the Disk of production
     "lb/machine.py",  # the files that lb.toml names, the access log, the real clocks
     "minikafka/compaction/child.py",  # the process that compacts large logs
-    "miniredis/file_claims.py",  # a lock on the data folder
-    "miniredis/machine.py",  # INFO about the process, CONFIG REWRITE
+    "miniredis/process/file_claims.py",  # a lock on the data folder
+    "miniredis/process/machine.py",  # INFO about the process, CONFIG REWRITE
     "miniredis/main.py",  # chooses the real clock, random generator and disk
     "miniredis/persistence/fork_snapshotter.py",  # fork
     "ratelimit/clock.py",  # the library's clock, where nobody hands one in
     "ratelimit/limiter.py",  # a library's way to wait, when nothing else is handed in
-    "ratelimit/memory_store.py",  # locks: its callers may be threads
-    "ratelimit/watched_file.py",  # the file of rules
+    "ratelimit/stores/memory.py",  # locks: its callers may be threads
+    "ratelimit/config/watched_file.py",  # the file of rules
     "serving/clock.py",  # the Clock of production
     "serving/listener.py",  # certificates, permissions of a Unix socket
     "serving/logs.py",  # the log file
@@ -134,6 +132,42 @@ def test_arrows_only_point_right(package):
         for path in sources(package)
         for module, _ in imports(path)
         if module.partition(".")[0] in PACKAGES and module.partition(".")[0] not in allowed
+    ]
+    assert wrong == []
+
+
+ROOMS_OF_THE_LAB = {
+    "processes": set(),
+    "faults": {"processes"},
+    "up": {"faults", "processes"},
+    "bench": {"faults", "processes"},
+}
+"""For each folder of the lab, the other folders that it may import."""
+
+
+@pytest.mark.parametrize("room", ROOMS_OF_THE_LAB)
+def test_arrows_in_the_lab_only_point_right(room):
+    others = [f"lab.{other}." for other in ROOMS_OF_THE_LAB.keys() - ROOMS_OF_THE_LAB[room] - {room}]
+    wrong = [
+        f"{name_of(path)} imports {module}"
+        for path in sources(f"lab/{room}")
+        for module, _ in imports(path)
+        if f"{module}.".startswith(tuple(others))
+    ]
+    assert wrong == []
+
+
+SEES_THE_SERVER = ("simulated", "host", "invariants", "planted", "shop")
+"""How the names of those files in lab/faults begin that may import the code under test."""
+UNDER_TEST = {"durable", "hashring", "kvstore", "lb", "minikafka", "minirabbit", "miniredis", "raft", "ratelimit"}
+
+
+def test_clients_and_checkers_share_no_code_with_a_server():
+    wrong = [
+        f"{name_of(path)} imports {module}"
+        for path in sources("lab/faults")
+        for module, _ in imports(path)
+        if module.partition(".")[0] in UNDER_TEST and not path.name.startswith(SEES_THE_SERVER)
     ]
     assert wrong == []
 

@@ -28,6 +28,7 @@ from tests.test_layers import PACKAGES
 ROOT = Path(__file__).parent.parent
 PAGES = [
     *sorted(path for path in ROOT.glob("*/README.md") if path.parent.name != "data"),
+    *sorted(ROOT.glob("lab/*/README.md")),
     *(ROOT / name for name in ("README.md", "CONTRIBUTING.md", "CHANGELOG.md", "GLOSSARY.md")),
     *sorted(ROOT.glob("docs/**/*.md")),
 ]
@@ -100,7 +101,14 @@ TEST_NAME = re.compile(r"^(?:async )?def (test_\w+)", re.M)
 @pytest.mark.parametrize("package", PACKAGES)
 def test_the_readme_of_a_package_links_each_of_its_files(package):
     folder = ROOT / package
-    linked = {link["target"] for link in LINK.finditer(prose(folder / "README.md"))}
+    linked = {
+        os.path.relpath(page.parent / link["target"], folder)
+        for page in folder.rglob("README.md")
+        for link in LINK.finditer(prose(page))
+    }
+    if package == "lab":  # the folders of the servers are all alike, so a link to a folder is enough there
+        folders = [folder / name for name in linked if re.fullmatch(r"(faults|bench)/\w+", name)]
+        linked |= {os.path.relpath(path, folder) for each in folders for path in each.rglob("*.py")}
     empty = {path for path in folder.rglob("*.py") if path.name == "__init__.py" and path.parent.name != "values"}
     chapters = {path.relative_to(folder).as_posix() for path in set(folder.rglob("*.py")) - empty}
     assert chapters - linked == set()

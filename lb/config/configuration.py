@@ -5,7 +5,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from ratelimit.rules import RuleSet
+from ratelimit.matching.rules import RuleSet
 
 from .listeners import ListenerSettings
 from .pools import BackendSettings, FixedAnswer, PoolSettings

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import fields
 from typing import Any
 
-from ratelimit.toml_reading import Place, meant
+from ratelimit.config.toml_reading import Place, meant
 
 from ..balancing import ALGORITHMS
 from .declaring import keys_of

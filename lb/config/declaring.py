@@ -3,7 +3,7 @@
 from dataclasses import MISSING, dataclass, field, fields
 from typing import Any
 
-from ratelimit.toml_reading import Reader
+from ratelimit.config.toml_reading import Reader
 
 REQUIRED = MISSING
 ANY_MODE, STREAMS, HTTP = ("http", "tcp", "udp"), ("http", "tcp"), ("http",)

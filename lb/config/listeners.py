@@ -3,10 +3,10 @@
 from dataclasses import dataclass
 from functools import cached_property
 
-from ratelimit import rules_file
-from ratelimit.paths import Where
-from ratelimit.toml_reading import choice, number, one_or_more, text, truth
-from ratelimit.who import Network
+from ratelimit.config import rules_file
+from ratelimit.config.toml_reading import choice, number, one_or_more, text, truth
+from ratelimit.matching.paths import Where
+from ratelimit.matching.who import Network
 
 from ..wire.heads import Fields
 from .declaring import ANY_MODE, HTTP, REQUIRED, STREAMS, key

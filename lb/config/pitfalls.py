@@ -8,9 +8,9 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-from ratelimit.paths import PART, Where, normal_path
-from ratelimit.toml_reading import Place
-from ratelimit.who import pack
+from ratelimit.config.toml_reading import Place
+from ratelimit.matching.paths import PART, Where, normal_path
+from ratelimit.matching.who import pack
 
 from ..wire.heads import CLAIMS, BadMessage
 from ..wire.http1 import parse_request

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from ratelimit.toml_reading import choice, number, text, truth
+from ratelimit.config.toml_reading import choice, number, text, truth
 
 from ..balancing import ALGORITHMS
 from .declaring import HTTP, REQUIRED, STREAMS, key

@@ -14,9 +14,9 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
-from ratelimit.rules import RuleSet
-from ratelimit.rules_file import RulesError, read_rules
-from ratelimit.toml_reading import Place, Reader, Reading, anything, lines_of
+from ratelimit.config.rules_file import RulesError, read_rules
+from ratelimit.config.toml_reading import Place, Reader, Reading, anything, lines_of
+from ratelimit.matching.rules import RuleSet
 from serving.encodings import decode_utf8
 
 from ..discovery import read_backends

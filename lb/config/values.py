@@ -4,9 +4,9 @@ import re
 from math import inf
 from typing import Any, NamedTuple
 
+from ratelimit.config.toml_reading import Reader, one_or_more, text
 from ratelimit.limit import Limit
-from ratelimit.toml_reading import Reader, one_or_more, text
-from ratelimit.who import pack
+from ratelimit.matching.who import pack
 
 from ..wire.heads import RESERVED, Fields
 from ..wire.http1 import AUTHORITY

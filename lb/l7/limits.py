@@ -9,9 +9,9 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
-from ratelimit.failing import GuardedStore
-from ratelimit.problem import denial
-from ratelimit.rules import Request, RuleSet, Verdict
+from ratelimit.matching.rules import Request, RuleSet, Verdict
+from ratelimit.responses.problem import denial
+from ratelimit.stores.failing import GuardedStore
 
 from . import own_answers
 from .routes import ambiguous_target, path_of

@@ -10,7 +10,7 @@ from functools import partial
 from urllib.parse import unquote_to_bytes
 
 from hashring import position_of
-from ratelimit.paths import if_ambiguous, normal_path, readings
+from ratelimit.matching.paths import if_ambiguous, normal_path, readings
 
 from ..config.listeners import Route, Split
 from ..config.values import KeySource, host_matches

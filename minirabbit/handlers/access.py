@@ -11,7 +11,7 @@ from minirabbit.handlers.table import handles
 from minirabbit.wire.methods import AccessRequest, AccessRequestOk
 
 if TYPE_CHECKING:
-    from minirabbit.channel import Channel
+    from minirabbit.connections.channel import Channel
 
 
 @handles(AccessRequest)

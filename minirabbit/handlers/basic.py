@@ -7,12 +7,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from minirabbit.channel import Outcome
-from minirabbit.direct_replies import PSEUDO_QUEUE, expect_no_replies, expect_replies
+from minirabbit.connections.channel import Outcome
+from minirabbit.connections.direct_replies import PSEUDO_QUEUE, expect_no_replies, expect_replies
+from minirabbit.connections.subscription import Subscription
 from minirabbit.errors import NotAllowed, NotImplemented_
 from minirabbit.handlers.table import handles
 from minirabbit.queues.arguments import check_consumer
-from minirabbit.subscription import Subscription
 from minirabbit.wire.content import get_ok
 from minirabbit.wire.methods import (
     BasicCancel,
@@ -31,7 +31,7 @@ from minirabbit.wire.methods import (
 )
 
 if TYPE_CHECKING:
-    from minirabbit.channel import Channel
+    from minirabbit.connections.channel import Channel
 
 
 @handles(BasicQos)

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from minirabbit.channel import Channel
+from minirabbit.connections.channel import Channel
 from minirabbit.errors import ChannelFault, NotAllowed, NotImplemented_
 from minirabbit.handlers.table import handles
 from minirabbit.wire.methods import ChannelClose, ChannelCloseOk, ChannelFlow, ChannelFlowOk, ChannelOpen, ChannelOpenOk
 
 if TYPE_CHECKING:
-    from minirabbit.session import Session
+    from minirabbit.connections.session import Session
     from minirabbit.virtual_host import VirtualHost
 
 

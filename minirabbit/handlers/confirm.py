@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from minirabbit.confirms import Confirms
+from minirabbit.connections.confirms import Confirms
 from minirabbit.errors import PreconditionFailed
 from minirabbit.handlers.table import handles
 from minirabbit.wire.methods import ConfirmSelect, ConfirmSelectOk
 
 if TYPE_CHECKING:
-    from minirabbit.channel import Channel
+    from minirabbit.connections.channel import Channel
 
 
 @handles(ConfirmSelect)

@@ -17,7 +17,7 @@ from minirabbit.wire.methods import (
 )
 
 if TYPE_CHECKING:
-    from minirabbit.channel import Channel
+    from minirabbit.connections.channel import Channel
 
 
 @handles(ExchangeDeclare)

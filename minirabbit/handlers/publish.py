@@ -16,8 +16,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
-from minirabbit.access import User, check, check_keys
-from minirabbit.direct_replies import PREFIX, PSEUDO_QUEUE, deliver_reply, with_reply_name
+from minirabbit.connections.direct_replies import PREFIX, PSEUDO_QUEUE, deliver_reply, with_reply_name
+from minirabbit.definitions.access import User, check, check_keys
 from minirabbit.errors import AccessRefused, CommandInvalid, NotImplemented_, PreconditionFailed
 from minirabbit.message import Message
 from minirabbit.queues.expiration import parse_expiration
@@ -28,7 +28,7 @@ from minirabbit.wire.properties import EMPTY, changed, properties_of
 from minirabbit.wire.types import check_table, with_entries
 
 if TYPE_CHECKING:
-    from minirabbit.channel import Channel
+    from minirabbit.connections.channel import Channel
     from minirabbit.queues.queue import Queue
     from minirabbit.routing.exchanges import Exchange
     from minirabbit.wire.properties import Properties

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from minirabbit.direct_replies import PSEUDO_QUEUE, is_known
+from minirabbit.connections.direct_replies import PSEUDO_QUEUE, is_known
 from minirabbit.errors import NotFound
 from minirabbit.handlers.table import handles
 from minirabbit.wire.methods import (
@@ -21,7 +21,7 @@ from minirabbit.wire.methods import (
 )
 
 if TYPE_CHECKING:
-    from minirabbit.channel import Channel
+    from minirabbit.connections.channel import Channel
 
 
 @handles(QueueDeclare)

@@ -20,14 +20,14 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
-from minirabbit.access import check, check_binding
+from minirabbit.definitions.access import check, check_binding
 from minirabbit.errors import CommandInvalid, PreconditionFailed
 from minirabbit.handlers.written import check_written
 from minirabbit.wire.declaring import Method
 from minirabbit.wire.reader import announced_size
 
 if TYPE_CHECKING:
-    from minirabbit.channel import Channel
+    from minirabbit.connections.channel import Channel
 
 Function = Callable[["Channel", Any], Method | None]
 F = TypeVar("F", bound=Function)

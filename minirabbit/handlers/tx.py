@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from minirabbit.connections.transaction import Transaction
 from minirabbit.errors import PreconditionFailed
 from minirabbit.handlers.table import handles
-from minirabbit.transaction import Transaction
 from minirabbit.wire.methods import TxCommit, TxRollback, TxRollbackOk, TxSelect, TxSelectOk
 
 if TYPE_CHECKING:
-    from minirabbit.channel import Channel
+    from minirabbit.connections.channel import Channel
 
 
 @handles(TxSelect)

@@ -28,7 +28,7 @@ from minirabbit.wire.methods import (
 
 if TYPE_CHECKING:
     from minirabbit.broker import Broker
-    from minirabbit.channel import Channel
+    from minirabbit.connections.channel import Channel
 
 
 def check_written(channel: Channel, asked: Any) -> None:

@@ -22,16 +22,16 @@ from typing import TYPE_CHECKING, Any
 
 from aiohttp import web
 
-from minirabbit import definitions_file
+from minirabbit.definitions import document as definitions_file
+from minirabbit.definitions.parameters import COMPONENTS
+from minirabbit.definitions.policies import OPERATOR_POLICY
 from minirabbit.errors import AccessRefused
 from minirabbit.management.direct_session import DirectSession, Reply
-from minirabbit.options import OPTIONS
-from minirabbit.parameters import COMPONENTS
-from minirabbit.policies import OPERATOR_POLICY
+from minirabbit.settings.options import OPTIONS
 
 if TYPE_CHECKING:
-    from minirabbit.access import User
     from minirabbit.broker import Broker
+    from minirabbit.definitions.access import User
     from minirabbit.management.rates import Rates
     from minirabbit.server import Server
     from minirabbit.virtual_host import VirtualHost

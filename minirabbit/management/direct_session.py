@@ -10,16 +10,16 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple, Self
 
-from minirabbit.channel import Channel
+from minirabbit.connections.channel import Channel
+from minirabbit.connections.handshake import RUNNING
+from minirabbit.connections.session import FRAME_MAX_MOST, Session
 from minirabbit.errors import AmqpError, PreconditionFailed
-from minirabbit.handshake import RUNNING
-from minirabbit.session import FRAME_MAX_MOST, Session
 from minirabbit.wire.content import with_content
 from minirabbit.wire.declaring import METHODS, Method
 from minirabbit.wire.reader import Reader
 
 if TYPE_CHECKING:
-    from minirabbit.access import User
+    from minirabbit.definitions.access import User
     from minirabbit.virtual_host import VirtualHost
 
 CHANNEL = 1

@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from minirabbit.access import check_limits
-from minirabbit.definitions_transfer import DIGEST, global_parameter_entries
+from minirabbit.definitions.access import check_limits
+from minirabbit.definitions.parameters import COMPONENTS, LIMITS_NAME, VHOST_LIMITS, BadParameter
+from minirabbit.definitions.policies import OPERATOR_POLICY
+from minirabbit.definitions.transfer import DIGEST, global_parameter_entries
 from minirabbit.management import node
 from minirabbit.management.call import Call, bad_request, not_found
 from minirabbit.management.lists import View
 from minirabbit.management.objects import DONE, answer_created, missing
 from minirabbit.management.people import user_of
 from minirabbit.management.views import policy_view
-from minirabbit.parameters import COMPONENTS, LIMITS_NAME, VHOST_LIMITS, BadParameter
-from minirabbit.policies import OPERATOR_POLICY
 
 # -- runtime parameters ---------------------------------------------------------------------------------------------------
 

@@ -23,10 +23,10 @@ from prometheus_client.exposition import choose_encoder
 from prometheus_client.metrics_core import Metric as Family
 
 from minirabbit import PRODUCT, RABBIT_VERSION
-from minirabbit.machine import open_files_max, resident_octets
 from minirabbit.management.call import Needs, Refused
 from minirabbit.management.site import authorised_user
 from minirabbit.management.views import depth_of
+from minirabbit.resources.machine import open_files_max, resident_octets
 from serving.admin import Figure, Labels, Metric
 from serving.site import Guard, Site
 

@@ -8,8 +8,8 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 
 from minirabbit import PRODUCT, RABBIT_VERSION
-from minirabbit.definitions_file import BadDefinitions, items_of
-from minirabbit.definitions_transfer import export_definitions, global_parameter_entries, import_definitions
+from minirabbit.definitions.document import BadDefinitions, items_of
+from minirabbit.definitions.transfer import export_definitions, global_parameter_entries, import_definitions
 from minirabbit.management.call import Call, Needs, Refused, bad_request, has_access
 from minirabbit.management.lists import View
 from minirabbit.management.objects import DONE

@@ -11,8 +11,9 @@ from urllib.parse import quote
 
 from aiohttp import web
 
-from minirabbit.access import Permission, check_keys
-from minirabbit.definitions_transfer import fits_short_string
+from minirabbit.definitions.access import Permission, check_keys
+from minirabbit.definitions.policies import Policy
+from minirabbit.definitions.transfer import fits_short_string
 from minirabbit.errors import NotFound
 from minirabbit.management.call import Call, Refused, not_found
 from minirabbit.management.lists import View
@@ -25,7 +26,6 @@ from minirabbit.management.views import (
     properties_key,
     queue_view,
 )
-from minirabbit.policies import Policy
 from minirabbit.wire.declaring import Method
 from minirabbit.wire.methods import (
     ExchangeBind,
@@ -40,10 +40,10 @@ from minirabbit.wire.methods import (
 )
 
 if TYPE_CHECKING:
+    from minirabbit.connections.subscription import Subscription
     from minirabbit.queues.queue import Queue
     from minirabbit.routing.bindings import Binding
     from minirabbit.routing.exchanges import Exchange
-    from minirabbit.subscription import Subscription
     from minirabbit.virtual_host import VirtualHost
 
 CREATED = web.HTTPCreated.status_code

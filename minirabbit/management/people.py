@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from minirabbit.access import Permission, TopicPermission, Users, check_limits
+from minirabbit.definitions.access import Permission, TopicPermission, Users, check_limits
 from minirabbit.management.call import Call, bad_request, not_found
 from minirabbit.management.lists import View
 from minirabbit.management.objects import DONE, answer_created, missing
 from minirabbit.management.views import user_view
 
 if TYPE_CHECKING:
-    from minirabbit.access import User
+    from minirabbit.definitions.access import User
 
 RIGHTS = ("configure", "write", "read")
 

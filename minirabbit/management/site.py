@@ -24,15 +24,15 @@ from typing import TYPE_CHECKING, Any, cast
 
 from aiohttp import web
 
-from minirabbit.access import BadUser, User, is_loopback
+from minirabbit.definitions.access import BadUser, User, is_loopback
+from minirabbit.definitions.parameters import BadParameter
+from minirabbit.definitions.policies import BadPolicy
 from minirabbit.errors import AccessRefused, AmqpError, InternalError
 from minirabbit.management import clients, limits, messages, node, objects, people
 from minirabbit.management.call import Call, Needs, Refused, body_of, check_access, login_of
 from minirabbit.management.lists import answer_list, as_json
 from minirabbit.management.rates import Counters, Rates
 from minirabbit.management.views import client_counters, queue_counters
-from minirabbit.parameters import BadParameter
-from minirabbit.policies import BadPolicy
 from serving.site import Guard, Site, is_from_another_site
 
 if TYPE_CHECKING:

@@ -22,16 +22,16 @@ from minirabbit.management.rates import Counters, Rates
 from minirabbit.wire.properties import properties_of
 
 if TYPE_CHECKING:
-    from minirabbit.access import User
     from minirabbit.broker import Broker
-    from minirabbit.channel import Channel
-    from minirabbit.policies import Policy
+    from minirabbit.connections.channel import Channel
+    from minirabbit.connections.session import Session
+    from minirabbit.definitions.access import User
+    from minirabbit.definitions.policies import Policy
     from minirabbit.queues.consumers import Consumer
     from minirabbit.queues.queue import Queue
     from minirabbit.routing.bindings import Binding
     from minirabbit.routing.exchanges import Exchange
     from minirabbit.server import Client
-    from minirabbit.session import Session
     from minirabbit.virtual_host import VirtualHost
 
 QUEUE_STATS = {

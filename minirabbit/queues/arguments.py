@@ -18,8 +18,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
 
-from minirabbit.erlang_terms import type_name
 from minirabbit.errors import PreconditionFailed
+from minirabbit.wire.erlang_terms import type_name
 
 CLASSIC, QUORUM = "classic", "quorum"
 TTL_MAX = 315_360_000_000

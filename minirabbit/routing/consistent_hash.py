@@ -26,11 +26,11 @@ from typing import Generic
 
 from xxhash import xxh64_intdigest
 
-from minirabbit.erlang_terms import term
 from minirabbit.errors import PreconditionFailed
 from minirabbit.routing.bindings import Binding, Q
 from minirabbit.routing.exchanges import Exchange
 from minirabbit.routing.matchers import Asked, D
+from minirabbit.wire.erlang_terms import term
 
 PROPERTIES = ("correlation_id", "message_id", "timestamp")
 """What `hash-property` may name."""

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from minirabbit.erlang_terms import term, type_name
 from minirabbit.errors import PreconditionFailed
+from minirabbit.wire.erlang_terms import term, type_name
 
 PREDECLARED = {
     "": "direct",

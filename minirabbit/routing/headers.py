@@ -24,11 +24,11 @@ from __future__ import annotations
 from collections.abc import Collection, Hashable, Mapping, Sequence
 from typing import Generic
 
-from minirabbit.erlang_terms import term, type_name
 from minirabbit.errors import PreconditionFailed
 from minirabbit.routing.bindings import Binding, Q, comparable
 from minirabbit.routing.exchanges import Exchange
 from minirabbit.routing.matchers import Asked, Destinations
+from minirabbit.wire.erlang_terms import term, type_name
 
 MODES = ("all", "any", "all-with-x", "any-with-x")
 

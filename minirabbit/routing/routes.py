@@ -21,7 +21,6 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Generic, NamedTuple
 
-from minirabbit.erlang_terms import type_name
 from minirabbit.errors import PreconditionFailed
 from minirabbit.routing.bindings import Binding, Q, identity
 from minirabbit.routing.consistent_hash import HashMatcher
@@ -29,6 +28,7 @@ from minirabbit.routing.exchanges import PREDECLARED, Exchange
 from minirabbit.routing.headers import HeadersMatcher
 from minirabbit.routing.matchers import Asked, DirectMatcher, FanoutMatcher, Matcher
 from minirabbit.routing.topic_tree import TopicMatcher
+from minirabbit.wire.erlang_terms import type_name
 
 KINDS: dict[str, Callable[[Exchange], Matcher[Any]]] = {
     "direct": DirectMatcher,

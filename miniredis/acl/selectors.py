@@ -6,7 +6,8 @@ A selector begins with no permissions.  Rules are applied to it from left to rig
     +@read  -@dangerous   allow or forbid a category of commands          %R~log:*     allow reading them; %W~ writing
     +select|0             allow a command with this first argument        &news.*      allow these channels
 
-No command has code of its own for this.  Its categories, and what it does to which of its arguments, are in command_facts.py.
+No command has code of its own for this.  Its categories, and what it does to which of its arguments, are in
+introspection/facts.py.
 
 Source: Redis 7.2 `acl.c`.  Next: users.py.
 """
@@ -21,8 +22,8 @@ from functools import cache
 from typing import NamedTuple
 
 from miniredis.command import COMMANDS, Command, Flag, named
-from miniredis.command_facts import CATEGORIES, categories, keys_and_flags, names_keys
-from miniredis.glob import CompiledPatterns
+from miniredis.introspection.facts import CATEGORIES, categories, keys_and_flags, names_keys
+from miniredis.keyspace.glob import CompiledPatterns
 from miniredis.wire.requests import Request
 
 READ, WRITE = 1, 2

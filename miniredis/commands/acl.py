@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING, Any
 from miniredis.acl.selectors import commands_in, has_spaces
 from miniredis.acl.users import DEFAULT, RuleError, UnmatchedParenthesis
 from miniredis.command import ADMIN, LOADING, NOSCRIPT, STALE, command, find
-from miniredis.command_facts import CATEGORIES
-from miniredis.command_help import add_help
 from miniredis.errors import RedisError, printed, printed_whole, wrong_arity, wrong_subcommand
+from miniredis.introspection.facts import CATEGORIES
+from miniredis.introspection.help import add_help
 from miniredis.numbers import integer
 from miniredis.wire.replies import OK, SetReply, Status
 from miniredis.wire.requests import Request

@@ -8,13 +8,13 @@ from __future__ import annotations
 from collections.abc import Callable, Container, Sequence
 from typing import TYPE_CHECKING, Any
 
+from miniredis.clients.pausing import ALL, WRITES
 from miniredis.command import ADMIN, LOADING, NOSCRIPT, STALE, command
-from miniredis.command_help import add_help
 from miniredis.commands.connection import checked_name
 from miniredis.commands.memory import bytes_of, queued_bytes
 from miniredis.errors import RedisError, SyntaxFault
+from miniredis.introspection.help import add_help
 from miniredis.numbers import INT64_MAX, integer, integer_between, parse_integer
-from miniredis.pausing import ALL, WRITES
 from miniredis.wire.replies import NO_REPLY, OK, SetReply, Status, Verbatim
 
 if TYPE_CHECKING:

@@ -1,6 +1,6 @@
 """COMMAND, which describes the command table to clients.
 
-Each fact has one source.  Arity, flags and keys come from the declarations and `command_facts.py`.  Arguments come from
+Each fact has one source.  Arity, flags and keys come from the declarations and introspection/facts.py.  Arguments come from
 the usage line, and summary and complexity from the docstring.
 
 Source: Redis 7.2 `server.c`; documentation, COMMAND, COMMAND DOCS.
@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING, Any
 
 from miniredis.command import COMMANDS, LOADING, STALE, Command, CommandTable, command, find
 from miniredis.command import named as named
-from miniredis.command_facts import (
+from miniredis.errors import RedisError, SyntaxFault
+from miniredis.introspection.facts import (
     CATEGORIES,
     DEPRECATED,
     INTERNAL,
@@ -24,10 +25,9 @@ from miniredis.command_facts import (
     names_keys,
     tips,
 )
-from miniredis.command_help import add_help, split_docstring
-from miniredis.errors import RedisError, SyntaxFault
-from miniredis.glob import matches
-from miniredis.usage import arguments_of
+from miniredis.introspection.help import add_help, split_docstring
+from miniredis.introspection.usage import arguments_of
+from miniredis.keyspace.glob import matches
 from miniredis.wire.replies import SetReply, Status
 
 if TYPE_CHECKING:

@@ -10,9 +10,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from miniredis.command import ADMIN, LOADING, NOSCRIPT, STALE, command
-from miniredis.command_help import add_help
 from miniredis.errors import RedisError, SyntaxFault
-from miniredis.options import OPTIONS
+from miniredis.introspection.help import add_help
+from miniredis.settings.options import OPTIONS
 from miniredis.wire.replies import OK, Status
 from miniredis.wire.requests import Request
 from serving.config import SettingError, UnknownOption

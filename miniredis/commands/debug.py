@@ -14,15 +14,15 @@ from typing import TYPE_CHECKING, Any
 
 from xxhash import xxh3_64_intdigest
 
-from miniredis import digest
-from miniredis.blocking import Wait
+from miniredis.clients.blocking import Wait
+from miniredis.clients.pausing import ALL
 from miniredis.command import ADMIN, COMMANDS, LOADING, NOSCRIPT, STALE, command
 from miniredis.errors import NoSuchKey, RedisError, wrong_subcommand
-from miniredis.glob import matches
+from miniredis.keyspace import digest
+from miniredis.keyspace.glob import matches
 from miniredis.numbers import INT64_MAX, integer, parse_float, parse_integer
-from miniredis.options import memory_size
-from miniredis.pausing import ALL
 from miniredis.persistence.dump import FOOTER, dump
+from miniredis.settings.options import memory_size
 from miniredis.values import encoding
 from miniredis.values.lists import List
 from miniredis.values.strings import STRING

@@ -9,10 +9,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from miniredis.command import ALLOW_BUSY, DENYOOM, NOSCRIPT, WRITE, command
-from miniredis.command_help import add_help
 from miniredis.commands.scripting import EVAL_FLAGS, EVAL_RO_FLAGS, counted_keys, run_program
 from miniredis.errors import Busy, RedisError, wrong_subcommand
-from miniredis.glob import matches
+from miniredis.introspection.help import add_help
+from miniredis.keyspace.glob import matches
 from miniredis.numbers import integer
 from miniredis.persistence.dump import dump_libraries, is_intact, load_libraries
 from miniredis.persistence.rdb_writer import Encoding

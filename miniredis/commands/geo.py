@@ -13,14 +13,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from miniredis import geohash
 from miniredis.command import DENYOOM, READONLY, WRITE, command
 from miniredis.commands.sorted_set_algebra import make_sorted_set
 from miniredis.commands.sorted_set_ranges import store_result
 from miniredis.commands.sorted_sets import zadd
 from miniredis.errors import RedisError, SyntaxFault
-from miniredis.geohash import Box, Circle, Shape
 from miniredis.numbers import float_number, integer
+from miniredis.values import geohash
+from miniredis.values.geohash import Box, Circle, Shape
 from miniredis.values.sorted_sets import ScoreRange, SortedSet
 from miniredis.wire.replies import NULL_ARRAY, LongDouble
 

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any
 from miniredis import REDIS_VERSION
 from miniredis.command import LOADING, STALE, command
 from miniredis.commands.memory import memory_use
-from miniredis.stats import highest_equivalent_ns
+from miniredis.monitoring.stats import highest_equivalent_ns
 from miniredis.wire.replies import Verbatim
 
 if TYPE_CHECKING:

@@ -9,10 +9,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from miniredis.command import DENYOOM, FAST, READONLY, TOUCHES_ARBITRARY_KEYS, WRITE, command
-from miniredis.command_help import add_help
 from miniredis.commands import scanning
 from miniredis.errors import NoSuchKey, RedisError
-from miniredis.glob import matches
+from miniredis.introspection.help import add_help
+from miniredis.keyspace.glob import matches
 from miniredis.numbers import INT64_MAX, INT64_MIN, integer
 from miniredis.values import TYPES, duplicate, encoding
 from miniredis.wire.replies import OK, Status

@@ -9,14 +9,14 @@ from bisect import bisect_left
 from typing import TYPE_CHECKING, Any
 
 from miniredis.command import ADMIN, LOADING, NOSCRIPT, STALE, Command, CommandTable, command
-from miniredis.command_help import add_help
 from miniredis.errors import RedisError
-from miniredis.stats import highest_equivalent_ns
+from miniredis.introspection.help import add_help
+from miniredis.monitoring.stats import highest_equivalent_ns
 from miniredis.wire.replies import Verbatim
 
 if TYPE_CHECKING:
+    from miniredis.monitoring.stats import CommandStats
     from miniredis.session import Session
-    from miniredis.stats import CommandStats
 
 ADMINISTRATION = ADMIN | NOSCRIPT | LOADING | STALE
 

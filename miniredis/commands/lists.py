@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from itertools import islice
 from typing import TYPE_CHECKING, Any
 
-from miniredis.blocking import Wait, timeout_ms
+from miniredis.clients.blocking import Wait, timeout_ms
 from miniredis.command import BLOCKING, DENYOOM, FAST, READONLY, WRITE, command
 from miniredis.commands.options import counted_keys
 from miniredis.errors import IndexOutOfRange, NoSuchKey, RedisError, SyntaxFault

@@ -11,9 +11,9 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from miniredis.command import READONLY, Flag, command
-from miniredis.command_help import add_help
 from miniredis.errors import SyntaxFault
-from miniredis.eviction import EXPIRY_OVERHEAD, KEY_OVERHEAD, SAMPLES, weight_of
+from miniredis.introspection.help import add_help
+from miniredis.keyspace.eviction import EXPIRY_OVERHEAD, KEY_OVERHEAD, SAMPLES, weight_of
 from miniredis.numbers import integer
 from miniredis.wire.replies import OK, Status, Verbatim
 

@@ -15,9 +15,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from miniredis.command import FAST, LOADING, MAY_REPLICATE, NOSCRIPT, PUBSUB, STALE, command
-from miniredis.command_help import add_help
 from miniredis.errors import RedisError, wrong_subcommand
-from miniredis.glob import matches
+from miniredis.introspection.help import add_help
+from miniredis.keyspace.glob import matches
 from miniredis.wire.replies import NO_REPLY, Push
 
 if TYPE_CHECKING:

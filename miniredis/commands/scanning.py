@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from miniredis.errors import RedisError, SyntaxFault
-from miniredis.glob import matches
+from miniredis.keyspace.glob import matches
 from miniredis.numbers import integer
 
 COUNT_DEFAULT = 10

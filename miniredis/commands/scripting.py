@@ -15,8 +15,8 @@ from miniredis.command import (
     command,
 )
 from miniredis.command import MAY_REPLICATE as MAY_WRITE
-from miniredis.command_help import add_help
 from miniredis.errors import RedisError
+from miniredis.introspection.help import add_help
 from miniredis.numbers import integer
 from miniredis.wire.replies import OK, Status
 from miniredis.wire.requests import Request

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from miniredis import REDIS_VERSION
-from miniredis.blocking import Wait
+from miniredis.clients.blocking import Wait
 from miniredis.command import (
     ADMIN,
     ALLOW_BUSY,
@@ -22,11 +22,11 @@ from miniredis.command import (
     Flag,
     command,
 )
-from miniredis.command_help import add_help
 from miniredis.commands.clients import milliseconds
 from miniredis.errors import RedisError, SyntaxFault
-from miniredis.host import ShutdownWish
+from miniredis.introspection.help import add_help
 from miniredis.numbers import INT64_MAX, integer
+from miniredis.process.host import ShutdownWish
 from miniredis.wire.replies import NO_REPLY, OK, Status, Verbatim
 
 if TYPE_CHECKING:

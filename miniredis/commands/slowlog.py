@@ -1,12 +1,12 @@
-"""SLOWLOG: the latest commands that took longer than a limit.  `miniredis/slowlog.py` keeps the entries."""
+"""SLOWLOG: the latest commands that took longer than a limit.  `miniredis/monitoring/slowlog.py` keeps the entries."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
 from miniredis.command import ADMIN, LOADING, STALE, command
-from miniredis.command_help import add_help
 from miniredis.errors import RedisError, wrong_subcommand
+from miniredis.introspection.help import add_help
 from miniredis.numbers import parse_integer
 from miniredis.wire.replies import OK, Status
 

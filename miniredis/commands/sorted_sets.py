@@ -13,7 +13,7 @@ import math
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
-from miniredis.blocking import Wait, timeout_ms
+from miniredis.clients.blocking import Wait, timeout_ms
 from miniredis.command import BLOCKING, DENYOOM, FAST, READONLY, WRITE, command
 from miniredis.commands.options import counted_keys
 from miniredis.commands.scanning import parse_cursor, parse_options, scan_buckets

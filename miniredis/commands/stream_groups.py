@@ -18,9 +18,9 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from miniredis.command import DENYOOM, WRITE, command
-from miniredis.command_help import add_help
 from miniredis.commands.options import named_options
 from miniredis.errors import RedisError, printed_whole, wrong_subcommand
+from miniredis.introspection.help import add_help
 from miniredis.numbers import integer
 from miniredis.values.stream_groups import UNKNOWN, Consumer, Delivery, Group
 from miniredis.values.stream_ids import StreamId, format_id, parse_bound, parse_id

@@ -10,9 +10,9 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any
 
 from miniredis.command import READONLY, command
-from miniredis.command_help import add_help
 from miniredis.commands.stream_groups import group_of
 from miniredis.errors import NoSuchKey, wrong_subcommand
+from miniredis.introspection.help import add_help
 from miniredis.numbers import integer
 from miniredis.values.stream_groups import UNKNOWN, Delivery, Group
 from miniredis.values.stream_ids import format_id

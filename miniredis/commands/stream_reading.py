@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import TYPE_CHECKING, Any
 
-from miniredis.blocking import Wait
+from miniredis.clients.blocking import Wait
 from miniredis.command import BLOCKING, READONLY, WRITE, command
 from miniredis.commands.clients import milliseconds
 from miniredis.commands.stream_groups import log_delivery, log_position, log_redelivery, read_group, seen_consumer

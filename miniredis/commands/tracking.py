@@ -9,12 +9,12 @@ from collections.abc import Sequence
 from itertools import pairwise
 from typing import TYPE_CHECKING
 
+from miniredis.clients.tracking import Tracker
 from miniredis.command import command
 from miniredis.commands.clients import CALM, on_or_off
 from miniredis.commands.options import named_options
 from miniredis.errors import RedisError, SyntaxFault, printed_whole
 from miniredis.numbers import integer
-from miniredis.tracking import Tracker
 from miniredis.wire.replies import OK, Status
 
 if TYPE_CHECKING:

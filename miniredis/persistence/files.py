@@ -28,7 +28,6 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from durable.disk import Disk
-from miniredis.host import ShutdownWish
 from miniredis.persistence.aof import Log
 from miniredis.persistence.aof_folder import LogFolder
 from miniredis.persistence.child import RETRY_MS, Child, snapshot_bytes
@@ -37,6 +36,7 @@ from miniredis.persistence.restore import UNREADABLE, Restore, read_again
 from miniredis.persistence.rewriting import REWRITE_DELAY_MAX_MS, REWRITE_FAILURES, Rewriter
 from miniredis.persistence.saving import Saver
 from miniredis.persistence.snapshotter import Progress, Snapshotter
+from miniredis.process.host import ShutdownWish
 
 if TYPE_CHECKING:
     from miniredis.engine import Engine

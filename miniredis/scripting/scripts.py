@@ -24,7 +24,7 @@ from hashlib import sha1
 from typing import TYPE_CHECKING, Any
 
 from miniredis import REDIS_VERSION
-from miniredis.blocking import Wait
+from miniredis.clients.blocking import Wait
 from miniredis.command import Command, Flag, find
 from miniredis.errors import Busy, BusyWithFunction, OutOfMemory, RedisError
 from miniredis.numbers import format_float

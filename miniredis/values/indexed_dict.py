@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from random import Random
 from typing import TypeVar
 
-from miniredis.buckets import Buckets
+from miniredis.keyspace.buckets import Buckets
 
 V = TypeVar("V")
 

@@ -25,7 +25,7 @@ from typing import NamedTuple
 
 from sortedcontainers import SortedList
 
-from miniredis.buckets import Buckets
+from miniredis.keyspace.buckets import Buckets
 
 PLAIN_MAX = 2048  # with more pairs, moving them costs more than a SortedList's bookkeeping
 

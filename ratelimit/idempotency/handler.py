@@ -24,8 +24,8 @@ from collections import Counter
 from functools import partial
 from random import Random, SystemRandom
 
-from ..outage import Outage
-from ..paths import if_ambiguous, path_of, readings
+from ..matching.paths import if_ambiguous, path_of, readings
+from ..stores.outage import Outage
 from . import answer as answers
 from . import field
 from .answer import Answer, Problem, problem

@@ -14,8 +14,8 @@ from hashlib import sha1
 from importlib.resources import files
 from typing import Protocol, cast
 
-from ..redis_cluster import REDIRECTIONS_MOST, Nodes
-from ..redis_link import RedisLink
+from ..stores.redis_cluster import REDIRECTIONS_MOST, Nodes
+from ..stores.redis_link import RedisLink
 from .record import Claim, Outcome, Verdict
 from .store import StoreUnavailable
 

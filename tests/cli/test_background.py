@@ -8,10 +8,10 @@ from click.testing import CliRunner
 
 from cli.logs import new_lines
 from cli.main import main
-from lab.child import our_program
-from lab.overview import table
-from lab.peers import redis_answers
-from lab.servers import SERVERS
+from lab.processes.child import our_program
+from lab.processes.redis import redis_answers
+from lab.up.overview import table
+from lab.up.servers import SERVERS
 
 
 @pytest.fixture

@@ -1,7 +1,7 @@
 """An interrupted run of many seeds can be resumed."""
 
+from lab.faults.campaign import Campaign
 from simulation.runner import SeedResult
-from testbeds.campaign import Campaign
 
 
 def result(seed, failure=None):

@@ -10,8 +10,8 @@ from click.testing import CliRunner
 
 from cli.kafka import WORDS
 from cli.main import main
-from lab.child import ROOT, free_port, free_ports
-from lab.kafka_peers import mini_kafka_cluster
+from lab.processes.child import ROOT, free_port, free_ports
+from lab.processes.kafka import mini_kafka_cluster
 
 NOBODY = "127.0.0.1:1"
 
@@ -227,7 +227,7 @@ def test_an_input_that_cannot_be_read_ends_the_producer(mini, monkeypatch):
     def read():
         raise OSError("the terminal is gone")
 
-    monkeypatch.setattr("cli.kafka_produce.reader", lambda: read)
+    monkeypatch.setattr("cli.kafka.produce.reader", lambda: read)
     mini("topics create unread")
     code, _, complaint = mini("produce unread")
     assert code == 1 and "the input cannot be read: the terminal is gone" in complaint

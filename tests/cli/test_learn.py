@@ -12,7 +12,7 @@ import pytest
 from click.testing import CliRunner
 
 from cli.learn import learn, perform
-from testbeds.lessons.kafka_stage import perform as perform_failover
+from mini_infra.learn.kafka import perform as perform_failover
 
 TRACE = Path(__file__).parent.parent / "traces" / "learn_raft.txt"
 

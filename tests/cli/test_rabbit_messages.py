@@ -6,8 +6,8 @@ import socket
 import pytest
 from click.testing import CliRunner
 
-from cli.rabbit_messages import consume, get, publish, purge
-from lab.rabbit_peers import mini_rabbit
+from cli.rabbit.messages import consume, get, publish, purge
+from lab.processes.rabbit import mini_rabbit
 from minirabbit.client import connect
 
 

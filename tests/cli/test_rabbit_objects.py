@@ -6,8 +6,8 @@ import pytest
 from click.testing import CliRunner
 
 from cli.rabbit import rabbit
-from lab.child import free_port
-from lab.rabbit_peers import mini_rabbit
+from lab.processes.child import free_port
+from lab.processes.rabbit import mini_rabbit
 
 DEFINITIONS = {
     "vhosts": [{"name": "shop"}],

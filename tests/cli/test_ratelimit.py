@@ -11,13 +11,13 @@ from random import Random
 import pytest
 from click.testing import CliRunner
 
-from cli import ratelimit_watch
 from cli.main import main
 from cli.ratelimit import WORDS
-from cli.ratelimit_played import NAMES, most_within, play
-from cli.ratelimit_traces import TRACES
+from cli.ratelimit import watch as ratelimit_watch
+from mini_infra.learn.limiters.played import NAMES, most_within, play
+from mini_infra.learn.limiters.traces import TRACES
+from ratelimit.config.rules_file import read_rules
 from ratelimit.limit import Limit
-from ratelimit.rules_file import read_rules
 from tests.ratelimit.test_server import live_service
 
 PLOTS = Path(__file__).parents[2] / "ratelimit" / "plots"

@@ -4,7 +4,7 @@ import pytest
 from click.testing import CliRunner
 
 from cli.main import main
-from lab.servers import SERVERS
+from lab.up.servers import SERVERS
 
 
 @pytest.mark.parametrize("arguments", [["ps"], ["kill", "redis"], ["start", "redis"]])

@@ -7,7 +7,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from lab.lb_peers import distinct_ports
+from lab.processes.lb import distinct_ports
 from mini_infra.testing import Kafka, KeyValueStore, LoadBalancer, Rabbit, RateLimiter, Redis
 
 BROWSER = {"User-Agent": "Mozilla/5.0"}

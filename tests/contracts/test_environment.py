@@ -4,7 +4,7 @@ import sys
 
 import pika
 
-from lab.child import Child
+from lab.processes.child import Child
 from mini_infra.testing import Rabbit
 from tests.lab.waiting import until
 

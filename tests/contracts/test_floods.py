@@ -7,8 +7,8 @@ much of the flood had been carried out by then.  `mini bench fairness` measures 
 import struct
 from contextlib import suppress
 
-from lab.benchmarks.fairness import amqp_connection, plain_connection
-from scenarios.rabbit_wire import content, frame, method
+from lab.bench.fairness import amqp_connection, plain_connection
+from lab.faults.rabbit.wire import content, frame, method
 
 FLOOD = 50_000
 """Requests in the flood.  They fit into the kernel's buffers, and take far longer than a few turns."""

@@ -15,7 +15,7 @@ from argparse import ArgumentParser
 from collections.abc import Callable
 from random import Random
 
-from lab.kafka_peers import kafka_cluster, mini_kafka_cluster
+from lab.processes.kafka import kafka_cluster, mini_kafka_cluster
 from minikafka.wire.messages.groups import DeleteGroupsRequest
 from minikafka.wire.messages.topics import CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest
 from minikafka.wire.types import Struct

@@ -1,11 +1,12 @@
 """The first half of `make record-kafka`: what Apache Kafka's jars say of messages, records, errors and settings.
 
-lab/kafka/Describe.java reads them; here they get a heading, and the table of offered versions is taken from the recorded
+lab/processes/apache_kafka/Describe.java reads them; here they get a heading, and the table of offered versions is taken
+from the recorded
 answer to ApiVersions.
 """
 
-from lab.child import ROOT
-from lab.kafka_peers import tool
+from lab.processes.child import ROOT
+from lab.processes.kafka import tool
 from tests.golden.files import FOLDER, read, reply
 
 HEADINGS = {
@@ -21,7 +22,7 @@ HEADINGS = {
 
 
 def main() -> None:
-    tool(str(ROOT / "lab" / "kafka" / "Describe.java"), str(FOLDER))
+    tool(str(ROOT / "lab/processes/apache_kafka/Describe.java"), str(FOLDER))
     for name, heading in HEADINGS.items():
         path = FOLDER / name
         path.write_text(f"{heading}\n{path.read_text()}")

@@ -9,7 +9,7 @@ A theme has a fresh broker of its own, or three, so a file can be made again by 
 import sys
 import time
 
-from lab.kafka_peers import kafka_cluster
+from lab.processes.kafka import kafka_cluster
 from tests.golden.files import FOLDER, write
 from tests.golden.play import Theme
 from tests.golden.stories import THEMES

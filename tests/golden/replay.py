@@ -17,7 +17,7 @@ from collections.abc import Iterator
 from itertools import chain
 from typing import Any, NamedTuple
 
-from lab.kafka_peers import kafka_cluster, mini_kafka_cluster
+from lab.processes.kafka import kafka_cluster, mini_kafka_cluster
 from minikafka.wire.apis import API_VERSIONS, APIS
 from tests.golden import files
 from tests.golden.canonical import Difference, Names, differences

@@ -3,7 +3,7 @@
 Each runs to its end and returns the lines it printed.  Raises ChildError when a program fails.
 """
 
-from lab.kafka_peers import Kafka, tool
+from lab.processes.kafka import Kafka, tool
 
 PATIENCE_S = 120.0
 TOOLS = "org.apache.kafka.tools"

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from lab.rabbit_peers import mini_rabbit
+from lab.processes.rabbit import mini_rabbit
 from tests.java.programs import PATIENCE_S
 
 pytestmark = pytest.mark.java

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from lab.kafka_peers import Kafka
+from lab.processes.kafka import Kafka
 from tests.java import programs
 
 pytestmark = pytest.mark.java

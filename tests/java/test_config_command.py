@@ -2,8 +2,8 @@
 
 import pytest
 
-from lab.child import ChildError
-from lab.kafka_peers import Kafka
+from lab.processes.child import ChildError
+from lab.processes.kafka import Kafka
 from tests.java import programs
 
 pytestmark = pytest.mark.java

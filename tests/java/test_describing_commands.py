@@ -5,8 +5,8 @@ import re
 
 import pytest
 
-from lab.child import ChildError
-from lab.kafka_peers import Kafka
+from lab.processes.child import ChildError
+from lab.processes.kafka import Kafka
 from tests.java import programs
 
 pytestmark = pytest.mark.java

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from lab.kafka_peers import Kafka
+from lab.processes.kafka import Kafka
 from tests.java.programs import PATIENCE_S
 
 pytestmark = pytest.mark.java

@@ -2,7 +2,7 @@
 
 import pytest
 
-from lab.kafka_peers import Kafka
+from lab.processes.kafka import Kafka
 from tests.java import programs
 
 pytestmark = pytest.mark.java

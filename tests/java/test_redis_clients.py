@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from lab.peers import mini_redis
+from lab.processes.redis import mini_redis
 from tests.java.programs import PATIENCE_S
 
 pytestmark = pytest.mark.java

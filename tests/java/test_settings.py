@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from lab.kafka_peers import tool
+from lab.processes.kafka import tool
 from tests.minikafka.settings_asked import REFUSED, REFUSED_HERE, TAKEN, said
 
 pytestmark = pytest.mark.java

@@ -8,7 +8,7 @@ from pathlib import Path
 import confluent_kafka
 import pytest
 
-from lab.kafka_peers import Kafka
+from lab.processes.kafka import Kafka
 from tests.java import programs
 from tests.java.programs import PATIENCE_S
 

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from lab.kafka_peers import Kafka
+from lab.processes.kafka import Kafka
 from tests.java import programs
 
 pytestmark = pytest.mark.java

@@ -11,14 +11,14 @@ from unittest.mock import patch
 import pytest
 
 from kvstore.keys import partition_of
-from scenarios.kv import NODES
-from scenarios.resp import Client
+from lab.faults.kv.scenario import NODES
+from lab.faults.kv.simulated_cluster import SimulatedCluster
+from lab.faults.redis.wire import Client
+from mini_infra.learn.kv import BUCKET
 from simulation.disk import DiskOptions
 from simulation.network import NetworkOptions
 from simulation.world import World
-from testbeds.kv_cluster import SimulatedCluster
-from testbeds.lessons.kv_stage import BUCKET
-from tests.testbeds.mutation import mutated
+from tests.lab.faults.mutation import mutated
 
 NO_TREES, NO_HINTS = "--anti-entropy-interval 0", "--hint-interval 0"
 

@@ -14,9 +14,9 @@ import redis
 from click.testing import CliRunner
 
 from cli.main import main
-from lab.child import ROOT
-from lab.kv_peers import Cluster
-from scenarios.resp import encode
+from lab.faults.redis.wire import encode
+from lab.processes.child import ROOT
+from lab.processes.kv import Cluster
 
 TEXT = {"Content-Type": "text/plain"}
 

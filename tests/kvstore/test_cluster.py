@@ -11,12 +11,12 @@ from kvstore.api.redis_connection import COMMANDS_PER_TURN, RedisConnection
 from kvstore.errors import Conflict, NoQuorum
 from kvstore.network.route import ignore
 from kvstore.wire.peer import PUT
-from scenarios.kv import NODES
-from scenarios.resp import ReplyError
+from lab.faults.kv.scenario import NODES
+from lab.faults.redis.wire import ReplyError
+from mini_infra.learn.kv import BUCKET
 from serving.open_connections import OpenConnections
 from serving.program import StartError
 from simulation.disk import DiskOptions
-from testbeds.lessons.kv_stage import BUCKET
 from tests.kvstore.rig import NO_HINTS, NO_TREES, simulated
 
 # Quorums

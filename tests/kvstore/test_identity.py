@@ -15,8 +15,8 @@ from kvstore.cluster.view import View
 from kvstore.errors import Conflict
 from kvstore.network import copies
 from kvstore.network.peers import Peers
+from mini_infra.learn.kv import BUCKET
 from simulation.disk import Struck
-from testbeds.lessons.kv_stage import BUCKET
 from tests.kvstore.rig import fails_with_bug, simulated
 
 ORIGINALS, COPIES = ("n1", "n2", "n3"), ("c1", "c2", "c3")

@@ -14,9 +14,9 @@ from kvstore.network.peers import result_of
 from kvstore.replica import Change
 from kvstore.storage import merge
 from kvstore.storage.bitcask import Bitcask
-from scenarios.resp import ReplyError
+from lab.faults.redis.wire import ReplyError
+from mini_infra.learn.kv import BUCKET
 from serving.program import StartError
-from testbeds.lessons.kv_stage import BUCKET
 from tests.kvstore.rig import NO_TREES, fails_with_bug, simulated
 
 FOLDER = "data/bitcask"

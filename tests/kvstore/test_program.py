@@ -9,8 +9,8 @@ from click.testing import CliRunner
 
 from cli.main import main as mini
 from kvstore.main import PROGRAM, main, normalised
-from lab.child import ROOT, free_port, our_program
-from lab.kv_peers import Cluster, http
+from lab.processes.child import ROOT, free_port, our_program
+from lab.processes.kv import Cluster, http
 from serving.program import load
 from serving.readers import read_arguments
 

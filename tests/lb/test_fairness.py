@@ -6,7 +6,7 @@ from contextlib import suppress
 
 import pytest
 
-from lab.lb_peers import self_signed
+from lab.processes.lb import self_signed
 from lb.wire.tls import Tls
 from tests.lb.rig import on_sockets, request, simulated, until
 

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from lab.peers import mini_redis
+from lab.processes.redis import mini_redis
 from tests.lb.rig import Rig, now, ok, on_sockets, request, simulated
 
 KEYS = 'idempotency = { who = "header:User", max_body = 1000, required = true }'

@@ -11,9 +11,9 @@ import pika
 import pytest
 from websockets.sync.client import connect
 
-from lab.child import our_program
-from lab.kafka_peers import kafka_answers
-from lab.lb_peers import (
+from lab.processes.child import our_program
+from lab.processes.kafka import kafka_answers
+from lab.processes.lb import (
     admin_call,
     distinct_ports,
     haproxy_command,
@@ -22,7 +22,7 @@ from lab.lb_peers import (
     running,
     self_signed,
 )
-from lab.peers import mini_redis
+from lab.processes.redis import mini_redis
 from tests.lab.waiting import until
 
 DATA = Random(1).randbytes(3_000_000)

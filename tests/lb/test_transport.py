@@ -8,7 +8,7 @@ from random import Random
 
 import pytest
 
-from lab.lb_peers import self_signed
+from lab.processes.lb import self_signed
 from lb.l4 import udp_proxy
 from lb.leg import RESET_ON_CLOSE, Leg
 from lb.wire import proxy_protocol

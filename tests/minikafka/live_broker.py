@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from lab.kafka_peers import Kafka, mini_kafka_cluster
+from lab.processes.kafka import Kafka, mini_kafka_cluster
 from minikafka.client.cluster import Cluster, Timeouts, parse_bootstrap
 from minikafka.wire.frame import request_frame
 

@@ -7,7 +7,7 @@ import pytest
 from kio.index import load_request_schema, load_response_schema
 from kio.serial import entity_reader
 
-from lab.kafka_peers import mini_kafka_cluster
+from lab.processes.kafka import mini_kafka_cluster
 from minikafka.wire.apis import BY_NAME
 from minikafka.wire.compile import encode
 from minikafka.wire.frame import request_header, response_header

@@ -12,7 +12,7 @@ from urllib.request import urlopen
 
 import pytest
 
-from lab.child import free_port
+from lab.processes.child import free_port
 from minikafka.main import known_variables, main
 from minikafka.records.batch import build_batch, read_records, walk
 from minikafka.records.record import Record

@@ -6,7 +6,7 @@ import pytest
 
 from minirabbit.broker import Broker
 from minirabbit.message import Message, address_of
-from minirabbit.options import OPTIONS
+from minirabbit.settings.options import OPTIONS
 from minirabbit.store.definitions import Definitions
 from minirabbit.store.message_log import MessageLog
 from minirabbit.store.no_log import NoLog

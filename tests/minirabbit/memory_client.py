@@ -4,8 +4,8 @@ from random import Random
 from typing import Any
 
 from minirabbit.broker import Broker
-from minirabbit.options import OPTIONS
-from minirabbit.session import Session
+from minirabbit.connections.session import Session
+from minirabbit.settings.options import OPTIONS
 from minirabbit.store.no_log import NoLog
 from minirabbit.wire.declaring import METHODS, Method
 from minirabbit.wire.methods import (

@@ -4,9 +4,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from minirabbit.access import Permission, TopicPermission
-from minirabbit.alarms import Alarms
-from minirabbit.policies import Policy
+from minirabbit.definitions.access import Permission, TopicPermission
+from minirabbit.definitions.policies import Policy
+from minirabbit.resources.alarms import Alarms
 from tests.minirabbit.brokers import MemoryDefinitions, make_broker
 
 

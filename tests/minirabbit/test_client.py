@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from minirabbit.client import Address, ConnectionLost, connect
-from minirabbit.client_channel import Channel, PublishFailed
+from minirabbit.client.channel import Channel, PublishFailed
 from minirabbit.errors import CommandInvalid, ConnectionForced, FrameError, NotFound
 from minirabbit.wire import methods as m
 from minirabbit.wire.content import HEARTBEAT, ack, nack, returned

@@ -4,9 +4,9 @@ import asyncio
 
 import pytest
 
-from lab.rabbit_peers import mini_rabbit
+from lab.processes.rabbit import mini_rabbit
 from minirabbit.client import ConnectionLost, connect
-from minirabbit.client_channel import PublishFailed, QueueGone
+from minirabbit.client.channel import PublishFailed, QueueGone
 from minirabbit.errors import ChannelError, CommandInvalid, LoginRefused, NotAllowed, NotFound, PreconditionFailed
 from minirabbit.wire.methods import ExchangeDeclare, ExchangeDeclareOk, QueueDelete, QueueDeleteOk
 

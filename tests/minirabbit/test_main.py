@@ -6,8 +6,8 @@ from random import SystemRandom
 import pika
 import pytest
 
-from lab.child import Child, ChildError, free_port, our_program
-from lab.rabbit_peers import mini_rabbit, rabbit_answers
+from lab.processes.child import Child, ChildError, free_port, our_program
+from lab.processes.rabbit import mini_rabbit, rabbit_answers
 from minirabbit.main import build
 from serving.program import Process
 from tests.minirabbit.brokers import make_settings

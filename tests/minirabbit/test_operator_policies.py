@@ -2,7 +2,7 @@
 
 import pytest
 
-from minirabbit.policies import OPERATOR_POLICY, BadPolicy, Policy
+from minirabbit.definitions.policies import OPERATOR_POLICY, BadPolicy, Policy
 from minirabbit.wire.methods import QueueDeclare
 from serving.program import StartError
 from tests.minirabbit.brokers import MemoryDefinitions, make_broker, publish

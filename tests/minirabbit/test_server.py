@@ -11,10 +11,10 @@ import pytest
 
 from durable.disk import DiskError
 from durable.real_disk import RealDisk
-from minirabbit.alarms import Alarms
-from minirabbit.listening import listening_on, tls_of
-from minirabbit.option_kinds import Address
+from minirabbit.resources.alarms import Alarms
 from minirabbit.server import Server
+from minirabbit.settings.listening import listening_on, tls_of
+from minirabbit.settings.option_kinds import Address
 from minirabbit.wire.content import HEARTBEAT
 from minirabbit.wire.methods import (
     BasicAck,

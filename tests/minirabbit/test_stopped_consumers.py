@@ -2,8 +2,8 @@
 
 import pytest
 
-from minirabbit.access import Permission
-from minirabbit.policies import Policy
+from minirabbit.definitions.access import Permission
+from minirabbit.definitions.policies import Policy
 from minirabbit.wire.methods import BasicConsume, ChannelClose, ChannelOpen, QueueDeclare
 from tests.minirabbit.memory_client import Client, make_broker
 

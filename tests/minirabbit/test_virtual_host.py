@@ -6,8 +6,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from minirabbit.definitions.policies import Policy
 from minirabbit.errors import AmqpError, PreconditionFailed
-from minirabbit.policies import Policy
 from tests.minirabbit.brokers import make_broker, publish, take
 
 

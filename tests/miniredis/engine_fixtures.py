@@ -11,8 +11,8 @@ import hiredis
 
 import miniredis.commands  # noqa: F401  fills the command table
 from miniredis.engine import Engine
-from miniredis.options import OPTIONS
 from miniredis.session import Session
+from miniredis.settings.options import OPTIONS
 from serving.config import Settings
 
 

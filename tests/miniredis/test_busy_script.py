@@ -5,7 +5,7 @@ import socket
 
 import pytest
 
-from miniredis.host import NoHost
+from miniredis.process.host import NoHost
 from tests.miniredis.live_server import live_server, request
 
 BUSY = b"-BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.\r\n"

@@ -14,7 +14,7 @@ from redis.cache import CacheConfig
 from redis.connection import CacheProxyConnection
 from redis.lock import Lock
 
-from lab.peers import mini_redis, tool
+from lab.processes.redis import mini_redis, tool
 
 ROOT = Path(__file__).parents[2]
 DEADLINE_S = 30

@@ -11,8 +11,8 @@ from urllib.request import urlopen
 
 import pytest
 
-from lab.child import PORT_TAKEN, Child, free_port
-from lab.peers import mini_redis, mini_redis_command, redis_answers
+from lab.processes.child import PORT_TAKEN, Child, free_port
+from lab.processes.redis import mini_redis, mini_redis_command, redis_answers
 from tests.lab.waiting import until
 
 ROOT = Path(__file__).parents[2]

@@ -6,7 +6,7 @@ import sys
 import redis
 from rq import Queue, Retry
 
-from lab.peers import mini_redis
+from lab.processes.redis import mini_redis
 
 # RQ 3.1 unsubscribes, and then stops its pub/sub thread.  If the server answers in between, the thread sleeps for 60 s
 # and redis-py 8.2 waits for it.  That happens with redis-server too, so the worker gets a shorter sleep.

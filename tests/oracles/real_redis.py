@@ -16,7 +16,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import BinaryIO
 
-from lab.child import free_port
+from lab.processes.child import free_port
 
 
 class NoRealRedis(RuntimeError):

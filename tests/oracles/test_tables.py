@@ -8,7 +8,7 @@ import re
 import hiredis
 import pytest
 
-from miniredis.options import OPTIONS
+from miniredis.settings.options import OPTIONS
 from tests.miniredis.engine_fixtures import Redis
 from tests.oracles.real_redis import real_redis
 

@@ -10,8 +10,8 @@ import sys
 from ratelimit import Ask, Limit
 from ratelimit.algorithms import ALGORITHMS
 from ratelimit.limit import DAY_MS
-from ratelimit.redis_link import RedisLink
-from ratelimit.redis_store import RedisStore
+from ratelimit.stores.redis import RedisStore
+from ratelimit.stores.redis_link import RedisLink
 
 RATE = 100
 WINDOWS = ("fixed_window", "sliding_window_counter")

@@ -14,9 +14,9 @@ from starlette.responses import PlainTextResponse, StreamingResponse
 from starlette.routing import Mount, Route, WebSocketRoute
 
 from ratelimit.asgi import SCOPE_KEY, RateLimitMiddleware
-from ratelimit.memory_store import MemoryStore
-from ratelimit.reload import SETTLE_MS, RulesFile
-from ratelimit.rules_file import RulesError, read_rules
+from ratelimit.config.reload import SETTLE_MS, RulesFile
+from ratelimit.config.rules_file import RulesError, read_rules
+from ratelimit.stores.memory import MemoryStore
 
 NOW = 1_700_000_000_000
 TWO = '[[rules]]\nname = "per-address"\nwho = "ip"\nlimit = "2 per minute"\n'

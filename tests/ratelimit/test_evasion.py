@@ -5,10 +5,10 @@ from urllib.parse import unquote
 import pytest
 
 from ratelimit import asgi, wsgi
-from ratelimit.envoy import asked_by_descriptor
-from ratelimit.questions import BadQuestion, asked_by, forwarded_request
-from ratelimit.rules_file import read_rules
-from ratelimit.who import Proxies
+from ratelimit.config.rules_file import read_rules
+from ratelimit.matching.who import Proxies
+from ratelimit.service.envoy import asked_by_descriptor
+from ratelimit.service.questions import BadQuestion, asked_by, forwarded_request
 
 CLIENT = "203.0.113.9"
 RULES = read_rules("""

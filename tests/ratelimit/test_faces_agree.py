@@ -13,15 +13,15 @@ from starlette.responses import PlainTextResponse
 from starlette.routing import Route
 
 from ratelimit.asgi import RateLimitMiddleware
-from ratelimit.failing import GuardedStore
-from ratelimit.memory_store import MemoryStore
-from ratelimit.options import OPTIONS
-from ratelimit.questions import request_of
-from ratelimit.redis_link import RedisLink
-from ratelimit.redis_store import RedisStore
-from ratelimit.reload import RulesFile
-from ratelimit.rules_file import read_rules
+from ratelimit.config.reload import RulesFile
+from ratelimit.config.rules_file import read_rules
 from ratelimit.server import Server
+from ratelimit.service.options import OPTIONS
+from ratelimit.service.questions import request_of
+from ratelimit.stores.failing import GuardedStore
+from ratelimit.stores.memory import MemoryStore
+from ratelimit.stores.redis import RedisStore
+from ratelimit.stores.redis_link import RedisLink
 from ratelimit.wsgi import RateLimitMiddleware as WsgiMiddleware
 from serving.background import Background
 from serving.config import Given

@@ -4,8 +4,8 @@ import pytest
 
 from ratelimit import Ask, AsyncLimiter, Limit, Limiter, MemoryStore
 from ratelimit.algorithms import ALGORITHMS
-from ratelimit.redis_link import RedisLink
-from ratelimit.redis_store import RedisStore, SyncRedisStore
+from ratelimit.stores.redis import RedisStore, SyncRedisStore
+from ratelimit.stores.redis_link import RedisLink
 from tests.oracles.real_redis import real_redis
 from tests.ratelimit.traces import START_MS
 

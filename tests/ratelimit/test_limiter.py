@@ -3,8 +3,8 @@
 import pytest
 
 from ratelimit import AsyncLimiter, Limit, Limiter, MemoryStore, RateLimited
-from ratelimit.redis_store import RedisStore
-from tests.ratelimit.test_memory_store import Time
+from ratelimit.stores.redis import RedisStore
+from tests.ratelimit.stores.test_memory import Time
 
 
 class Sleeper(Time):

@@ -13,11 +13,11 @@ from starlette.testclient import TestClient
 
 from ratelimit import AsyncLimiter
 from ratelimit.asgi import RateLimitMiddleware
+from ratelimit.config.rules_file import read_rules
 from ratelimit.idempotency import IdempotencyMiddleware, header
 from ratelimit.idempotency import RedisStore as IdempotencyStore
-from ratelimit.redis_link import RedisLink
-from ratelimit.redis_store import RedisStore
-from ratelimit.rules_file import read_rules
+from ratelimit.stores.redis import RedisStore
+from ratelimit.stores.redis_link import RedisLink
 from tests.oracles.real_redis import real_redis
 
 TIMEOUT_MS = 10_000

@@ -8,7 +8,7 @@ from pathlib import Path
 import aiohttp
 import pytest
 
-from lab.child import Child, free_port
+from lab.processes.child import Child, free_port
 from tests.ratelimit.test_server import live_service
 
 README = Path(__file__).parents[2] / "ratelimit/README.md"

@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from ratelimit.redis_link import RedisLink
+from ratelimit.stores.redis_link import RedisLink
 from tests.miniredis.live_server import live_server
 from tests.oracles.real_redis import real_redis
 from tests.ratelimit.one_of_many import LIMITS, RATE

@@ -13,8 +13,8 @@ import pytest
 from ratelimit import Ask
 from ratelimit.algorithms import ALGORITHMS, algorithm
 from ratelimit.limit import DAY_MS
-from ratelimit.redis_link import RedisLink
-from ratelimit.redis_store import RedisStore
+from ratelimit.stores.redis import RedisStore
+from ratelimit.stores.redis_link import RedisLink
 from tests.miniredis.live_server import live_server
 from tests.oracles.real_redis import real_redis
 from tests.ratelimit.traces import random_limit, random_trace

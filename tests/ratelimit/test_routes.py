@@ -11,8 +11,8 @@ from starlette.routing import Route
 
 import ratelimit
 from ratelimit import Limit, LimitError, MemoryStore, RateLimitMiddleware, RouteLimit
-from ratelimit.redis_store import RedisStore
 from ratelimit.routes import TooManyRequests
+from ratelimit.stores.redis import RedisStore
 from tests.ratelimit.test_asgi import NOW, client_of
 
 

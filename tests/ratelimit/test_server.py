@@ -8,13 +8,13 @@ import aiohttp
 import http_sf
 import pytest
 
-from ratelimit.circuit_breaker import CircuitBreaker
-from ratelimit.failing import GuardedStore
-from ratelimit.memory_store import MemoryStore
-from ratelimit.metrics import admin_of
-from ratelimit.options import OPTIONS, read_file
-from ratelimit.reload import RulesFile
+from ratelimit.config.reload import RulesFile
 from ratelimit.server import Server
+from ratelimit.service.metrics import admin_of
+from ratelimit.service.options import OPTIONS, read_file
+from ratelimit.stores.circuit_breaker import CircuitBreaker
+from ratelimit.stores.failing import GuardedStore
+from ratelimit.stores.memory import MemoryStore
 from serving.background import Background
 from serving.config import Given
 

@@ -3,8 +3,8 @@
 from wsgiref.util import setup_testing_defaults
 from wsgiref.validate import validator
 
-from ratelimit.memory_store import MemoryStore
-from ratelimit.rules_file import read_rules
+from ratelimit.config.rules_file import read_rules
+from ratelimit.stores.memory import MemoryStore
 from ratelimit.wsgi import ENVIRON_KEY, RateLimitMiddleware
 
 NOW = 1_700_000_000_000

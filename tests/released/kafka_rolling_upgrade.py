@@ -11,10 +11,10 @@ import sys
 import tempfile
 from pathlib import Path
 
-from lab.child import ROOT, Child, our_program
-from lab.kafka_chaos import EVERY_S, PARTITIONS, TOPIC
-from lab.kafka_cluster import NODES, RealCluster
-from lab.kafka_load import Load, confluent, create_topic
+from lab.faults.kafka.real import EVERY_S, PARTITIONS, TOPIC
+from lab.faults.kafka.real_clients import Load, confluent, create_topic
+from lab.faults.kafka.real_cluster import NODES, RealCluster
+from lab.processes.child import ROOT, Child, our_program
 
 RELEASED = "b335aec"
 PATIENCE_S = 60.0

@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 
-from lab.child import free_port
+from lab.processes.child import free_port
 from serving.listener import AddressInUse, Bound, Listener, ListenError, Tcp, Unix, tls_context
 from serving.open_connections import OpenConnections
 from tests.serving.peers import Lines, within

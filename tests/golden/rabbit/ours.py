@@ -8,11 +8,11 @@ from __future__ import annotations
 from random import Random
 from typing import Any
 
-from minirabbit.access import Permission, TopicPermission
 from minirabbit.broker import Broker
-from minirabbit.options import OPTIONS
-from minirabbit.policies import Policy
-from minirabbit.session import Session
+from minirabbit.connections.session import Session
+from minirabbit.definitions.access import Permission, TopicPermission
+from minirabbit.definitions.policies import Policy
+from minirabbit.settings.options import OPTIONS
 from minirabbit.store.no_log import NoLog
 from serving.config import Settings
 from tests.golden.rabbit.client import Client, Link

@@ -20,8 +20,8 @@ from contextlib import contextmanager, suppress
 from typing import Any, Protocol
 from urllib.parse import quote
 
-from lab.child import Child
-from lab.rabbit_peers import rabbitmq_server
+from lab.processes.child import Child
+from lab.processes.rabbit import rabbitmq_server
 from tests.golden.rabbit.client import Client, Link
 
 SILENCE_S = 0.08
@@ -60,7 +60,7 @@ class SocketLink:
 
 
 class Restartable(Protocol):
-    """A broker of our own: one of lab/rabbit_peers.py."""
+    """A broker of our own: one of lab/processes/rabbit.py."""
 
     @property
     def child(self) -> Child: ...

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from lab.kafka_peers import mini_kafka_cluster
+from lab.processes.kafka import mini_kafka_cluster
 from minikafka.client import admin
 from minikafka.client.consumer import Consumer, ConsumerSettings
 from minikafka.client.group_consumer import GroupConsumer

@@ -4,8 +4,8 @@ import pytest
 from click.testing import CliRunner
 
 from cli.main import main
-from lab import kafka_peers
-from lab.kafka_peers import PeerMissing, kafka_broker, tool
+from lab.processes import kafka as kafka_peers
+from lab.processes.kafka import PeerMissing, kafka_broker, tool
 
 TOPICS = "org.apache.kafka.tools.TopicCommand"
 GROUPS = "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand"

@@ -7,7 +7,7 @@ import subprocess
 import pytest
 
 from durable.real_disk import RealDisk
-from lab.child import our_program
+from lab.processes.child import our_program
 from minikafka.compaction.child import clean_in_child
 from minikafka.compaction.plan import plan
 from minikafka.log.partition_log import PartitionLog

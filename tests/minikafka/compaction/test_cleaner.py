@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from lab.kafka_peers import mini_kafka_cluster
+from lab.processes.kafka import mini_kafka_cluster
 from minikafka.compaction.cleaner import Cleaner
 from minikafka.compaction.swap import cleaned_files
 from minikafka.controller.features import TRANSACTION_VERSION

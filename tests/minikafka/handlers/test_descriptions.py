@@ -6,7 +6,7 @@ import kafka as kafka_python
 import pytest
 from kafka.errors import SecurityDisabledError
 
-from lab.kafka_peers import Kafka
+from lab.processes.kafka import Kafka
 from minikafka.wire.compile import decode
 from minikafka.wire.messages.metadata import DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse
 from tests.lab.waiting import until

@@ -4,7 +4,7 @@ from itertools import count
 
 import pytest
 
-from lab.rabbit_peers import mini_rabbit
+from lab.processes.rabbit import mini_rabbit
 
 _numbers = count(1)
 

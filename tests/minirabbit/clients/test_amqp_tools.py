@@ -4,7 +4,7 @@ import subprocess
 
 import pytest
 
-from lab.peers import tool
+from lab.processes.redis import tool
 
 DEADLINE_S = 20
 

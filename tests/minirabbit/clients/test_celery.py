@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from lab.peers import mini_redis
+from lab.processes.redis import mini_redis
 
 DEADLINE_S = 40
 

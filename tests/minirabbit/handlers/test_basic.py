@@ -2,7 +2,7 @@
 
 import pytest
 
-from minirabbit.access import Permission
+from minirabbit.definitions.access import Permission
 from minirabbit.wire.methods import (
     BasicAck,
     BasicCancel,

@@ -6,7 +6,7 @@ from urllib.parse import quote
 
 import pytest
 
-from minirabbit.alarms import Alarms
+from minirabbit.resources.alarms import Alarms
 from minirabbit.wire.methods import (
     BasicConsume,
     BasicConsumeOk,

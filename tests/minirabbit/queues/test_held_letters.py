@@ -4,7 +4,7 @@ from random import Random
 
 import pytest
 
-from minirabbit.policies import Policy
+from minirabbit.definitions.policies import Policy
 from minirabbit.queues.dead_letters import deaths_of
 from minirabbit.queues.held_letters import FAILURES_MAX
 from simulation.disk import DiskOptions, SimulatedDisk

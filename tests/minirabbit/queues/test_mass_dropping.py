@@ -4,7 +4,7 @@ from random import Random
 
 import pytest
 
-from minirabbit.policies import Policy
+from minirabbit.definitions.policies import Policy
 from minirabbit.queues.timers import TURN_WORK
 from simulation.disk import DiskOptions, SimulatedDisk
 from tests.minirabbit.brokers import broker_on, make_broker, pass_time, publish, take

@@ -5,8 +5,8 @@ from random import Random
 import pytest
 
 from miniredis.command import COMMANDS, READONLY, WRITE
-from miniredis.command_facts import keys_and_flags, names_keys
-from miniredis.usage import arguments_of
+from miniredis.introspection.facts import keys_and_flags, names_keys
+from miniredis.introspection.usage import arguments_of
 from tests.miniredis.engine_fixtures import NOTHING, Redis
 from tests.miniredis.persistence.kept_engine import killed_and_started, new_disk, started
 from tests.oracles.generators import usage

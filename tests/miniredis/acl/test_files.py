@@ -2,10 +2,10 @@
 
 import pytest
 
-from lab.peers import mini_redis
+from lab.processes.redis import mini_redis
 from miniredis.acl import selectors
-from miniredis.machine import Machine
-from miniredis.options import OPTIONS
+from miniredis.process.machine import Machine
+from miniredis.settings.options import OPTIONS
 from serving.config import SettingError
 from serving.program import include_files
 from serving.readers import read_arguments, read_redis_conf

@@ -1,7 +1,7 @@
 """COMMAND: how the commands are described to clients."""
 
-from miniredis.command_facts import INTERNAL
 from miniredis.commands.command_docs import all_commands
+from miniredis.introspection.facts import INTERNAL
 from tests.miniredis.engine_fixtures import Redis
 
 

@@ -1,6 +1,6 @@
 """CONFIG GET, SET, REWRITE, RESETSTAT."""
 
-from miniredis.host import NoHost, ProcessFacts
+from miniredis.process.host import NoHost, ProcessFacts
 from tests.miniredis.engine_fixtures import Redis
 
 

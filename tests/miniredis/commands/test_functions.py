@@ -4,7 +4,7 @@ from itertools import count
 
 import pytest
 
-from lab.peers import mini_redis
+from lab.processes.redis import mini_redis
 from miniredis.persistence.dump import dump_libraries
 from miniredis.persistence.rdb_writer import Encoding
 from tests.miniredis.engine_fixtures import Redis, decoded

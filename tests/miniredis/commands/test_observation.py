@@ -1,7 +1,7 @@
 """SLOWLOG, LATENCY, MEMORY: what the server notices about itself."""
 
-from miniredis.latency import ago, sparkline
-from miniredis.stats import CommandStats, Rates, Stats, rough
+from miniredis.monitoring.latency import ago, sparkline
+from miniredis.monitoring.stats import CommandStats, Rates, Stats, rough
 from tests.miniredis.engine_fixtures import Redis
 
 

@@ -2,8 +2,8 @@
 
 from itertools import count
 
-from miniredis.host import NoHost, ShutdownWish
 from miniredis.persistence.contract import NoPersistence
+from miniredis.process.host import NoHost, ShutdownWish
 from tests.miniredis.engine_fixtures import Redis
 
 

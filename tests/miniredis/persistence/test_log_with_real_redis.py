@@ -16,11 +16,11 @@ import pytest
 import miniredis.commands  # noqa: F401  fills the command table
 from durable.real_disk import RealDisk
 from miniredis.engine import Engine
-from miniredis.host import ShutdownWish
-from miniredis.options import OPTIONS
 from miniredis.persistence.files import FilePersistence, LoadFailed
 from miniredis.persistence.fork_snapshotter import ForkSnapshotter
+from miniredis.process.host import ShutdownWish
 from miniredis.session import Session
+from miniredis.settings.options import OPTIONS
 from serving.clock import SystemClock
 from serving.config import Given
 from tests.oracles.real_redis import real_redis

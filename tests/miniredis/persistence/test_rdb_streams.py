@@ -6,7 +6,7 @@ from random import Random
 
 import pytest
 
-from lab.peers import mini_redis
+from lab.processes.redis import mini_redis
 from miniredis.persistence.crc64 import crc64
 from miniredis.persistence.dump import dump
 from miniredis.persistence.rdb_writer import Encoding

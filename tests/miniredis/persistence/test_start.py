@@ -4,9 +4,9 @@ import asyncio
 
 import pytest
 
-from miniredis.host import ShutdownWish
 from miniredis.persistence import files
 from miniredis.persistence.files import LoadFailed
+from miniredis.process.host import ShutdownWish
 from tests.miniredis.persistence.kept_engine import Server, killed_and_started, new_disk, started
 
 LOADING = b"-LOADING Redis is loading the dataset in memory\r\n"

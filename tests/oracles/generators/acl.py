@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from hashlib import sha256
 from random import Random
 
-from miniredis.command_facts import CATEGORIES
+from miniredis.introspection.facts import CATEGORIES
 from tests.oracles.generators import usage
 
 NEEDS_7_2 = True

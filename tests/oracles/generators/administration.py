@@ -7,7 +7,7 @@ servers.
 from random import Random
 
 from miniredis.command import COMMANDS, READONLY, WRITE
-from miniredis.usage import arguments_of
+from miniredis.introspection.usage import arguments_of
 from tests.oracles.generators import usage
 
 LEFT_OUT = {

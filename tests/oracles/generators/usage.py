@@ -1,6 +1,7 @@
 """Requests for every command that works on data, made from its usage line and then spoiled a little.
 
-This generator knows no command.  It follows the tree that `miniredis/usage.py` builds from the line, and fills in keys,
+This generator knows no command.  It follows the tree that `miniredis/introspection/usage.py` builds from the line, and
+fills in keys,
 choices and options.  Sometimes it *spoils* the request: it leaves out, repeats or replaces a word.  So the errors are
 compared too, and the order in which Redis finds them.
 """
@@ -9,7 +10,7 @@ from random import Random
 
 import miniredis.commands  # noqa: F401  fills the command table
 from miniredis.command import COMMANDS, READONLY, TOUCHES_ARBITRARY_KEYS, WRITE, Command
-from miniredis.usage import Argument, arguments_of
+from miniredis.introspection.usage import Argument, arguments_of
 
 KEYS = [b"string", b"number", b"list", b"set", b"hash", b"zset", b"nothing", b"new"]
 FILL = [

@@ -10,7 +10,7 @@ from ratelimit.idempotency import record as states
 from ratelimit.idempotency.record import Claim, Record, State, Verdict
 from ratelimit.idempotency.redis_store import RedisStore
 from ratelimit.idempotency.store import StoreUnavailable
-from ratelimit.redis_link import RedisLink
+from ratelimit.stores.redis_link import RedisLink
 from tests.miniredis.live_server import live_server
 from tests.oracles.real_redis import real_redis
 

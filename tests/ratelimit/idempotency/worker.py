@@ -10,10 +10,10 @@ import os
 import signal
 import sys
 
+from lab.faults.idempotency.shop import serve, text
 from ratelimit.idempotency import IdempotencyMiddleware, Policy, RedisStore, header
 from ratelimit.idempotency.asgi import SCOPE_KEY, say
-from ratelimit.redis_link import RedisLink
-from testbeds.idempotency_shop import serve, text
+from ratelimit.stores.redis_link import RedisLink
 
 
 async def main(redis_port, dies, takeover, lease_ms):

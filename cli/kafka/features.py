@@ -1,0 +1,46 @@
+"""`mini kafka features`: the levels that a cluster runs on, and the last step of an upgrade."""
+
+import click
+
+from cli.kafka.client import bootstrap_option, with_cluster
+from cli.words import Group
+from minikafka.client.cluster import Address, Cluster, raise_for
+from minikafka.controller.features import FEATURES, UPGRADE
+from minikafka.wire.messages.cluster import ApiVersionsRequest, UpdateFeaturesRequest
+
+
+@click.group(cls=Group)
+def features() -> None:
+    """Show the features of a cluster, or finalize them."""
+
+
+@features.command()
+@bootstrap_option
+def describe(bootstrap: list[Address]) -> None:
+    """Print the finalized level of each feature."""
+
+    async def work(cluster: Cluster) -> None:
+        answer = await cluster.ask_any(ApiVersionsRequest(client_software_name="mini", client_software_version="1"))
+        levels = dict.fromkeys(FEATURES, 0) | {each.name: each.max_version_level for each in answer.finalized_features}
+        for name, level in sorted(levels.items()):
+            click.echo(f"{name}={level}")
+
+    with_cluster(bootstrap, work)
+
+
+@features.command()
+@bootstrap_option
+def upgrade(bootstrap: list[Address]) -> None:
+    """Finalize the newest level of each feature.  Brokers of older versions cannot join the cluster afterwards."""
+    updates = [
+        UpdateFeaturesRequest.FeatureUpdate(feature=name, max_version_level=levels.maximum, upgrade_type=UPGRADE)
+        for name, levels in sorted(FEATURES.items())
+    ]
+
+    async def work(cluster: Cluster) -> None:
+        answer = await cluster.ask_controller(UpdateFeaturesRequest(feature_updates=updates))
+        raise_for(answer.error_code, answer.error_message)
+
+    with_cluster(bootstrap, work)
+    for update in updates:
+        click.echo(f"{update.feature}={update.max_version_level}")

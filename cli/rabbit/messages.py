@@ -1,0 +1,344 @@
+"""`mini rabbit publish, consume, get, purge`: messages of any RabbitMQ, from a terminal.
+
+Whatever goes wrong is one line on stderr, with the broker's own text.  Exit codes: 0 done, 1 the broker refused, cannot be
+reached or has no message, 2 the command line makes no sense, 130 Ctrl-C.
+"""
+
+import asyncio
+import base64
+import json
+import os
+import sys
+from collections import deque
+from collections.abc import Awaitable, Callable
+from typing import Any, TypeVar
+
+import click
+
+from minirabbit.client import Address, ConnectionLost, connect
+from minirabbit.client.channel import Channel, Message, PublishFailed, QueueGone
+from minirabbit.errors import AmqpError, NotFound
+from minirabbit.wire.methods import QueuePurge, QueuePurgeOk
+from minirabbit.wire.properties import PROPERTIES
+
+T = TypeVar("T")
+Command = TypeVar("Command", bound=Callable[..., Any])
+
+INTERRUPTED = 130
+WINDOW = 1000
+"""How many published messages may be unconfirmed at a time."""
+
+
+def url(text: str) -> str:
+    """Check an option's broker URL, and return it."""
+    try:
+        Address.parse(text)
+    except ValueError as error:
+        raise click.BadParameter(str(error)) from None
+    return text
+
+
+def header(text: str) -> tuple[str, Any]:
+    """Parse an option's NAME=TEXT or NAME:=JSON."""
+    name, equals, value = text.partition("=")
+    if not equals or not name.rstrip(":"):
+        raise click.BadParameter(f"{text!r} is neither NAME=TEXT nor NAME:=JSON")
+    if not name.endswith(":"):
+        return name, value
+    try:
+        return name[:-1], json.loads(value)
+    except ValueError:
+        raise click.BadParameter(f"{value!r} is no JSON") from None
+
+
+def message_property(text: str) -> tuple[str, Any]:
+    """Parse an option's NAME=VALUE as a message property."""
+    name, equals, value = text.partition("=")
+    name = name.replace("-", "_")
+    if not equals or name not in PROPERTIES or name == "headers":
+        known = ", ".join(name for name in PROPERTIES if name != "headers")
+        raise click.BadParameter(f"{text!r} is not NAME=VALUE with a NAME out of {known}")
+    if PROPERTIES[name] == "short string":
+        return name, value
+    if not value.isdecimal():
+        raise click.BadParameter(f"{name} is a number, and {value!r} is none")
+    return name, int(value)
+
+
+def url_option(command: Command) -> Command:
+    """Add the option `--url` to a command."""
+    option = click.option(
+        "--url",
+        type=url,
+        metavar="URL",
+        default="amqp://guest:guest@127.0.0.1:5672/",
+        envvar="AMQP_URL",
+        show_default=True,
+        show_envvar=True,
+        help="The broker, as amqp://user:password@host:port/vhost; amqps:// for TLS.",
+    )
+    return option(command)
+
+
+def with_channel(url: str, work: Callable[[Channel], Awaitable[T]]) -> T:
+    """Open a channel and return the result of `work`.  A failure ends the program with a line on stderr."""
+
+    async def run() -> T:
+        async with await connect(url, name="mini rabbit") as connection:
+            connection.on_blocked = tell_of_alarm
+            return await work(await connection.channel())
+
+    try:
+        return asyncio.run(run())
+    except (AmqpError, ConnectionLost, PublishFailed, QueueGone, ValueError) as error:
+        raise click.ClickException(str(error)) from None
+    except BrokenPipeError:
+        sys.exit(1)  # the reader of our output has closed it
+    except TimeoutError:
+        raise click.ClickException(f"{place_of(url)} did not answer in time") from None
+    except OSError as error:
+        reason = (
+            os.strerror(error.errno) if isinstance(error, ConnectionError) and error.errno else error.strerror or error
+        )
+        raise click.ClickException(f"cannot reach {place_of(url)}: {reason}") from None
+    except KeyboardInterrupt:
+        sys.exit(INTERRUPTED)
+
+
+def tell_of_alarm(reason: str | None) -> None:
+    """Print that the broker blocks publishers, or that it has stopped doing so."""
+    click.echo(f"The broker holds back publishers: {reason}" if reason else "The broker goes on", err=True)
+
+
+def place_of(url: str) -> str:
+    """Return the host:port of a URL."""
+    address = Address.parse(url)
+    return f"{address.host}:{address.port}"
+
+
+# ------------------------------------------------------------------------------------------------------------- publish
+
+PUBLISH = """
+\b
+Examples:
+  mini rabbit publish --declare --key jobs 'hello'
+      # to the queue `jobs`, which need not exist yet
+  mini rabbit publish --key jobs < picture.png
+      # the whole input is one message
+  seq 100000 | mini rabbit publish --key numbers --lines
+      # each line is one
+  mini rabbit publish --exchange logs --key app.error --header tries:=3 \\
+      --property priority=5 'no disk'
+"""
+
+
+@click.command(epilog=PUBLISH)
+@click.argument("body", required=False)
+@url_option
+@click.option(
+    "--exchange", metavar="NAME", default="", help="The exchange.  [default: straight to the queue of the key]"
+)
+@click.option("--key", metavar="KEY", default="", help="The routing key; without --exchange the name of a queue.")
+@click.option(
+    "--header", "headers", type=header, metavar="NAME=TEXT", multiple=True, help="NAME:=JSON for other types."
+)
+@click.option(
+    "--property", "properties", type=message_property, metavar="NAME=VALUE", multiple=True, help="Such as priority=5."
+)
+@click.option("--transient", is_flag=True, help="The message need not survive a restart.")
+@click.option("--declare", is_flag=True, help="Create the durable queue of the key if it is missing.")
+@click.option("--mandatory/--not-mandatory", default=True, show_default=True, help="Fail if no queue takes a message.")
+@click.option("--lines", is_flag=True, help="Each line of the input is a message.")
+def publish(
+    body: str | None,
+    url: str,
+    exchange: str,
+    key: str,
+    headers: tuple[tuple[str, Any], ...],
+    properties: tuple[tuple[str, Any], ...],
+    transient: bool,
+    declare: bool,
+    mandatory: bool,
+    lines: bool,
+) -> None:
+    """Publish BODY, or what the input holds, and wait until the broker has confirmed it."""
+    # Check the options, and collect the properties of the messages.
+    if lines and body is not None:
+        raise click.UsageError("either BODY or --lines")
+    if not exchange and not key:
+        raise click.UsageError("name a queue with --key, or an --exchange")
+    if declare and exchange:
+        raise click.UsageError("--declare is for the queue of the key, without --exchange")
+    given: dict[str, Any] = {"delivery_mode": 1 if transient else 2, **dict(properties)}
+    if headers:
+        given["headers"] = dict(headers)
+
+    def send(channel: Channel, octets: bytes) -> asyncio.Future[None]:
+        return channel.send(octets, exchange=exchange, routing_key=key, mandatory=mandatory, **given)
+
+    async def one(channel: Channel) -> None:
+        await send(channel, sys.stdin.buffer.read() if body is None else body.encode("utf-8", "surrogateescape"))
+
+    async def each_line(channel: Channel) -> None:
+        from cli.kafka.produce import pieces  # imported late, because it loads the Kafka client
+
+        # Do not wait for each confirm, but let only WINDOW messages be unconfirmed.
+        waiting: deque[asyncio.Future[None]] = deque()
+        async for some in pieces():
+            waiting.extend(send(channel, line) for line in some)
+            while len(waiting) > WINDOW:
+                await waiting.popleft()
+        await asyncio.gather(*waiting)
+
+    async def work(channel: Channel) -> None:
+        if declare:
+            await declare_if_missing(channel, key)
+        try:
+            await (each_line if lines else one)(channel)
+        except PublishFailed as error:
+            hint = "" if exchange or declare else f"; --declare creates the queue {key!r} if it is missing"
+            raise PublishFailed(f"{error}{hint}") from None
+
+    with_channel(url, work)
+
+
+async def declare_if_missing(channel: Channel, queue: str) -> None:
+    """Create a durable queue, unless a queue of that name exists with any arguments."""
+    try:
+        await (await channel.connection.channel()).declare_queue(queue, passive=True)
+    except NotFound:  # this error has closed the other channel
+        await channel.declare_queue(queue, durable=True)
+
+
+# ----------------------------------------------------------------------------------------------------- consume and get
+
+CONSUME = """
+\b
+Examples:
+  mini rabbit consume jobs
+      # prints and acknowledges; Ctrl-C ends
+  mini rabbit consume jobs --count 10 --requeue
+      # only look: they go back
+  mini rabbit consume --exchange logs --key 'app.#' --json
+      # whatever passes an exchange from now on
+"""
+
+
+def printing_options(command: Command) -> Command:
+    """Add the option that chooses how messages are printed."""
+    return click.option("--json", "as_json", is_flag=True, help="Print each message as a line of JSON.")(command)
+
+
+@click.command(epilog=CONSUME)
+@click.argument("queue", required=False)
+@url_option
+@click.option("--exchange", metavar="NAME", help="Instead of QUEUE, read a temporary queue bound to this exchange.")
+@click.option("--key", metavar="KEY", default="#", show_default=True, help="With --exchange: the binding key.")
+@click.option("--count", type=click.IntRange(min=1), help="Stop after this many messages.")
+@click.option(
+    "--timeout", type=click.FloatRange(min=0), metavar="SECONDS", help="Stop if nothing arrives for this long."
+)
+@click.option(
+    "--ack/--requeue", default=True, show_default=True, help="Take the messages, or give them back at the end."
+)
+@printing_options
+def consume(
+    queue: str | None,
+    url: str,
+    exchange: str | None,
+    key: str,
+    count: int | None,
+    timeout: float | None,
+    ack: bool,
+    as_json: bool,
+) -> None:
+    """Print the messages of QUEUE as they come."""
+    if (queue is None) == (exchange is None):
+        raise click.UsageError("name a QUEUE, or an --exchange")
+
+    async def work(channel: Channel) -> None:
+        name = queue or ""
+        if exchange is not None:
+            name = (await channel.declare_queue(exclusive=True)).queue
+            await channel.bind(name, exchange, key)
+        ahead = min(count or 100, 100) if ack else count or 0  # without acknowledgements nothing may hold back the rest
+        consumer = await channel.consume(name, prefetch=ahead)
+        printed = 0
+        while count is None or printed < count:
+            try:
+                message = await asyncio.wait_for(anext(consumer), timeout)
+            except TimeoutError:
+                return
+            show(message, as_json)
+            printed += 1
+            if ack:
+                message.ack()
+
+    with_channel(url, work)
+
+
+@click.command()
+@click.argument("queue")
+@url_option
+@click.option(
+    "--count", type=click.IntRange(min=1), default=1, show_default=True, help="Get at most this many messages."
+)
+@click.option("--ack/--requeue", default=False, show_default=True, help="Take the messages, or give them back.")
+@printing_options
+def get(queue: str, url: str, count: int, ack: bool, as_json: bool) -> None:
+    """Print the first messages of QUEUE; with --ack they are removed.  Exit code 1 if there is none."""
+
+    async def work(channel: Channel) -> int:
+        for printed in range(count):
+            message = await channel.get(queue)
+            if message is None:
+                return printed
+            show(message, as_json)
+            if ack:
+                message.ack()
+        return count  # what was not acknowledged goes back when the channel closes
+
+    if not with_channel(url, work):
+        raise click.ClickException(f"the queue {queue!r} has no message that is ready")
+
+
+def show(message: Message, as_json: bool) -> None:
+    """Print the body of a message, or the whole message with the field names of the management API."""
+    line = message.body
+    if as_json:
+        try:
+            payload, encoding = message.body.decode(), "string"
+        except UnicodeDecodeError:
+            payload, encoding = base64.b64encode(message.body).decode(), "base64"
+        whole = {
+            "exchange": message.exchange,
+            "routing_key": message.routing_key,
+            "redelivered": message.redelivered,
+            "properties": message.properties.present(),
+            "payload": payload,
+            "payload_encoding": encoding,
+        }
+        line = json.dumps(whole, ensure_ascii=False, default=plain).encode("utf-8", "replace")
+    sys.stdout.buffer.write(line + b"\n")
+    sys.stdout.buffer.flush()
+
+
+def plain(value: object) -> str:
+    """Return a header value as text, for the types that JSON lacks."""
+    return value.decode("utf-8", "backslashreplace") if isinstance(value, bytes) else str(value)
+
+
+# --------------------------------------------------------------------------------------------------------------- purge
+
+
+@click.command()
+@click.argument("queue")
+@url_option
+def purge(queue: str, url: str) -> None:
+    """Remove all messages that wait in QUEUE.  Unacknowledged deliveries stay."""
+
+    async def work(channel: Channel) -> int:
+        return (await channel.ask(QueuePurge(queue=queue), QueuePurgeOk)).message_count
+
+    count = with_channel(url, work)
+    click.echo(f"{count} message{'s' * (count != 1)} removed from {queue!r}")

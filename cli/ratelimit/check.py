@@ -1,0 +1,128 @@
+"""`mini ratelimit check`: check a file of rules, or show the decision for a request.
+
+mini ratelimit check rules.toml                            lists the rules, or their mistakes
+mini ratelimit check rules.toml --path /login --times 7    decides in this process, with empty counters
+mini ratelimit check --path /login                         asks the running service, which counts the request
+"""
+
+import sys
+from pathlib import Path
+from typing import Any
+
+import click
+
+from cli.ratelimit.service import asked, url_option
+
+
+@click.command()
+@click.argument("rules", required=False, type=click.Path(exists=True, dir_okay=False, path_type=Path))
+@url_option
+@click.option("--ip", help="The client's address.")
+@click.option("--user", help="Who has signed in.")
+@click.option("--path", help="The path of the request.")
+@click.option("--method", help="GET, POST, ...")
+@click.option("--header", "headers", multiple=True, metavar="NAME:VALUE", help="May be repeated.")
+@click.option("--cost", type=click.IntRange(min=1), help="How much the request weighs.")
+@click.option("--times", type=click.IntRange(1, 10_000), default=1, help="How often the request is sent.")
+def check(
+    rules: Path | None,
+    url: str,
+    ip: str | None,
+    user: str | None,
+    path: str | None,
+    method: str | None,
+    headers: tuple[str, ...],
+    cost: int | None,
+    times: int,
+) -> None:
+    """Ask a service, or the file RULES, about a request.  The exit code is 1 if the last request was denied."""
+    described = {"ip": ip, "user": user, "path": path, "method": method, "cost": cost, "headers": parsed(headers)}
+    question = {name: value for name, value in described.items() if value}
+    if rules is None:
+        answers = (asked(url, "/check", question) for _ in range(times))
+    elif question:
+        answers = decided_here(rules, question, times)
+    else:
+        click.echo("\n".join(rows_of(rules)))
+        return
+    status = 200
+    for status, answer in answers:
+        click.echo(line(status, answer))
+        if status in (400, 404):
+            sys.exit(2)
+    sys.exit(status != 200)
+
+
+def parsed(headers: tuple[str, ...]) -> dict[str, str]:
+    """Return NAME:VALUE words as a dict.  Raises click.BadParameter."""
+    found = {}
+    for word in headers:
+        name, colon, value = word.partition(":")
+        if not colon or not name.strip():
+            raise click.BadParameter(f"{word!r} is not NAME:VALUE", param_hint="--header")
+        found[name.strip()] = value.strip()
+    return found
+
+
+def read(rules: Path) -> Any:
+    """Return the RuleSet of a file.  Raises click.ClickException with every mistake in it."""
+    from ratelimit.config.reload import read_text
+    from ratelimit.config.rules_file import RulesError, read_rules
+
+    try:
+        return read_rules(read_text(str(rules)), str(rules))
+    except RulesError as error:
+        raise click.ClickException(str(error)) from None
+    except (OSError, ValueError) as error:
+        raise click.ClickException(f"{rules}: {getattr(error, 'strerror', None) or error}") from None
+
+
+def decided_here(file: Path, question: dict[str, Any], times: int) -> Any:
+    """Yield the statuses and answers that a newly started service would give."""
+    from ratelimit.decision import CostTooHigh
+    from ratelimit.service.answers import described
+    from ratelimit.service.questions import BadQuestion, asked_by
+    from ratelimit.stores.memory import MemoryStore
+
+    rules, store = read(file), MemoryStore()
+    for _ in range(times):
+        try:
+            asked = asked_by(rules, question)
+            verdict = rules.decide(asked, store)
+        except (BadQuestion, CostTooHigh) as error:
+            raise click.ClickException(str(error)) from None
+        yield (200 if verdict.allowed else 429), described(verdict, asked.silent)
+
+
+def line(status: int, answer: dict[str, Any]) -> str:
+    """Return one answer of the service as a line of text."""
+    if "allowed" not in answer:
+        return f"{status}  {answer.get('detail', '')}"
+    if "rule" not in answer:
+        words = "no rule speaks about it"
+    elif answer["allowed"]:
+        words = f"{answer['rule']}: {answer['remaining']} left"
+    else:
+        words = f"{answer['rule']}: again in {answer['retry_after_ms'] / 1000:g} s"
+    if answer.get("delay_ms"):
+        words += f", after a wait of {answer['delay_ms']} ms"
+    would = [one["rule"] for one in answer.get("shadow", ()) if not one["allowed"]]
+    words += f"; {', '.join(would)} would deny it" if would else ""
+    silent = answer.get("not_counted", ())
+    return f"{status}  {words}" + (f"; {', '.join(silent)} cannot count it: try --ip" if silent else "")
+
+
+def rows_of(file: Path) -> list[str]:
+    """Return a table of the policies in a file of rules."""
+    rules = read(file)
+    policies = [(rule, policy) for rule in rules.rules for policy in rule.policies]
+    policies += [(rule, policy) for rule in rules.rules for route in rule.routes for policy in route.policies]
+    head = ("policy", "who", "limit", "algorithm", "notes")
+    rows = [head]
+    for rule, policy in policies:
+        notes = ["shadow"] * rule.shadow + [f"fails {rule.on_failure}"] * (rule.on_failure != "open")
+        who = "+".join(rule.who.names) or "everyone"
+        rows.append((policy.name, who, str(policy.limit), policy.limit.algorithm, ", ".join(notes)))
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    lines = ["  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip() for row in rows]
+    return [f"{file}: good" if policies else f"{file}: there are no rules in it, and nobody is limited", *lines]

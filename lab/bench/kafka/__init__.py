@@ -1,0 +1,1 @@
+"""`mini bench kafka`.  Start with rows.py."""

@@ -1,0 +1,1 @@
+"""`mini bench kv`.  Start with rows.py."""

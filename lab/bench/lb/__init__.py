@@ -1,0 +1,1 @@
+"""`mini bench lb`.  Start with rows.py."""

@@ -1,0 +1,192 @@
+"""`mini bench lb`: our balancer beside haproxy, nginx and a bare floor, in turn in one run.
+
+wrk keeps 64 connections busy, and one nginx plays four backends.  On a small machine those two take the processor that a
+proxy would like to have, so the figure is requests for each CPU-second of the proxy.  All proxies but the floor add
+forwarding fields and write an access log; ours and haproxy also check health.  haproxy is measured without all that too.
+"""
+
+import asyncio
+import re
+import subprocess
+import tempfile
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack
+from dataclasses import dataclass
+from operator import truediv
+from pathlib import Path
+from statistics import median
+
+import uvloop
+
+from lab.bench.lb import crowd as lb_crowd
+from lab.bench.rabbit.rows import cpu_seconds
+from lab.faults.lb.wire import read_body, read_head
+from lab.processes.child import ChildError, free_port, our_program
+from lab.processes.lb import (
+    distinct_ports,
+    haproxy_command,
+    mini_lb_command,
+    nginx_command,
+    program,
+    running,
+    self_signed,
+)
+
+Note = Callable[[str], None]
+
+
+@dataclass(frozen=True)
+class Row:
+    """One kind of traffic."""
+
+    title: str
+    path: str = "/small"
+    mode: str = "http"
+    tls: bool = False
+
+
+ROWS = {
+    "small": Row("small answers"),
+    "varied": Row("small, no two heads alike", "/varied"),
+    "tls": Row("small answers over TLS", tls=True),
+    "large": Row("answers of 100 KB", "/large"),
+    "tcp": Row("L4, small answers", mode="tcp"),
+}
+NAMES = (*ROWS, "slow", "crowd")
+ORIGIN = """server {{ {listen} root .; sendfile on;
+    location /small {{ return 200 "hello, world\\n"; }}
+    location /varied {{ add_header X-Asked $request_uri; return 200 "hello, world\\n"; }} }}"""
+VARYING = 'n = 0; request = function() n = n + 1; return wrk.format(nil, "/varied/" .. n) end'
+"""Ours caches parsed heads.  With this script for wrk the cache never hits, for requests or for answers."""
+
+
+def _ours(folder: Path, row: Row, port: int, backends: Sequence[int], algorithm: str = "round_robin") -> list[str]:
+    listener = f'listen = {port}\nmode = "{row.mode}"\npool = "web"\n' + 'tls.certificate = "localhost.pem"\n' * row.tls
+    pool = f'backends = {list(backends)}\nalgorithm = "{algorithm}"\ncheck.path = "/small"'
+    return mini_lb_command(folder, f"[[listeners]]\n{listener}[pools.web]\n{pool}", 0)
+
+
+def _haproxy(folder: Path, row: Row, port: int, backends: Sequence[int], plain: bool = False) -> list[str]:
+    lines = ["listen web", f"mode {row.mode}", f"bind 127.0.0.1:{port}" + f" ssl crt {folder}/localhost.pem" * row.tls]
+    lines += ["balance roundrobin", *["http-reuse always"] * (row.mode == "http")]
+    if not plain:
+        lines += ["log global", f"option {row.mode}log", "option httpchk GET /small"]
+        lines += ["option forwardfor", "http-request set-header X-Forwarded-Proto http"] * (row.mode == "http")
+    lines += [f"server s{each} 127.0.0.1:{each}{'' if plain else ' check'}" for each in backends]
+    return haproxy_command(folder, "\n ".join(lines))
+
+
+def _nginx(folder: Path, row: Row, port: int, backends: Sequence[int]) -> list[str]:
+    servers = " ".join(f"server 127.0.0.1:{each};" for each in backends)
+    tls = " ssl; ssl_certificate localhost.pem; ssl_certificate_key localhost.pem" * row.tls
+    http = f"""upstream web {{ {servers} keepalive 256; keepalive_requests 100000000; }}
+    server {{ listen 127.0.0.1:{port}{tls}; access_log nginx-access.log combined buffer=64k;
+        location / {{ proxy_pass http://web; proxy_http_version 1.1; proxy_set_header Connection ""; proxy_buffers 8 64k;
+            proxy_set_header X-Forwarded-For $remote_addr; proxy_set_header X-Forwarded-Proto $scheme; }} }}"""
+    return nginx_command(folder, "proxy", http) if row.mode == "http" else []  # its TCP proxy is a separate package
+
+
+def _floor(folder: Path, row: Row, port: int, backends: Sequence[int]) -> list[str]:
+    certificate = str(folder / "localhost.pem") if row.tls else "-"
+    return our_program("lab.bench.lb.floor", row.mode, certificate, str(port), *map(str, backends))
+
+
+CONTESTANTS: dict[str, Callable[[Path, Row, int, Sequence[int]], list[str]]] = {
+    "ours": _ours,
+    "haproxy": _haproxy,
+    "plain haproxy": lambda folder, row, port, backends: _haproxy(folder, row, port, backends, plain=True),
+    "nginx": _nginx,
+    "floor": _floor,
+}
+
+
+def wrk(url: str, seconds: int, *options: str) -> int:
+    """Run wrk, and return the number of requests.  Raises ChildError if any has failed."""
+    command = [program("wrk"), "-t1", "-c64", f"-d{seconds}s", "--timeout", "30s", *options, url]
+    output = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True).stdout
+    count = re.search(r"(\d+) requests in", output)
+    if count is None or "Socket errors" in output or "Non-2xx" in output:
+        raise ChildError(f"wrk has met errors:\n{output}")
+    return int(count[1])
+
+
+async def latencies(port: int, connections: int, seconds: int) -> list[float]:
+    """Keep `connections` busy, and return the seconds that each request took, sorted.  Raises ChildError.
+
+    wrk is of no use for this.  For each slow answer it adds samples of the requests that it might have sent meanwhile, so
+    its percentiles are those of time and not of requests.
+    """
+    found: list[float] = []
+    end = time.monotonic() + seconds
+
+    async def ask() -> None:
+        reader, writer = await asyncio.open_connection("127.0.0.1", port)
+        while (began := time.monotonic()) < end:
+            writer.write(b"GET /small HTTP/1.1\r\nHost: bench\r\n\r\n")
+            if not (body := await read_body(reader, (await read_head(reader))[1])).startswith(b"hello"):
+                raise ChildError(f"a request has failed: {body!r}")
+            found.append(time.monotonic() - began)
+        writer.close()
+
+    await asyncio.gather(*(ask() for _ in range(connections)))
+    return sorted(found)
+
+
+def run(wanted: Sequence[str], rounds: int, seconds: int, note: Note) -> Iterator[str]:
+    """Measure the `wanted` rows, and yield the lines of the report.  Raises ChildError and PeerMissing."""
+    with tempfile.TemporaryDirectory(prefix="mini-lb-") as name:
+        folder, backends = Path(name), distinct_ports(4)
+        (folder / "large").write_bytes(bytes(100_000))
+        (folder / "varying.lua").write_text(VARYING)
+        self_signed(folder, "localhost")
+        origin = ORIGIN.format(listen=" ".join(f"listen 127.0.0.1:{port};" for port in backends))
+        with running("origin", nginx_command(folder, "origin", origin), folder, backends[-1]):
+            if rows := [ROWS[each] for each in wanted if each in ROWS]:
+                yield f"Thousands of requests for each CPU-second of the proxy; medians of {rounds} turns of {seconds} s."
+                yield _line("", *CONTESTANTS, "ours/haproxy", "ours/plain")
+                yield from (_compare(folder, row, backends, rounds, seconds, note) for row in rows)
+            if "slow" in wanted:
+                yield from _with_a_slow_backend(folder, backends, seconds, note)
+        if "crowd" in wanted:
+            note("a crowd, an upload and a reload")
+            yield f"\n{lb_crowd.run(folder, idle=5000, upload_mb=1024)}"
+
+
+def _compare(folder: Path, row: Row, backends: Sequence[int], rounds: int, seconds: int, note: Note) -> str:
+    """Return the line of one row.  A ratio is taken within each round, since the machine's speed drifts."""
+    rates: dict[str, list[float]] = {}
+    options = ("-s", str(folder / "varying.lua")) if row.path == "/varied" else ()
+    with ExitStack() as stack:
+        proxies = {}
+        for name, command_of in CONTESTANTS.items():
+            if command := command_of(folder, row, port := free_port(), backends):
+                proxies[name] = stack.enter_context(running(name, command, folder, port)), port
+        for turn in range(1, rounds + 1):
+            note(f"{row.title}, round {turn} of {rounds}")
+            for name, (proxy, port) in proxies.items():
+                before = cpu_seconds(proxy)
+                count = wrk(f"http{'s' * row.tls}://127.0.0.1:{port}{row.path}", seconds, *options)
+                rates.setdefault(name, []).append(count / max(cpu_seconds(proxy) - before, 0.01) / 1000)
+    figures = [f"{median(rates[name]):.1f}" if name in rates else "-" for name in CONTESTANTS]
+    ratios = [median(map(truediv, rates["ours"], rates[name])) for name in ("haproxy", "plain haproxy")]
+    return _line(row.title, *figures, *(f"{ratio:.2f}" for ratio in ratios))
+
+
+def _with_a_slow_backend(folder: Path, backends: Sequence[int], seconds: int, note: Note) -> Iterator[str]:
+    yield "\nOne of four backends takes 300 ms; 32 connections."
+    yield _line("", "requests/s", "/round robin", "p99 ms")
+    slow, counts = free_port(), []
+    with running("slow", our_program("cli.main", "lb", "demo", str(slow), "--delay", "0.3"), folder, slow):
+        for algorithm in ("round_robin", "least_connections", "least_response_time", "two_choices", "peak_ewma"):
+            note(f"a slow backend, {algorithm}")
+            port = free_port()
+            with running("ours", _ours(folder, ROWS["small"], port, [*backends[:3], slow], algorithm), folder, port):
+                times = uvloop.run(latencies(port, 32, seconds))
+            count, p99 = len(times), 1000 * times[len(times) * 99 // 100]
+            counts.append(count)
+            yield _line(algorithm, f"{count / seconds:.0f}", f"{count / counts[0]:.1f}", f"{p99:.1f}")
+
+
+def _line(title: str, *cells: str) -> str:
+    return title.ljust(26) + "".join(cell.rjust(14) for cell in cells)

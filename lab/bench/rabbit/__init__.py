@@ -1,0 +1,1 @@
+"""`mini bench rabbit`.  Start with rows.py."""

@@ -1,0 +1,324 @@
+"""`mini bench rabbit`: ours beside RabbitMQ and beside a bare floor, in one run on one machine.
+
+A rate alone says little, since machines drift by a fifth within the hour.  So every row is measured on each broker in
+turn, for several rounds, and the first round is thrown away.  What counts is the median and its ratio to the others in
+the same rounds.  The broker's CPU time comes from /proc/PID/stat.  It is reported too, because on two cores the broker,
+the load and the kernel compete for the processor.
+
+    through      a message goes from a publisher to a waiting consumer: transient, persistent, to ten queues, by topic
+    kept         persistent messages with 100 confirms outstanding, and no consumer
+    drained      a consumer finds a long queue
+    others       latency at 2,000 messages a second, connections a second, start, idle memory, restart after a kill
+
+The load comes from driver.c, which builds a message once and sends it often.  It counts every delivery and every
+confirm, and a missing one is a fault in the report.
+
+Next: floor.py;  tables.py prints what was measured beside what was aimed at.
+"""
+
+from __future__ import annotations
+
+import os
+import statistics
+import time
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Protocol
+
+from lab.bench.rabbit.load import Measured, Preparing, binary, drive
+from lab.processes.child import Child, ChildError, our_program
+from lab.processes.rabbit import Rabbit, mini_rabbit, rabbit_answers, rabbitmq_server
+from lab.processes.redis import Peer, PeerMissing, running
+
+TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
+SETTLE_S = 1.0  # after a start, before memory is read
+POLL_S = 0.002
+RESTART_DEADLINE_S = 120.0
+FILL_DEADLINE_S = 30.0
+TOPICS = 200
+
+
+class Broker(Protocol):
+    """A broker that runs."""
+
+    @property
+    def port(self) -> int: ...
+    @property
+    def child(self) -> Child: ...
+
+
+@dataclass(frozen=True)
+class Contestant:
+    """A kind of broker, and its name in the table."""
+
+    name: str
+    start: Callable[[], AbstractContextManager[Rabbit | Peer]]
+
+
+def floor() -> AbstractContextManager[Peer]:
+    """Return a context that runs the floor."""
+
+    def command(port: int, folder: Path) -> list[str]:
+        return our_program("lab.bench.rabbit.floor", str(port), str(folder))
+
+    return running("floor", command, rabbit_answers)
+
+
+REAL = Contestant("RabbitMQ", rabbitmq_server)
+OURS = Contestant("mini", mini_rabbit)
+FLOOR = Contestant("floor", floor)
+CONTESTANTS = (REAL, OURS, FLOOR)
+
+
+@dataclass(frozen=True)
+class Row:
+    """One line of the table and the load behind it."""
+
+    key: str  # for --rows
+    text: str
+    kind: str = "through"  # through, kept, drained, latency, connect, start, restart
+    load: tuple[str, ...] = ()  # arguments of the driver
+    queues: int = 1
+    exchange: str = ""  # its type; without one, the default exchange
+    durable: bool = False
+    aim: float = 0.0  # of RabbitMQ's figure: at least for a rate, at most for anything else
+
+
+ONE_TO_ONE = ("--publishers=1", "--consumers=1")
+KEPT = ("--publishers=1", "--persistent", "--window=100")
+ROWS = (
+    Row("transient", "transient, to a waiting auto-ack consumer", load=ONE_TO_ONE, aim=1.0),
+    Row(
+        "kept-100", "persistent, 100 confirms outstanding, 100 B", "kept", (*KEPT, "--size=100"), durable=True, aim=2.5
+    ),
+    Row("kept-1k", "the same, 1 KB", "kept", (*KEPT, "--size=1000"), durable=True, aim=2.5),
+    Row("kept-10k", "the same, 10 KB", "kept", (*KEPT, "--size=10000"), durable=True, aim=1.5),
+    Row("passed", "the same, 100 B, an auto-ack consumer waits", load=(*KEPT, "--consumers=1"), durable=True, aim=2.0),
+    Row("drain", "consume a long queue, auto-ack", "drained", aim=1.5),
+    Row("drain-ack", "consume a long queue, acks, prefetch 100", "drained", ("--ack", "--prefetch=100"), aim=1.5),
+    Row(
+        "fanout",
+        "fanout to 10 queues, deliveries",
+        load=("--publishers=1", "--consumers=2", "--queues=10", "--fan=10", "--exchange=load", "--flight=50000"),
+        queues=10,
+        exchange="fanout",
+        aim=1.5,
+    ),
+    Row(
+        "topic",
+        f"topic with {TOPICS} bindings",
+        load=(
+            *("--publishers=1", "--consumers=2", "--queues=10", "--exchange=load"),
+            *("--key=eu.k%d.created", f"--keys={TOPICS}"),
+        ),
+        queues=10,
+        exchange="topic",
+        aim=1.5,
+    ),
+    Row("latency", "p50 at 2,000 messages a second", "latency", (*ONE_TO_ONE, "--rate=2000"), aim=1.0),
+    Row("connect", "connections a second", "connect", ("--publishers=8",), aim=2.0),
+    Row("start", "start, idle memory", "start"),
+    Row("restart", "restart after a kill", "restart", (*KEPT[:2], "--window=5000"), durable=True),
+)
+
+
+@dataclass
+class Figures:
+    """What one broker did in one row, a number for each round.  Which lists are filled depends on the kind of row."""
+
+    rates: list[float] = field(default_factory=list)  # messages or connections a second
+    cpu_us: list[float] = field(default_factory=list)  # of the broker, for each of them
+    p50_ms: list[float] = field(default_factory=list)
+    p99_ms: list[float] = field(default_factory=list)
+    start_ms: list[float] = field(default_factory=list)
+    memory_mb: list[float] = field(default_factory=list)
+
+    def median(self, name: str) -> float | None:
+        """Return the median of the list `name`, or None if nothing was measured."""
+        values = getattr(self, name)
+        return statistics.median(values) if values else None
+
+
+@dataclass(frozen=True)
+class Size:
+    """How long to measure: each row on each broker for `seconds`, in one warm-up round and `rounds` more."""
+
+    rounds: int = 3
+    seconds: float = 4.0
+    drained: int = 300_000  # messages in a long queue
+    restarted: int = 1_000_000  # messages that are there after a restart
+
+
+FULL = Size()
+QUICK = Size(rounds=1, seconds=1.0, drained=50_000, restarted=50_000)
+
+
+@dataclass
+class Results:
+    """The figures of a run and of its warm-up, the brokers that could not start, and the faults."""
+
+    size: Size
+    figures: dict[tuple[str, str], Figures] = field(default_factory=dict)  # row, contestant
+    warm_up: dict[tuple[str, str], Figures] = field(default_factory=dict)
+    absent: dict[str, str] = field(default_factory=dict)
+    faults: list[str] = field(default_factory=list)
+
+
+Note = Callable[[str], None]
+
+
+def run(
+    size: Size,
+    rows: Iterable[Row] = ROWS,
+    contestants: Iterable[Contestant] = CONTESTANTS,
+    note: Note = lambda _: None,
+) -> Results:
+    """Measure everything.  Raises PeerMissing without a C compiler."""
+    binary()
+    rows, contestants, results = tuple(rows), tuple(contestants), Results(size)
+    loads = [row for row in rows if row.kind not in ("start", "restart")]
+    if loads:
+        measure_loads(results, loads, contestants, note)
+    for row in rows:
+        if row.kind in ("start", "restart"):
+            measure_starts(results, row, contestants, note)
+    return results
+
+
+def measure_loads(results: Results, rows: list[Row], contestants: tuple[Contestant, ...], note: Note) -> None:
+    """Measure each row on each broker in turn, in all rounds.  The other brokers stay up and wait."""
+    size = results.size
+    with ExitStack() as stack:
+        fleet: list[tuple[Contestant, Broker]] = []
+        for contestant in contestants:
+            with absence_noted(results, contestant):
+                fleet.append((contestant, stack.enter_context(contestant.start())))
+        for turn in range(size.rounds + 1):
+            for row in rows:
+                note(f"{row.text}, {f'round {turn} of {size.rounds}' if turn else 'warm-up'}")
+                first = turn % len(fleet) if fleet else 0
+                for contestant, broker in (*fleet[first:], *fleet[:first]):
+                    kept = results.figures if turn else results.warm_up
+                    figures = kept.setdefault((row.key, contestant.name), Figures())
+                    try:
+                        measure(broker, row, size, figures)
+                    except (ChildError, OSError) as error:
+                        results.faults.append(f"{contestant.name}, {row.text}: {error}")
+
+
+def measure(broker: Broker, row: Row, size: Size, figures: Figures) -> None:
+    """Measure one row on one broker, with new queues."""
+    with prepared(broker.port, row):
+        arguments = (*row.load, f"--seconds={size.seconds}")
+        if row.kind == "drained":
+            fill(broker.port, size.drained, "--publishers=1", "--window=5000")
+            arguments = ("--consumers=1", *row.load, f"--count={size.drained}", "--seconds=60")
+        before_s = cpu_seconds(broker.child)
+        measured = drive(broker.port, *arguments, what="connect" if row.kind == "connect" else "flow")
+        spent_s = cpu_seconds(broker.child) - before_s
+    if measured.refused:
+        raise ChildError(f"{measured.refused} messages were refused")
+    done = counted(row, measured)
+    figures.rates.append(done / measured.seconds)
+    figures.cpu_us.append(1e6 * spent_s / max(done, 1))
+    if row.kind == "latency":
+        figures.p50_ms.append(measured.p50_us / 1000)
+        figures.p99_ms.append(measured.p99_us / 1000)
+
+
+def counted(row: Row, measured: Measured) -> int:
+    """Return the number that the row counts: connections, confirms or deliveries."""
+    if row.kind == "connect":
+        return measured.published
+    return measured.confirmed if row.kind == "kept" else measured.delivered
+
+
+@contextmanager
+def prepared(port: int, row: Row) -> Iterator[None]:
+    """Declare the queues and bindings of a row, and delete them afterwards."""
+    names = [f"q{number}" for number in range(row.queues)]
+    with Preparing(port) as client:
+        for name in names:
+            client.queue(name, row.durable)
+        if row.exchange:
+            client.exchange("load", row.exchange)
+        for number in range(TOPICS if row.exchange == "topic" else row.queues if row.exchange else 0):
+            client.bind(names[number % len(names)], "load", f"*.k{number}.#" if row.exchange == "topic" else "")
+        try:
+            yield
+        finally:
+            with suppress(ChildError, OSError):
+                for name in names:
+                    client.delete_queue(name)
+
+
+def fill(port: int, count: int, *arguments: str) -> None:
+    """Publish `count` messages to q0, and wait until they are there."""
+    drive(port, *arguments, f"--count={count}", "--seconds=600")
+    over = time.monotonic() + FILL_DEADLINE_S
+    with Preparing(port) as client:
+        while (found := client.queue("q0", passive=True)) < count:
+            if time.monotonic() > over:
+                raise ChildError(f"{found} of {count} messages are in the queue")
+            time.sleep(0.01)
+
+
+def measure_starts(results: Results, row: Row, contestants: tuple[Contestant, ...], note: Note) -> None:
+    """Stop and start each broker alone on the machine, either empty or with a long queue."""
+    for contestant in contestants:
+        if row.kind == "restart" and contestant.name == FLOOR.name:
+            continue  # it recovers nothing
+        note(f"{row.text}: {contestant.name}")
+        figures = results.figures.setdefault((row.key, contestant.name), Figures())
+        with absence_noted(results, contestant), contestant.start() as broker:
+            if row.kind == "restart":
+                with Preparing(broker.port) as client:
+                    client.queue("q0", durable=True)
+                fill(broker.port, results.size.restarted, *row.load)
+            for _ in range(1 if row.kind == "restart" else results.size.rounds):
+                broker.child.kill() if row.kind == "restart" else broker.child.stop(30.0)
+                figures.start_ms.append(
+                    1000 * start_seconds(broker, results.size.restarted if row.kind == "restart" else 0)
+                )
+                time.sleep(SETTLE_S)
+                figures.memory_mb.append(resident_mb(broker.child))
+
+
+def start_seconds(broker: Broker, messages: int) -> float:
+    """Start the broker again.  Returns the time until it answers, and all messages are there."""
+    since = time.perf_counter()
+    broker.child.start()
+    over = since + RESTART_DEADLINE_S
+    while not rabbit_answers(broker.port):
+        if time.perf_counter() > over or not broker.child.running:
+            raise ChildError(f"the broker did not restart\n{broker.child.last_lines()}")
+        time.sleep(POLL_S)
+    if messages:
+        with Preparing(broker.port) as client:
+            found = client.queue("q0", passive=True)
+            if found != messages:
+                raise ChildError(f"{found} of {messages} messages are back")
+    return time.perf_counter() - since
+
+
+def cpu_seconds(child: Child) -> float:
+    """Return the user and system time of a process.  /proc/PID/stat has it in fields 14 and 15, in clock ticks."""
+    fields = Path(f"/proc/{child.pid}/stat").read_text().rpartition(")")[2].split()
+    return (int(fields[11]) + int(fields[12])) / TICKS_PER_SECOND
+
+
+def resident_mb(child: Child) -> float:
+    """Return the resident memory of a process, in MB."""
+    lines = Path(f"/proc/{child.pid}/smaps_rollup").read_text().splitlines()[1:]
+    return next(int(line.split()[1]) for line in lines if line.startswith("Rss:")) / 1024
+
+
+@contextmanager
+def absence_noted(results: Results, contestant: Contestant) -> Iterator[None]:
+    """Note in the report if a broker cannot be started, and let the run go on."""
+    try:
+        yield
+    except (ChildError, PeerMissing) as error:
+        results.absent[contestant.name] = str(error)

@@ -1,0 +1,1 @@
+"""`mini bench ratelimit`.  Start with rows.py."""

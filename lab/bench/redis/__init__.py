@@ -1,0 +1,1 @@
+"""`mini bench redis`.  Start with rows.py."""

@@ -1,0 +1,1 @@
+"""The idempotency middleware under faults.  Start with scenario.py."""

@@ -1,0 +1,1 @@
+"""minikafka under faults.  Start with scenario.py."""

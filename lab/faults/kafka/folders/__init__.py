@@ -1,0 +1,1 @@
+"""Kafka's scenario of lost and restored data folders."""

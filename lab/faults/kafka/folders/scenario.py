@@ -1,0 +1,380 @@
+"""What operators do to the data folders of Kafka, and what must be there afterwards.
+
+    without_folder   a broker starts without the disk that holds its replica, and later with it; the other brokers are
+                     running, or start after it
+    made_again       a topic is deleted and created again while groups commit; then an old copy of its folder is put back
+    compacted        the segments of a compacted log, which have gaps between them, replace an empty log
+    damaged          a stopped broker loses a segment, and starts again while the others run, or before they start
+    outgrown         more is written to a topic than it may keep
+
+Between these incidents, records are produced and groups commit.  The first rule is checked after every incident, the
+others in the incident that they concern:
+
+    kept        every acknowledged record is at its offset, in every replica
+    set aside   the bytes that were put back are still on the disk of that broker
+    committed   a group that has committed an offset in the new topic still has that offset
+    whole       every record of a compacted log is there
+    bounded     no replica holds much more than `retention.bytes`
+
+Brokers are only stopped or killed here.  ../scenario.py covers power failures.
+
+Source: Kafka's `LogManager` on strays, `LogLoader` on recovery; KIP-858.  Next: simulated.py has the brokers.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Coroutine
+from dataclasses import dataclass, field
+from random import Random
+from typing import Any, Protocol
+
+from lab.faults.kafka import wire
+from lab.faults.kafka.checker import Violated
+from lab.faults.kafka.nemesis import Cluster as Breakable
+
+INCIDENTS = ("without_folder", "made_again", "compacted", "outgrown", "damaged")
+TOPIC, SHORT = "kept", "short"
+GROUPS = 40
+RETENTION_BYTES = 2000
+SEGMENT_BYTES_MAX = 1200
+"""An upper bound for the size of a segment whose index is full after two batches."""
+SMALL_SEGMENTS = {"segment.index.bytes": "36", "index.interval.bytes": "0"}
+TOPIC_EXISTS, UNKNOWN_TOPIC = 36, 3
+PATIENCE_S, LOOK_S, ANSWER_S = 60.0, 0.05, 3.0
+TIMESTAMP_MS = 1_700_000_000_000
+
+Files = dict[str, bytes]
+
+
+class Cluster(Breakable, Protocol):
+    """Brokers with several data folders, whose files the operator can change."""
+
+    async def connect(self, node: int) -> wire.Streams: ...
+    def logs(self, topic: str, partition: int) -> dict[int, bytes]: ...
+    def folder_of(self, node: int, topic: str) -> str:
+        """Return the data folder that holds the replica of partition 0."""
+
+    def other_folder(self, node: int, folder: str) -> str: ...
+    def take_out(self, node: int, folder: str, listed: bool) -> None:
+        """Take a folder away until it is put back.
+
+        If `listed`, log.dirs still names the folder, but it is empty, as if the disk were not mounted.
+        """
+
+    def put_back(self, node: int, folder: str) -> None: ...
+    def read(self, node: int, folder: str, topic: str) -> Files:
+        """Return all files of partition 0, by name."""
+
+    def write(self, node: int, folder: str, topic: str, files: Files) -> None:
+        """Replace all files of partition 0 with `files`."""
+
+    def holds(self, node: int, content: bytes) -> bool:
+        """Return whether the node has a file with this content that is not marked for deletion."""
+
+    def forget_clean_stop(self, node: int) -> None: ...
+
+
+@dataclass
+class Life:
+    """What clients were told about a topic between its creation and its deletion."""
+
+    acknowledged: dict[int, bytes] = field(default_factory=dict)  # by offset
+    committed: dict[str, int] = field(default_factory=dict)  # by group
+
+
+@dataclass
+class Report:
+    """What happened, in numbers."""
+
+    incidents: dict[str, int] = field(default_factory=dict)
+    acknowledged: int = 0
+
+
+class Operator:
+    """One run."""
+
+    def __init__(self, cluster: Cluster, random: Random, incidents: tuple[str, ...]) -> None:
+        self.cluster, self.random, self.incidents = cluster, random, incidents
+        self.life = Life()
+        self.report = Report()
+        self._numbers = 0
+
+    async def run(self, count: int) -> Report:
+        """Run `count` incidents, one after the other.  Raises Violated."""
+        await self.in_sync()
+        await self.create(TOPIC, SMALL_SEGMENTS)
+        await self.create(SHORT, {**SMALL_SEGMENTS, "retention.bytes": str(RETENTION_BYTES)})
+        for _ in range(count):
+            await self.produce(TOPIC, self.random.randint(1, 8))
+            incident = self.random.choice(self.incidents)
+            self.report.incidents[incident] = self.report.incidents.get(incident, 0) + 1
+            await getattr(self, incident)()
+            await self.produce(TOPIC, self.random.randint(1, 3))
+            await self.verify()
+        return self.report
+
+    # -- incidents ----------------------------------------------------------------------------------------------------
+
+    async def without_folder(self) -> None:
+        node, alone = self.random.choice(self.cluster.nodes()), self.random.random() < 0.5
+        others = [each for each in self.cluster.nodes() if each != node]
+        if alone:
+            for other in others:
+                await self.stop(other)
+        await self.stop(node)
+        folder = self.cluster.folder_of(node, TOPIC)
+        self.cluster.take_out(node, folder, listed=self.random.random() < 0.5)
+        self.cluster.start(node)
+        if alone:
+            await self.sleep(0.0, 1.5)
+            for other in others:
+                self.cluster.start(other)
+            await self.sleep(1.0, 4.0)
+        else:
+            await self.produce(TOPIC, self.random.randint(0, 5))
+            await self.sleep(0.0, 3.0)
+        await self.stop(node)
+        self.cluster.put_back(node, folder)
+        self.cluster.start(node)
+        await self.in_sync()
+
+    async def damaged(self) -> None:
+        await self.in_sync()
+        node, first, second = self.random.sample(self.cluster.nodes(), 3)
+        stopped = [first, second] if self.random.random() < 0.5 else []
+        for each in (*stopped, node):  # `node` stops last, so it may be elected first
+            await self.stop_cleanly(each)
+        folder = self.cluster.folder_of(node, TOPIC)
+        files = self.cluster.read(node, folder, TOPIC)
+        del files[self.random.choice([name for name, content in files.items() if name.endswith(".log") and content])]
+        self.cluster.write(node, folder, TOPIC, files)
+        for each in (node, *stopped):
+            self.cluster.start(each)
+            await self.sleep(0.0, 3.0)
+        await self.in_sync()
+
+    async def made_again(self) -> None:
+        node = self.random.choice(self.cluster.nodes())
+        folder = self.cluster.folder_of(node, TOPIC)
+        copy = self.cluster.read(node, folder, TOPIC)
+        groups = [f"g{number}" for number in range(GROUPS)]
+        for group in groups:
+            await self.commit(group, 5)
+        await self.delete(TOPIC)
+        self.life = Life()
+        await self.create(TOPIC, SMALL_SEGMENTS)
+        for group in self.random.sample(groups, 3):
+            await self.commit(group, 7)
+        await self.produce(TOPIC, 3)
+        await self.in_sync()
+        await self.stop(node)
+        folder = self.cluster.other_folder(node, self.cluster.folder_of(node, TOPIC))
+        self.cluster.write(node, folder, TOPIC, copy)
+        self.cluster.start(node)
+        await self.in_sync()
+        for name, content in copy.items():
+            if name.endswith(".log") and content and not self.cluster.holds(node, content):
+                raise Violated(
+                    f"{folder}/{TOPIC}-0/{name} was put back on broker {node}, and is gone: it was not set aside"
+                )
+        for group, told in self.life.committed.items():
+            found = await self.committed(group)
+            if found != told:
+                raise Violated(
+                    f"{group} had committed {told} in the new topic, and is told {found}: the commit is lost"
+                )
+
+    async def compacted(self) -> None:
+        self._numbers += 1
+        topic = f"compacted-{self._numbers}"
+        await self.create(topic, {"cleanup.policy": "compact"})
+        await self.until("every broker to create its folder", lambda: self.has_folders(topic))
+        files, records = self.compacted_segments()
+        clean = self.random.random() < 0.5
+        for node in self.cluster.nodes():
+            await self.stop(node)
+        for node in self.cluster.nodes():
+            folder = self.cluster.folder_of(node, topic)
+            metadata = self.cluster.read(node, folder, topic)["partition.metadata"]
+            self.cluster.write(node, folder, topic, {**files, "partition.metadata": metadata})
+            if not clean:
+                self.cluster.forget_clean_stop(node)
+        for node in self.cluster.nodes():
+            self.cluster.start(node)
+        await self.in_sync()
+        for node, log in self.cluster.logs(topic, 0).items():
+            if log != records:
+                held = [record.offset for record in wire.records_of(log)]
+                expected = [record.offset for record in wire.records_of(records)]
+                raise Violated(
+                    f"the compacted log on broker {node} had the offsets {expected}, and has {held}: not whole"
+                )
+        await self.delete(topic)
+
+    def has_folders(self, topic: str) -> bool:
+        """Return whether each broker has a folder for the topic.  Followers create theirs a moment after the topic."""
+        return all(
+            "partition.metadata" in self.cluster.read(node, self.cluster.folder_of(node, topic), topic)
+            for node in self.cluster.nodes()
+        )
+
+    def compacted_segments(self) -> tuple[Files, bytes]:
+        """Return segments with gaps inside and at their ends, and the concatenation of all their batches."""
+        files, everything, offset = {}, b"", 0
+        for _ in range(self.random.randint(2, 4)):
+            base, content = offset, b""
+            for _ in range(self.random.randint(1, 4)):
+                offset += self.random.randint(0, 5)
+                content += wire.batch_at(offset, [b"compacted"], TIMESTAMP_MS)
+                offset += 1
+            files[f"{base:020d}.log"] = content
+            everything += content
+            offset += self.random.randint(1, 5)
+        return files, everything
+
+    async def outgrown(self) -> None:
+        """Write more than the topic may keep.  Both the leader and its followers must delete the excess."""
+        for _ in range(12):
+            await self.produce(SHORT, 1, bytes(300))
+
+        def bounded() -> bool:
+            most = RETENTION_BYTES + SEGMENT_BYTES_MAX
+            return all(len(log) <= most for log in self.cluster.logs(SHORT, 0).values())
+
+        await self.until("no replica to hold more than it may keep", bounded)
+
+    # -- rules --------------------------------------------------------------------------------------------------------
+
+    async def verify(self) -> None:
+        """Check that every replica holds every acknowledged record.  Raises Violated."""
+        await self.in_sync()
+        await self.until("the replicas to become the same", lambda: len({*self.cluster.logs(TOPIC, 0).values()}) == 1)
+        stored = {
+            record.offset: record.value for record in wire.records_of(next(iter(self.cluster.logs(TOPIC, 0).values())))
+        }
+        for offset, value in self.life.acknowledged.items():
+            if stored.get(offset) != value:
+                raise Violated(f"{value!r}, acknowledged at offset {offset}, is lost: there is {stored.get(offset)!r}")
+
+    # -- steps --------------------------------------------------------------------------------------------------------
+
+    async def sleep(self, least_s: float, most_s: float) -> None:
+        await asyncio.sleep(self.random.uniform(least_s, most_s))
+
+    async def until(self, what: str, reached: Callable[[], bool]) -> None:
+        """Wait until `reached()` is true.  Raises Violated after PATIENCE_S."""
+        loop = asyncio.get_running_loop()
+        end = loop.time() + PATIENCE_S
+        while not reached():
+            if loop.time() > end:
+                raise Violated(f"timed out after {PATIENCE_S:g} s of waiting for {what}")
+            await asyncio.sleep(LOOK_S)
+
+    async def in_sync(self) -> None:
+        await self.until("every replica to be in sync", self.cluster.all_in_sync)
+
+    async def stop(self, node: int) -> None:
+        """Stop a broker: usually cleanly, sometimes by killing it."""
+        if self.random.random() < 0.8:
+            await self.stop_cleanly(node)
+        else:
+            self.cluster.kill(node)
+
+    async def stop_cleanly(self, node: int) -> None:
+        self.cluster.terminate(node)
+        await self.until(f"broker {node} to stop", lambda: not self.cluster.running(node))
+
+    async def ask(self, node: int, key: int, body: bytes) -> wire.Reader | None:
+        """Send a request on a new connection.  Return the answer, or None if there is none."""
+        try:
+            connection = wire.Connection(await self.cluster.connect(node), "operator")
+        except wire.LOST:
+            return None
+        try:
+            return await connection.ask(key, body, ANSWER_S)
+        except wire.LOST:
+            return None
+        finally:
+            connection.close()
+
+    async def done(self, what: str, attempt: Callable[[], Coroutine[Any, Any, bool]]) -> None:
+        """Try again until it works.  Raises Violated when it takes too long."""
+        loop = asyncio.get_running_loop()
+        end = loop.time() + PATIENCE_S
+        while not await attempt():
+            if loop.time() > end:
+                raise Violated(f"timed out after {PATIENCE_S:g} s of trying to {what}")
+            await asyncio.sleep(LOOK_S)
+
+    def anyone(self) -> int:
+        running = [node for node in self.cluster.nodes() if self.cluster.running(node)]
+        return self.random.choice(running)
+
+    async def create(self, topic: str, settings: dict[str, str]) -> None:
+        body = wire.create_topics_request(topic, 1, 3, {"min.insync.replicas": "2", **settings}, 2000)
+
+        async def attempt() -> bool:
+            answer = await self.ask(self.anyone(), wire.CREATE_TOPICS, body)
+            return answer is not None and wire.create_topics(answer)[0] in (0, TOPIC_EXISTS)
+
+        await self.done(f"create {topic}", attempt)
+        await self.in_sync()
+
+    async def delete(self, topic: str) -> None:
+        async def attempt() -> bool:
+            answer = await self.ask(self.anyone(), wire.DELETE_TOPICS, wire.delete_topics_request(topic, 2000))
+            return answer is not None and wire.delete_topics(answer) in (0, UNKNOWN_TOPIC)
+
+        await self.done(f"delete {topic}", attempt)
+
+    async def produce(self, topic: str, count: int, value: bytes = b"") -> None:
+        """Produce `count` batches of one record each, with acks=all."""
+        for _ in range(count):
+            self._numbers += 1
+            record = value or f"record {self._numbers}".encode()
+            body = wire.produce_request(topic, 0, wire.batch_of([record], TIMESTAMP_MS), 2000)
+
+            async def attempt(record: bytes = record, body: bytes = body) -> bool:
+                answer = await self.ask(self.anyone(), wire.METADATA, wire.metadata_request(topic))
+                led = wire.metadata(answer)[1].get(0) if answer is not None else None
+                if led is None or led.leader < 0:
+                    return False
+                answer = await self.ask(led.leader, wire.PRODUCE, body)
+                error, offset = wire.produce(answer) if answer is not None else (-1, -1)
+                if not error and topic == TOPIC:
+                    self.life.acknowledged[offset] = record
+                    self.report.acknowledged += 1
+                return not error
+
+            await self.done(f"produce to {topic}", attempt)
+
+    async def coordinator(self, group: str) -> int:
+        """Return the coordinator of a group, or -1 if there is none now."""
+        answer = await self.ask(self.anyone(), wire.FIND_COORDINATOR, wire.find_coordinator_request(group))
+        error, node = wire.find_coordinator(answer) if answer is not None else (-1, -1)
+        return -1 if error else node
+
+    async def commit(self, group: str, offset: int) -> None:
+        async def attempt() -> bool:
+            node = await self.coordinator(group)
+            body = wire.offset_commit_request(group, TOPIC, 0, offset)
+            answer = await self.ask(node, wire.OFFSET_COMMIT, body) if node >= 0 else None
+            return answer is not None and not wire.offset_commit(answer)
+
+        await self.done(f"commit for {group}", attempt)
+        self.life.committed[group] = offset
+
+    async def committed(self, group: str) -> int:
+        found = -1
+
+        async def attempt() -> bool:
+            nonlocal found
+            node = await self.coordinator(group)
+            body = wire.offset_fetch_request(group, TOPIC, 0)
+            answer = await self.ask(node, wire.OFFSET_FETCH, body) if node >= 0 else None
+            error, found = wire.offset_fetch(answer) if answer is not None else (-1, -1)
+            return not error
+
+        await self.done(f"ask for the offset of {group}", attempt)
+        return found

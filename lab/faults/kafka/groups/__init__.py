@@ -1,0 +1,1 @@
+"""A consumer group in Kafka's scenario."""

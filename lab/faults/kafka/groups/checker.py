@@ -1,0 +1,145 @@
+"""What a consumer group was promised, over all its members, generations and coordinators.
+
+    shares      in one generation a partition belongs to one member
+    fenced      once a generation has begun, no commit of an earlier one is accepted
+    resumed     a member resumes from the last commit, or from a commit that got no answer
+    consumed    no record below the group's committed offset was skipped: at the end, every record has been read
+
+The *last* commit needs care.  A coordinator that was cut off does not know that it has been replaced.  It goes on
+answering OffsetFetch from its memory, as in Kafka, so its answer may be stale.  But a broker proves that it is still
+the coordinator whenever its answer needs a write to the log: a commit, or the shares of a new generation.  With each
+proof, the checker notes how many commits had been acknowledged when the request was sent.  From then on, the broker
+must know those commits, and all that it has acknowledged itself.
+
+Source: Kafka's documentation, "Consumer Position"; KIP-62.  Next: clients.py has the members.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from lab.faults.kafka.checker import Violated
+from lab.faults.kafka.wire import Stored
+
+
+@dataclass(eq=False)
+class Commit:
+    """A commit that a member has sent.
+
+    answered   its position in the order of all acknowledged commits, counted from 1; -1 if it is not acknowledged
+    by         the broker that has acknowledged it
+    """
+
+    generation: int
+    offset: int
+    answered: int = -1
+    by: int = -1
+
+
+class Mark(NamedTuple):
+    """What was known at one moment."""
+
+    answers: int
+    generation: int
+
+
+class GroupHistory:
+    """What all members of group `name` saw.
+
+    generation   the latest in which somebody was given a share
+    consumed     partition -> offsets that somebody has read
+    """
+
+    def __init__(self, name: str, partitions: int) -> None:
+        self.name = name
+        self.generation = 0
+        self.consumed: dict[int, set[int]] = {partition: set() for partition in range(partitions)}
+        self._owners: dict[tuple[int, int], str] = {}
+        self._commits = {partition: [Commit(0, -1, 0)] for partition in range(partitions)}
+        self._answers = 0
+        self._proven: dict[int, int] = {}
+
+    def mark(self) -> Mark:
+        """Return what is known now.  Take the mark before sending a request, and pass it in with the answer."""
+        return Mark(self._answers, self.generation)
+
+    def _proved(self, broker: int, asked: Mark) -> None:
+        self._proven[broker] = max(self._proven.get(broker, 0), asked.answers)
+
+    def was_given(self, broker: int, asked: Mark, generation: int, member: str, partitions: Iterable[int]) -> None:
+        """Note that `broker` has given `member` its share of a generation.  Raises Violated."""
+        for partition in partitions:
+            owner = self._owners.setdefault((generation, partition), member)
+            if owner != member:
+                raise Violated(
+                    f"group {self.name}: partition {partition} belongs to {owner} and to {member} in generation {generation}"
+                )
+        if generation > self.generation:  # a known generation is no proof: a replaced coordinator can repeat it
+            self.generation = generation
+            self._proved(broker, asked)
+
+    def commits(self, partition: int, generation: int, offset: int) -> Commit:
+        """Note that a member sends a commit, and return that commit."""
+        commit = Commit(generation, offset)
+        if generation >= self.generation:  # a commit of an earlier generation must never take effect
+            self._commits[partition].append(commit)
+        return commit
+
+    def was_committed(self, broker: int, asked: Mark, partition: int, commit: Commit) -> None:
+        """Note that `broker` has acknowledged a commit.  Raises Violated."""
+        if commit.generation < asked.generation:
+            raise Violated(
+                f"group {self.name}: broker {broker} has taken a commit of generation {commit.generation} of partition "
+                f"{partition} after generation {asked.generation} had begun"
+            )
+        self._answers += 1
+        commit.answered, commit.by = self._answers, broker
+        self._proved(broker, asked)
+
+    def was_refused(self, partition: int, commit: Commit) -> None:
+        """Note that a commit was refused, so it must never take effect."""
+        if commit in (sent := self._commits[partition]):
+            sent.remove(commit)
+
+    def resumes(self, broker: int, partition: int, member: str, offset: int) -> None:
+        """Check the committed offset that `broker` has returned to `member`.  Raises Violated."""
+        known = self._known(partition, self._proven.get(broker, 0), broker)
+        possible = [known, *self._later(partition, known)]
+        if offset not in [commit.offset for commit in possible]:
+            raise Violated(
+                f"group {self.name}: broker {broker} tells {member} that partition {partition} was read up to {offset}; "
+                f"it knew of {known.offset}, committed in generation {known.generation}: the commit is lost"
+            )
+
+    def _known(self, partition: int, answers: int, broker: int = -1) -> Commit:
+        """Return the newest among the first `answers` acknowledged commits and those that `broker` has acknowledged."""
+        known = (
+            commit
+            for commit in self._commits[partition]
+            if 0 <= commit.answered <= answers or (commit.answered > 0 and commit.by == broker)
+        )
+        return max(known, key=lambda commit: (commit.generation, commit.answered))
+
+    def _later(self, partition: int, known: Commit) -> list[Commit]:
+        """Return the commits that may have replaced `known`.
+
+        They are of its generation or a later one, and were acknowledged after it or not at all.
+        """
+        return [
+            commit
+            for commit in self._commits[partition]
+            if commit.generation >= known.generation and not 0 <= commit.answered <= known.answered
+        ]
+
+    def committed(self, partition: int) -> int:
+        """Return the offset of the last acknowledged commit."""
+        return self._known(partition, self._answers).offset
+
+    def verify(self, logs: dict[int, list[Stored]]) -> None:
+        """Check that the group has read all of `logs`: partition -> its records.  Raises Violated."""
+        for partition, log in logs.items():
+            missed = [record for record in log if record.offset not in self.consumed[partition]]
+            if missed:
+                raise Violated(f"group {self.name} has passed over {len(missed)} records of {partition}: {missed[0]}")

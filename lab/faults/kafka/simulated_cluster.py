@@ -1,0 +1,213 @@
+"""A simulated Kafka cluster: three hosts that run minikafka.node.Node, unmodified, as brokers and controllers.
+
+    shape = Shape(random, flushed=False)            the settings of all nodes
+    cluster = SimulatedCluster(world, shape)        start, kill, cut, ... by the number of a node
+    await watch(cluster)                            looks into all nodes while they run: invariants.py
+
+Next: simulated.py adds random faults, lessons/kafka_stage.py plays one failover, and folders/simulated.py changes data
+folders.
+"""
+
+import asyncio
+import signal
+import sys
+from functools import partial
+from random import Random
+from typing import Any
+
+from lab.faults.kafka.invariants import Invariants
+from lab.faults.kafka.wire import Streams
+from minikafka.node import Node
+from minikafka.settings.options import OPTIONS
+from serving.background import Background
+from serving.readers import read_arguments
+from simulation.world import Host, World
+
+CLIENTS, CONTROLLERS = 9092, 9093
+NODES = (1, 2, 3)
+DATA = "data"
+WATCH_S = 0.01
+
+
+class Shape:
+    """How this seed's brokers are set up; times in milliseconds."""
+
+    def __init__(self, random: Random, flushed: bool, min_isr: int = 2) -> None:
+        heartbeat = random.choice((100, 200))
+        self.settings = {
+            "broker.heartbeat.interval.ms": heartbeat,
+            "broker.session.timeout.ms": heartbeat * random.choice((5, 8)),
+            "controller.quorum.election.timeout.ms": random.choice((200, 400)),
+            "replica.lag.time.max.ms": random.choice((400, 1000)),
+            "replica.fetch.wait.max.ms": random.choice((50, 200)),
+            "replica.fetch.backoff.ms": random.choice((50, 300)),
+            "replica.fetch.max.bytes": random.choice((200, 1_048_576)),
+            "replica.high.watermark.checkpoint.interval.ms": random.choice((300, 5000)),
+            "log.flush.offset.checkpoint.interval.ms": random.choice((500, 5000)),
+            "auto.create.topics.enable": "false",
+            "num.partitions": 1,
+            "default.replication.factor": 3,
+            "min.insync.replicas": min_isr,
+            "offsets.topic.num.partitions": 1,
+            "leader.imbalance.check.interval.seconds": random.choice((2, 300)),
+            "log.flush.interval.messages": 1 if flushed else 2**63 - 1,
+            "group.initial.rebalance.delay.ms": random.choice((0, 200)),
+            "group.min.session.timeout.ms": 100,
+        }
+
+    def of(self, node: int) -> Any:
+        """Return the settings of one node."""
+        name = name_of(node)
+        given = {
+            "node.id": node,
+            "listeners": f"PLAINTEXT://:{CLIENTS},CONTROLLER://:{CONTROLLERS}",
+            "advertised.listeners": f"PLAINTEXT://{name}:{CLIENTS}",
+            "controller.quorum.voters": ",".join(f"{each}@{name_of(each)}:{CONTROLLERS}" for each in NODES),
+            "log.dirs": DATA,
+            **self.settings,
+        }
+        words = [word for key, value in given.items() for word in (f"--{key}", str(value))]
+        return OPTIONS.load(read_arguments(words).given)
+
+
+class SimulatedCluster:
+    """Implements `lab.faults.kafka.scenario.Cluster` on simulated hosts."""
+
+    def __init__(self, world: World, shape: Shape) -> None:
+        self.world, self.shape = world, shape
+        self.running_nodes: dict[int, Node] = {}  # the newest Node of each host, even if it is dead
+
+    def nodes(self) -> list[int]:
+        return list(NODES)
+
+    async def connect(self, node: int) -> Streams:
+        return await asyncio.open_connection(name_of(node), CLIENTS)
+
+    def start(self, node: int) -> None:
+        self.world.start(name_of(node), partial(self.software, node))
+
+    async def software(self, number: int, host: Host) -> None:
+        """Run one node.  Nothing in it knows that it is simulated."""
+        loop = asyncio.get_running_loop()
+        ending: asyncio.Future[int] = loop.create_future()
+
+        def request_stop(exit_code: int = 0) -> None:
+            if not ending.done():
+                ending.set_result(exit_code)
+
+        loop.add_signal_handler(signal.SIGTERM, request_stop)
+        background = Background(lambda error: request_stop(1))
+        node = Node(self.shape.of(number), clock=host.clock, random=host.random, disk=host.disk, background=background)
+        node.request_stop = request_stop
+        self.running_nodes[number] = node
+        starting = loop.create_task(node.start())
+        either: list[asyncio.Future[Any]] = [starting, ending]
+        await asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED)
+        if not starting.done():
+            sys.exit(1)  # told to stop while starting: nothing has been promised yet
+        starting.result()
+        exit_code = await ending
+        if exit_code == 0:
+            await node.stop()
+        sys.exit(exit_code)
+
+    def kill(self, node: int) -> None:
+        self.world.kill(name_of(node))
+
+    def strike(self, node: int, steps: int) -> None:
+        disk = self.world.host(name_of(node)).disk
+        if steps:
+            disk.strike_before(steps, lambda: self.power_loss(node), DATA)
+        else:
+            disk.strike_no_more()
+
+    def power_loss(self, node: int) -> None:
+        self.world.power_loss(name_of(node))
+
+    def terminate(self, node: int) -> None:
+        self.world.signal(name_of(node), signal.SIGTERM)
+
+    def running(self, node: int) -> bool:
+        return self.world.host(name_of(node)).running
+
+    def pause(self, node: int) -> None:
+        self.world.pause(name_of(node))
+
+    def resume(self, node: int) -> None:
+        self.world.resume(name_of(node))
+
+    def cut(self, source: int, target: int) -> None:
+        self.world.network.cut(name_of(source), name_of(target))
+
+    def heal(self) -> None:
+        self.world.network.heal()
+
+    def slow_disk(self, node: int, factor: float) -> None:
+        self.world.slow_disk(name_of(node), factor)
+
+    def clock_rate(self, node: int, rate: float) -> None:
+        self.world.clock_rate(name_of(node), rate)
+
+    def live(self) -> dict[int, Node]:
+        return {number: node for number, node in self.running_nodes.items() if self.running(number)}
+
+    def controller(self) -> int | None:
+        active = [
+            (node.quorum.term, number)
+            for number, node in self.live().items()
+            if node.quorum is not None and node.quorum.is_active()
+        ]
+        return max(active)[1] if active else None
+
+    def leader(self) -> int | None:
+        leading = [
+            (partition.leader_epoch, number)
+            for number, node in self.live().items()
+            if node.broker is not None
+            for partition in node.broker.partitions.values()
+            if partition.leading
+        ]
+        return max(leading)[1] if leading else None
+
+    def all_in_sync(self) -> bool:
+        controller = self.controller()
+        if controller is None or any(not node.ready for node in self.live().values()) or len(self.live()) < len(NODES):
+            return False
+        quorum = self.running_nodes[controller].quorum
+        assert quorum is not None
+        image = quorum.image
+        fenced = [broker for broker in image.brokers.values() if broker.fenced]
+        return not fenced and all(
+            sorted(partition.isr) == sorted(partition.replicas) for _, _, partition in image.partitions()
+        )
+
+    def records_held(self) -> int:
+        brokers = [node.broker for node in self.live().values() if node.broker is not None]
+        return sum(partition.log.log_end_offset for broker in brokers for partition in broker.partitions.values())
+
+    def logs(self, topic: str, partition: int) -> dict[int, bytes]:
+        found = {}
+        for node in NODES:
+            disk = self.world.host(name_of(node)).disk
+            folder = f"{DATA}/{topic}-{partition}"
+            if not disk.exists(folder):
+                continue  # the partition has no replica there
+            names = sorted(name for name in disk.listdir(folder) if name.endswith(".log"))
+            files = [disk.open(f"{folder}/{name}", "r") for name in names]
+            found[node] = b"".join(bytes(file.pread(file.size(), 0)) for file in files)
+            for file in files:
+                file.close()
+        return found
+
+
+def name_of(node: int) -> str:
+    """Return the host name of a node."""
+    return f"n{node}"
+
+
+async def watch(cluster: SimulatedCluster, every_s: float = WATCH_S) -> None:
+    """Check the invariants every `every_s` seconds, forever.  Raises InvariantViolated."""
+    invariants = Invariants()
+    while True:
+        invariants.look(cluster.live())
+        await asyncio.sleep(every_s)

@@ -1,0 +1,1 @@
+"""Kafka's scenario of transactions and compaction."""

@@ -1,0 +1,185 @@
+"""`mini chaos run kafka-exactly-once`: kill -9 for a transactional program, its coordinators and its leaders.
+
+    idempotent producer --> input --> real_worker.py --> output --> consumer with read_committed
+
+The worker is killed every few seconds.  Beside that, one broker after the other is killed and started again.  The log
+cleaners run all the time.  In the end, the consumer must have seen every input exactly once.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import tempfile
+from collections import Counter
+from collections.abc import Callable
+from contextlib import closing
+from dataclasses import dataclass, field
+from itertools import cycle
+from pathlib import Path
+from random import Random
+
+from lab.faults.kafka import wire
+from lab.faults.kafka.checker import Violated
+from lab.faults.kafka.real import PARTITIONS, Drill
+from lab.faults.kafka.real_clients import CLIENT, PRODUCER, confluent, create_topic
+from lab.faults.kafka.real_cluster import RealCluster
+from lab.faults.kafka.transactions.clients import GROUP, TRANSACTION
+from lab.faults.kafka.transactions.real_worker import INPUT, NAME, OUTPUT
+from lab.processes.child import Child, our_program
+
+COORDINATORS = {"transaction coordinator": TRANSACTION, "group coordinator": GROUP}
+DRILL = Drill(
+    "kafka-exactly-once",
+    "kill -9 for a transactional worker, its coordinators and its leaders: every input is in the output once",
+    (*COORDINATORS, "leader"),
+)
+DRILLS = {DRILL.name: DRILL}
+SETTINGS = {
+    "offsets.topic.num.partitions": "3",
+    "transaction.state.log.num.partitions": "3",
+    "group.initial.rebalance.delay.ms": "0",
+    "log.cleaner.backoff.ms": "1000",
+    "log.cleaner.max.compaction.lag.ms": "3000",
+    "log.cleaner.delete.retention.ms": "30000",
+}
+PATIENCE_S = 90.0
+EVERY_S = 0.02
+
+
+@dataclass
+class Report:
+    """What happened.  `outputs` counts how often each value was seen."""
+
+    kills: Counter[str] = field(default_factory=Counter)
+    inputs: int = 0
+    outputs: Counter[bytes] = field(default_factory=Counter)
+    offsets_bytes: int = 0
+    violations: list[str] = field(default_factory=list)
+
+    def judge(self) -> None:
+        """Add a violation if the outputs are not the inputs in upper case, each once."""
+        expected = Counter(b"RECORD %d" % number for number in range(self.inputs))
+        for what, wrong in (("missing", expected - self.outputs), ("too many", self.outputs - expected)):
+            if wrong:
+                self.violations.append(f"{wrong.total()} outputs are {what}, such as {min(wrong)!r}")
+
+
+class Course:
+    """One run against a cluster that is up."""
+
+    def __init__(self, cluster: RealCluster, random: Random) -> None:
+        self.cluster, self.random, self.report = cluster, random, Report()
+        self.worker = Child(
+            NAME,
+            our_program("lab.faults.kafka.transactions.real_worker", cluster.bootstrap),
+            cluster.folder / "worker.log",
+        )
+        self.feeding, self.striking = True, False
+
+    async def run(self, drill: Drill, seconds: float) -> None:
+        """Strike for `seconds`, then let the worker finish.  Raises Violated, ChildError."""
+        cluster, report, now = self.cluster, self.report, asyncio.get_running_loop().time
+        tasks = [asyncio.create_task(each) for each in (self._feed_and_read(), self._kill_workers())]
+        try:
+            await self._until("the first output", lambda: bool(report.outputs) and cluster.all_in_sync())
+            self.striking, end, victims = True, now() + seconds, cycle(drill.faults)
+            while now() < end:
+                await self._kill_broker(next(victims))
+            self.striking = False
+            await asyncio.sleep(1)  # the last inputs follow all faults, so any duplicate is read before them
+            self.feeding = False
+            await self._until("the last output", lambda: len(report.outputs) >= report.inputs)
+        finally:
+            for task in tasks:
+                task.cancel()
+            ended = await asyncio.gather(*tasks, return_exceptions=True)
+            report.violations += [repr(each) for each in ended if isinstance(each, Exception)]
+            self.worker.kill()
+
+    async def _until(self, what: str, reached: Callable[[], bool]) -> None:
+        if not await self.cluster.until(reached, PATIENCE_S):
+            raise Violated(f"timed out after {PATIENCE_S:g} s of waiting for {what}")
+
+    async def _feed_and_read(self) -> None:
+        kafka, report, client = confluent(), self.report, CLIENT | {"bootstrap.servers": self.cluster.bootstrap}
+        producer = kafka.Producer(client | PRODUCER | {"enable.idempotence": True})
+        reading = {"group.id": "judge", "enable.auto.commit": False, "isolation.level": "read_committed"}
+        with closing(kafka.Consumer(client | reading)) as consumer:
+            consumer.assign([kafka.TopicPartition(OUTPUT, partition, 0) for partition in range(PARTITIONS)])
+            while True:
+                for partition in range(PARTITIONS) if self.feeding else ():
+                    producer.produce(INPUT, b"record %d" % report.inputs, partition=partition)
+                    report.inputs += 1
+                producer.poll(0)
+                report.outputs.update(record.value() for record in consumer.consume(1000, 0) if not record.error())
+                await asyncio.sleep(EVERY_S)
+
+    async def _kill_workers(self) -> None:
+        while True:
+            if not self.worker.running:
+                self.worker.start()
+            await asyncio.sleep(self.random.uniform(1.0, 4.0))
+            if self.striking:
+                self.cluster.say(f"kill -9 the worker, at {len(self.report.outputs):,} outputs")
+                self.report.kills[NAME] += 1
+                self.worker.kill()
+
+    async def _kill_broker(self, role: str) -> None:
+        cluster = self.cluster
+        node = await self._coordinator(COORDINATORS[role]) if role in COORDINATORS else cluster.leader()
+        if node is not None:
+            self.report.kills[role] += 1
+            cluster.kill(node)
+            await asyncio.sleep(self.random.uniform(1.0, 4.0))
+            cluster.start(node)
+            await self._until("every replica to be in sync", cluster.all_in_sync)
+        await asyncio.sleep(self.random.uniform(2.0, 4.0))
+
+    async def _coordinator(self, kind: bytes) -> int | None:
+        streams = await asyncio.open_connection("127.0.0.1", self.cluster.ports[1])
+        with closing(wire.Connection(streams, "nemesis")) as connection:
+            answer = await connection.ask(wire.FIND_COORDINATOR, wire.string(NAME) + kind, PATIENCE_S)
+        error, node = wire.find_coordinator(answer)
+        return None if error else node
+
+
+def run(
+    drill: Drill, *, seconds: float | None = None, seed: int = 1, note: Callable[[str], None] = lambda _: None
+) -> Report:
+    """Run the drill in a temporary folder; `note` is given the timeline.  Raises ChildError, PeerMissing."""
+    with tempfile.TemporaryDirectory(prefix="mini-chaos-") as folder:
+        report = asyncio.run(_run(drill, seconds or drill.seconds, seed, Path(folder), note))
+        report.offsets_bytes = sum(path.stat().st_size for path in Path(folder).glob("1/__consumer_offsets-*/*.log"))
+    report.judge()
+    return report
+
+
+async def _run(drill: Drill, seconds: float, seed: int, folder: Path, note: Callable[[str], None]) -> Report:
+    now = asyncio.get_running_loop().time
+    since = now()
+
+    def say(text: str) -> None:
+        note(f"{now() - since:7.2f} s  {text}")
+
+    async with RealCluster(folder, (OUTPUT, PARTITIONS), say, SETTINGS) as cluster:
+        for topic in (INPUT, OUTPUT):
+            await asyncio.to_thread(create_topic, cluster.bootstrap, topic, PARTITIONS)
+        cluster.watch.start()
+        course = Course(cluster, Random(seed))
+        try:
+            await course.run(drill, seconds)
+        except Violated as violated:
+            course.report.violations.append(str(violated))
+        cluster.watch.stop()
+    return course.report
+
+
+def report_lines(report: Report) -> list[str]:
+    """Return the report as it is printed."""
+    return [
+        f"killed               {', '.join(f'{role} {count} times' for role, count in sorted(report.kills.items()))}",
+        f"inputs               {report.inputs:,}",
+        f"outputs              {report.outputs.total():,}, of which {len(report.outputs):,} are different",
+        f"__consumer_offsets   {report.offsets_bytes:,} bytes on broker 1",
+        *(f"VIOLATION  {text}" for text in report.violations),
+    ]

@@ -1,0 +1,261 @@
+"""Exactly once under faults: transactional workers, a log cleaner at work, a nemesis, and every replica read back.
+
+    once       the output holds each input exactly once and in order, and a reader never sees an aborted record
+    table      the compacted table holds the last value of each key, and its tombstone until the delete horizon
+    offsets    each group has the offset that it committed last
+    no hang    the last stable offset reaches the end of each log
+    compact    after the delete horizon, the table holds nothing but the last values
+
+All is checked when the cluster is mended.  Then the clocks jump past the horizon, the cleaners finish, all brokers are
+killed and started, and all is checked again.
+
+Next: simulated.py runs this on simulated brokers.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import AsyncIterator, Callable, Coroutine
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from random import Random
+from typing import Any, Protocol, TypeVar
+
+from lab.faults.kafka import scenario as kafka
+from lab.faults.kafka import wire
+from lab.faults.kafka.checker import Violated
+from lab.faults.kafka.clients import OUT_OF_RANGE, Pace
+from lab.faults.kafka.nemesis import Nemesis, Weather
+from lab.faults.kafka.transactions.clients import (
+    INPUT,
+    OUTPUT,
+    POISON,
+    TABLE,
+    Ledger,
+    Meddler,
+    SessionEnded,
+    Transactor,
+    Worker,
+    table_row,
+)
+from lab.faults.kafka.transactions.wire import Pair, Place, Request, fetch_committed
+
+WORKERS = 2
+CALM_S = 60.0
+LOOK_S = 0.2
+DELETE_RETENTION_MS = 3_600_000
+
+ClientType = TypeVar("ClientType", bound=Transactor)
+
+
+class Cluster(kafka.Cluster, Protocol):
+    """Brokers whose wall clocks can be read and moved, and which can be struck inside the cleaner."""
+
+    def wall_ms(self) -> int: ...
+    def jump_clocks(self, ahead_ms: int) -> None: ...
+    def strike_swap(self, node: int, steps: int, strike: Callable[[], None]) -> None:
+        """Call `strike` just before the broker changes a file of a segment swap for the `steps`-th time from now."""
+
+
+@dataclass
+class SwapNemesis(Nemesis):
+    """A nemesis with one more fault."""
+
+    cluster: Cluster
+
+    async def crash_in_swap(self) -> None:
+        """Crash a broker between two renames of its cleaner."""
+        if self.fragile:
+            return
+        node = self._victim()
+        crash = self.cluster.power_loss if self.weather.flushed else self.cluster.kill
+        self.fragile = not self.weather.flushed  # no other machine may lose its page cache meanwhile
+        self.cluster.strike_swap(node, self.random.randint(1, 8), lambda: crash(node))
+        await self._lasting()
+        self.cluster.strike(node, 0)
+        self._start(node)
+        self.fragile = False
+
+
+@asynccontextmanager
+async def in_time(what: str) -> AsyncIterator[None]:
+    """Raise Violated if the body takes longer than CALM_S."""
+    try:
+        async with asyncio.timeout(CALM_S):
+            yield
+    except TimeoutError:
+        raise Violated(f"timed out after {CALM_S:g} s of waiting for {what}") from None
+
+
+async def until(what: str, reached: Callable[[], bool]) -> None:
+    """Wait until `reached()` is true.  Raises Violated."""
+    async with in_time(what):
+        while not reached():  # noqa: ASYNC110 — nobody would set an event
+            await asyncio.sleep(LOOK_S)
+
+
+def count_outputs(outputs: list[Pair], counts: list[int]) -> None:
+    """Add `outputs` to the number of records seen of each input partition.  Raises Violated unless each is the next."""
+    for _, value in outputs:
+        if value is None or value == POISON:
+            raise Violated("once: read_committed shows a record that was never committed")
+        partition, offset = map(int, value.split(b":"))
+        if offset != counts[partition]:
+            raise Violated(f"once: the output has input {offset} of partition {partition}, not {counts[partition]}")
+        counts[partition] += 1
+
+
+class Run:
+    """One run of the scenario, against brokers that are being started."""
+
+    def __init__(self, cluster: Cluster, weather: Weather, pace: Pace, random: Random) -> None:
+        self.cluster, self.weather, self.pace, self.random = cluster, weather, pace, random
+        self.over = self.draining = False
+        self.ledger = Ledger(cluster.wall_ms)
+        self.inputs = [0] * WORKERS  # the number of records in each partition
+        self._clients: list[Transactor] = []
+        self._judge = self._client(Transactor, "judge")
+
+    async def connect(self, node: int) -> wire.Streams:
+        return await self.cluster.connect(node)
+
+    def nodes(self) -> list[int]:
+        return self.cluster.nodes()
+
+    def _client(self, kind: type[ClientType], name: str) -> ClientType:
+        client = kind(name, self, self.pace, Random(self.random.getrandbits(64)), self.ledger)
+        self._clients.append(client)
+        return client
+
+    async def run(self) -> Counter[str]:
+        """Return how many transactions were committed and aborted.  Raises Violated."""
+        try:
+            await self._create_topics()
+            await self._under_fire()
+            await self._verify(with_tombstones=True)
+            await self._pass_the_horizon()
+            for node in self.nodes():
+                self.cluster.kill(node)
+                self.cluster.start(node)
+            await asyncio.sleep(LOOK_S)
+            await self._verify(with_tombstones=False)
+        finally:
+            for client in self._clients:
+                client.close()
+        return self.ledger.counts
+
+    async def _create_topics(self) -> None:
+        await until("the brokers to serve", self.cluster.all_in_sync)
+        compacted = {"cleanup.policy": "compact"}
+        for topic, partitions, settings in ((INPUT, WORKERS, {}), (OUTPUT[0], 1, {}), (TABLE[0], 1, compacted)):
+            body = wire.create_topics_request(topic, partitions, 3, settings, 2000)
+            async with in_time(f"the topic {topic}"):
+                while True:
+                    answer = await self._judge.ask_anyone(wire.CREATE_TOPICS, body)
+                    if answer is not None and wire.create_topics(answer)[0] in (0, kafka.TOPIC_EXISTS):
+                        break
+                    await self._judge.pause()
+
+    async def _under_fire(self) -> None:
+        """Let the clients work while the nemesis strikes, and until the input is used up."""
+        endless: list[Coroutine[Any, Any, None]] = [self._follow_output()]
+        endless += [self._client(Worker, f"w{each}").run(each) for each in range(WORKERS)]
+        meddler = self._client(Meddler, "meddler").run(self._client(Transactor, "sender"))
+        try:
+            async with asyncio.TaskGroup() as tasks:
+                running = [tasks.create_task(each) for each in endless]
+                draining = [tasks.create_task(each) for each in (self._feed(), meddler)]
+                await until("the first commit", lambda: self.ledger.counts["commits"] > 0)
+                await SwapNemesis(self.cluster, self.weather, self.random).run()
+                self.draining = True
+                await until("the clients to be served", lambda: all(task.done() for task in draining))
+                await until("the workers to reach the end of the input", self._all_consumed)
+                for task in running:
+                    task.cancel()
+        except ExceptionGroup as failures:
+            raise failures.exceptions[0] from None
+
+    def _all_consumed(self) -> bool:
+        return [self.ledger.offsets.get((f"w{each}", (INPUT, each))) for each in range(WORKERS)] == self.inputs
+
+    async def _feed(self) -> None:
+        """Write the input with an idempotent producer.  A record is known by its partition and its offset."""
+        feeder = self._client(Transactor, "feeder")
+        await feeder.start(feeder.name, protocol=2)
+        while not self.draining:
+            partition, count = self.random.randrange(WORKERS), self.random.randint(1, 3)
+            identity = feeder.session.producer_id, feeder.session.epoch, self.inputs[partition]
+            batch = wire.batch_of([b"input"] * count, self.cluster.wall_ms(), identity)
+            body = wire.produce_request(INPUT, partition, batch, self.pace.produce_timeout_ms)
+            await feeder.call((INPUT, partition), Request(wire.PRODUCE, 7, body, wire.produce))
+            self.inputs[partition] += count
+            await asyncio.sleep(self.random.uniform(*self.pace.think_s))
+
+    async def _follow_output(self) -> None:
+        reader, offset, counts = self._client(Transactor, "reader"), 0, [0] * WORKERS
+        while True:
+            fetched = await reader.call(OUTPUT, fetch_committed(OUTPUT, offset, self.pace.fetch_wait_ms))
+            count_outputs(list(fetched.records.values()), counts)
+            offset = fetched.next_offset
+
+    # -- the verdict --------------------------------------------------------------------------------------------------
+
+    def _last_rows(self) -> dict[bytes, bytes | None]:
+        return dict(table_row(each, offset) for each, count in enumerate(self.inputs) for offset in range(count))
+
+    async def _read(self, node: int, place: Place) -> list[Pair]:
+        """Return the committed records of one replica, up to where the longest replica ends."""
+        offset, records = 0, list[Pair]()
+        async with in_time(f"a hanging transaction of {place} on broker {node}"):
+            while offset < max(map(end_of, self.cluster.logs(*place).values())):
+                answers = await self._judge.exchange(node, fetch_committed(place, offset, self.pace.fetch_wait_ms))
+                if answers and not answers[0][0]:
+                    records += answers[0][1].records.values()
+                    offset = answers[0][1].next_offset
+                elif answers and answers[0][0] == OUT_OF_RANGE:
+                    raise Violated(f"{place[0]}: broker {node} has lost the records at offset {offset}")
+                else:
+                    await self._judge.pause()
+        return records
+
+    async def _verify(self, with_tombstones: bool) -> None:
+        await until("every replica to be in sync", self.cluster.all_in_sync)
+        rows = {(key, value) for key, value in self._last_rows().items() if value or with_tombstones}
+        for node in self.nodes():
+            count_outputs(await self._read(node, OUTPUT), counts := [0] * WORKERS)
+            if counts != self.inputs:
+                raise Violated(f"once: the output on broker {node} has {counts} of {self.inputs} inputs")
+            table = set(dict(await self._read(node, TABLE)).items())
+            if table != rows:
+                raise Violated(f"table: broker {node} lacks {sorted(rows - table)}, and has {sorted(table - rows)}")
+        for (group, place), expected in self.ledger.offsets.items():
+            async with in_time(f"a stable offset of {group}"):
+                found = max(0, await self._judge.committed_offset(group, place))
+            if found != expected:
+                raise Violated(f"offsets: the group {group} is at {found}, but has committed {expected}")
+
+    async def _pass_the_horizon(self) -> None:
+        """Move the clocks on, and make the table dirty with an aborted record, until only the last values are left."""
+        judge, values = self._judge, sum(value is not None for value in self._last_rows().values())
+        async with in_time("the table to be compacted"):
+            while True:
+                self.cluster.jump_clocks(DELETE_RETENTION_MS + 1)
+                try:
+                    await judge.start(judge.name, protocol=2)
+                    await judge.write(TABLE, [(b"dirty", POISON)])
+                    await judge.end(commit=False)
+                except SessionEnded:
+                    continue
+                await asyncio.sleep(2)
+                if max([len(await self._read(node, TABLE)) for node in self.nodes()]) <= values:
+                    return
+
+
+def end_of(log: bytes) -> int:
+    """Return the offset after the last batch of a log."""
+    position = end = 0
+    while position < len(log):
+        base, length, _, _, _, _, delta, *_ = wire.BATCH.unpack_from(log, position)
+        position, end = position + wire.BATCH_HEAD + length, base + delta + 1
+    return end

@@ -1,0 +1,98 @@
+"""The seeds of `mini simulate kafka` in which transactional workers and the log cleaner run.
+
+scenario.py has the clients and the verdict.  This file has the brokers: their segments roll and are
+cleaned within a second or two, so that one run sees many swaps.
+"""
+
+import asyncio
+from collections import Counter
+from collections.abc import Callable
+
+from lab.faults.kafka.clients import Pace
+from lab.faults.kafka.invariants import InvariantViolated
+from lab.faults.kafka.nemesis import FAULTS, FLUSHED_FAULTS, Weather
+from lab.faults.kafka.simulated_cluster import NODES, Shape, SimulatedCluster, name_of, watch
+from lab.faults.kafka.transactions.scenario import DELETE_RETENTION_MS, Run
+from minikafka.records.batch import read_records, walk
+from minikafka.transactions.state import PREPARED, record_of
+from simulation.world import World
+
+WATCH_S = 0.1
+
+
+class CleanedCluster(SimulatedCluster):
+    """Implements `lab.faults.kafka.transactions.scenario.Cluster` on simulated hosts."""
+
+    def wall_ms(self) -> int:
+        return min(self.world.host(name_of(node)).clock.now_ms() for node in NODES)
+
+    def jump_clocks(self, ahead_ms: int) -> None:
+        for node in NODES:
+            self.world.host(name_of(node)).clock.offset_ms += ahead_ms
+
+    def strike_swap(self, node: int, steps: int, strike: Callable[[], None]) -> None:
+        host = self.world.host(name_of(node))
+        host.disk.strike_before(steps, strike, host.random.choice((".swap", ".deleted")))
+
+
+async def watch_decisions(cluster: SimulatedCluster) -> None:
+    """Check forever that coordinators only write markers for committed decisions.  Raises InvariantViolated."""
+    while True:
+        await asyncio.sleep(WATCH_S)
+        brokers = [node.broker for node in cluster.live().values() if node.broker is not None]
+        for held in (held for broker in brokers for held in broker.transactions.led.values() if held.current):
+            log = held.partition.log
+            data = log.read(log.high_watermark, log.size, log.log_end_offset).records
+            uncommitted = {record[:2] for position, _ in walk(data) for record in read_records(data, position)}
+            for name, transaction in held.coordinator.transactions.items():
+                if transaction.state in PREPARED and record_of(name, transaction)[:2] in uncommitted:
+                    raise InvariantViolated(f"decided: markers are written for {name}, whose record is not committed")
+
+
+async def judge_transactions(world: World, faults: tuple[str, ...] = (), min_isr: int = 2) -> Counter[str]:
+    """Run one seed, with `faults` or with those that it draws.  Raises Violated, InvariantViolated."""
+    # Draw the settings of the brokers.
+    random = world.random("transactions")
+    flushed = random.random() < 0.5
+    shape = Shape(random, flushed, min_isr)
+    shape.settings |= {
+        "replica.fetch.wait.max.ms": 200,
+        "replica.fetch.max.bytes": random.choice((1000, 1_048_576)),
+        "request.timeout.ms": 2000,
+        "transaction.state.log.num.partitions": 2,
+        "log.cleaner.backoff.ms": random.choice((200, 500)),
+        "log.cleaner.max.compaction.lag.ms": random.choice((500, 1500)),
+        "log.cleaner.delete.retention.ms": DELETE_RETENTION_MS,
+        "log.segment.delete.delay.ms": 100,
+    }
+    # Draw the faults and the pace of the clients.
+    drawn = random.sample(FAULTS + FLUSHED_FAULTS if flushed else FAULTS, random.randint(2, 5))
+    weather = Weather(
+        faults=faults or ("crash_in_swap", *drawn),
+        flushed=flushed,
+        strikes=random.randint(3, 7),
+        between_s=(0.4, 1.8),
+        lasts_s=random.choice(((0.05, 0.5), (0.1, 1.5), (1.0, 3.0))),
+        overlap=random.choice((0.0, 0.3, 0.8)),
+        most_s=10.0,
+        min_isr=min_isr,
+    )
+    pace = Pace(think_s=random.choice(((0.02, 0.1), (0.05, 0.3))), fetch_wait_ms=500)
+    world.note(f"plan {weather} {pace}")
+
+    # Run the scenario.  The invariants of replication are watched here too.
+    cluster = CleanedCluster(world, shape)
+    for node in NODES:
+        disk = world.host(name_of(node)).disk.options
+        disk.fsync_s, disk.stall_s = (0.0005, 0.005), (0.05, 0.3)  # a transaction waits for a dozen fsyncs in a row
+        cluster.start(node)
+    try:
+        async with asyncio.TaskGroup() as tasks:
+            watching = [tasks.create_task(each) for each in (watch(cluster, WATCH_S), watch_decisions(cluster))]
+            counts = await Run(cluster, weather, pace, random).run()
+            for task in watching:
+                task.cancel()
+    except ExceptionGroup as failures:
+        raise failures.exceptions[0] from None
+    world.note(f"report {counts}")
+    return counts

@@ -1,0 +1,1 @@
+"""The key-value store under faults.  Start with scenario.py."""

@@ -1,0 +1,151 @@
+"""The clients of the store's scenario.  They speak RESP, and write down all that they ask and hear.
+
+hot keys        are read, changed and deleted by all clients at once, sometimes with an old context or none
+cold keys       are written once and perhaps deleted once, so no later write hides a lost or revived value
+constant keys   are written before the first fault, so every answer but their value is wrong
+"""
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Callable, Sequence
+from itertools import count
+from random import Random
+from typing import Any
+
+from lab.faults.kv.checker import ACKNOWLEDGED, OPEN, REFUSED, SLOPPY, STRICT, WEAK, History, Read, Write
+from lab.faults.redis.wire import Client, ReplyError
+
+CONSTANT_KEYS = 24
+READ_OPTIONS = {STRICT: ("PR", 2), SLOPPY: (), WEAK: ("R", 1)}
+WRITE_OPTIONS = {STRICT: ("PW", 2), SLOPPY: (), WEAK: ("W", 1)}
+
+Seen = tuple[bytes, list[bytes]]
+"""A context, and the values that came with it."""
+UNSEEN: Seen = (b"", [])
+
+
+class Workload:
+    """The work of all clients together.
+
+    address_of    returns where a node serves Redis clients
+    nodes         the nodes that clients may ask; the nemesis changes this list
+    quorums       what each request draws its quorum from
+    """
+
+    def __init__(
+        self,
+        address_of: Callable[[str], tuple[str, int]],
+        nodes: Sequence[str],
+        random: Random,
+        hot_keys: int,
+        quorums: Sequence[str],
+        patience_s: float,
+    ) -> None:
+        self._address_of, self._nodes, self._random, self._patience_s = address_of, nodes, random, patience_s
+        self._quorums, self._now = quorums, asyncio.get_running_loop().time
+        self._prefix = f"{random.getrandbits(16):04x}"  # so that each seed has its keys in other partitions
+        self._hot = [f"hot-{self._prefix}-{number}" for number in range(hot_keys)]
+        self._constant = [f"constant-{self._prefix}-{number}" for number in range(CONSTANT_KEYS)]
+        self._cold: list[str] = []
+        self._numbers = count(1)
+        self._idle: defaultdict[str, list[Client]] = defaultdict(list)
+        self._old_reads: dict[str, Seen] = {}
+        self.histories: defaultdict[str, History] = defaultdict(History)
+        self.failed_reads = 0
+
+    async def prepare(self) -> None:
+        """Write the constant keys, and some cold keys to be deleted later."""
+        for key in self._constant:
+            await asyncio.gather(self._write(key, UNSEEN, STRICT), self._create_cold(STRICT))
+
+    async def step(self) -> None:
+        """Do one thing that a client might do."""
+        random = self._random
+        habit = random.choices(
+            (self._change_hot, self._create_cold, self._delete_cold, self._read_constant), (5, 2, 1, 3)
+        )
+        await habit[0](random.choice(self._quorums))
+
+    async def _change_hot(self, quorum: str) -> None:
+        key, draw = self._random.choice(self._hot), self._random.random()
+        if draw < 0.15:
+            await self._write(key, self._old_reads.get(key, UNSEEN) if draw < 0.07 else UNSEEN, quorum)
+        else:
+            seen = await self._read(key, quorum) or UNSEEN
+            if draw < 0.3:
+                self._old_reads[key] = seen
+            await self._write(key, seen, quorum, deletes=draw > 0.92 and bool(seen[1]))
+
+    async def _create_cold(self, quorum: str) -> None:
+        key = f"cold-{self._prefix}-{next(self._numbers)}"
+        await self._write(key, UNSEEN, quorum)
+        self._cold.append(key)
+
+    async def _delete_cold(self, quorum: str) -> None:
+        if self._cold:
+            key = self._cold.pop(self._random.randrange(len(self._cold)))
+            if (seen := await self._read(key, quorum)) and seen[1]:
+                await self._write(key, seen, quorum, deletes=True)
+
+    async def _read_constant(self, quorum: str) -> None:
+        await self._read(self._random.choice(self._constant), quorum)
+
+    async def _read(self, key: str, quorum: str) -> Seen | None:
+        began = self._now()
+        outcome, reply = await self._call("KV.GET", key, *READ_OPTIONS[quorum])
+        if outcome != ACKNOWLEDGED:
+            self.failed_reads += 1
+            return None
+        self.histories[key].reads.append(Read(reply[1], quorum, began, self._now()))
+        return reply[0], reply[1]
+
+    async def _write(self, key: str, seen: Seen, quorum: str, deletes: bool = False) -> None:
+        write = Write(None if deletes else b"v%d" % next(self._numbers), seen[1], quorum, self._now())
+        self.histories[key].writes.append(write)
+        command = ("KV.DEL", key) if write.value is None else ("KV.PUT", key, write.value)
+        write.outcome, _ = await self._call(*command, seen[0], *WRITE_OPTIONS[quorum])
+        write.ended = self._now()
+
+    async def _call(self, *command: bytes | str | int) -> tuple[str, Any]:
+        """Send a command to one node, once.  Return its outcome, and the reply if it was acknowledged."""
+        try:
+            name, client = await self._connection()
+        except OSError:
+            return REFUSED, None
+        try:
+            async with asyncio.timeout(self._patience_s):
+                result = ACKNOWLEDGED, await client.call(*command)
+        except ReplyError as error:
+            if error.code == "ERR" and "too many siblings" not in str(error):
+                raise
+            result = OPEN if error.code in ("TIMEOUT", "NOQUORUM") else REFUSED, None
+        except (OSError, EOFError):
+            for broken in (client, *self._idle.pop(name, ())):
+                await broken.close()
+            return OPEN, None
+        self._idle[name].append(client)
+        return result
+
+    async def _connection(self) -> tuple[str, Client]:
+        """Return a connection to a random node that accepts one.  Raises OSError."""
+        for name in self._random.sample(self._nodes, len(self._nodes)):
+            if self._idle[name]:
+                return name, self._idle[name].pop()
+            try:
+                async with asyncio.timeout(self._patience_s / 4):
+                    return name, Client(await asyncio.open_connection(*self._address_of(name)))
+            except OSError:
+                continue
+        raise ConnectionRefusedError("no node accepts a connection")
+
+    async def local_copies(self, name: str) -> dict[str, Any]:
+        """Return the context and the values that one node holds of each key."""
+        client = Client(await asyncio.open_connection(*self._address_of(name)))
+        replies = await client.pipeline((b"KV.GET", key.encode(), b"LOCAL") for key in self.histories)
+        await client.close()
+        return dict(zip(self.histories, replies, strict=True))
+
+    async def close(self) -> None:
+        while self._idle:
+            for client in self._idle.popitem()[1]:
+                await client.close()

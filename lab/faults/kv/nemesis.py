@@ -1,0 +1,172 @@
+"""The faults of the store's scenario.  Several overlap in one round, each on nodes of its own, and each undoes itself.
+
+Two copies cannot survive two losses.  So a round destroys data on one node at most, and the next round begins only when the
+trees are equal again.
+"""
+
+import asyncio
+from collections.abc import Callable, Sequence
+from itertools import count, permutations
+from random import Random
+from typing import Any, Protocol
+
+from lab.faults.kv.checker import Timeline
+
+FAULTS = {
+    "crash": 1,
+    "kill_two": 2,
+    "power_loss": 1,
+    "blackout": 4,
+    "wipe": 1,
+    "remove": 1,
+    "pause": 1,
+    "disk_full": 1,
+    "partition": 0,
+    "all_alone": 0,
+    "one_way": 0,
+    "flapping": 0,
+    "clock_jump": 0,
+    "join": 0,
+    "leave": 0,
+}
+"""Each fault is a method of Nemesis.  The number says how many nodes it needs for itself."""
+MEMBERS_MIN = 4
+
+
+class Stage(Protocol):
+    """A cluster of simulated or real nodes."""
+
+    def address_of(self, name: str) -> tuple[str, int]:
+        """Return where a node serves Redis clients."""
+
+    async def act(self, action: str, name: str) -> None:
+        """Do something to a node: start, kill, wipe, and in the simulation the other things that Nemesis names."""
+
+    def cut(self, source: str, target: str) -> None:
+        """Let nothing pass from one node to another."""
+
+    def heal(self, source: str, target: str) -> None: ...
+
+    async def stats(self, name: str) -> dict[str, Any] | None:
+        """Return a node's `/stats`, or None if it does not answer."""
+
+
+class Nemesis:
+    """Breaks things.  `members` is kept as the ring must be when all changes are done."""
+
+    def __init__(
+        self, stage: Stage, members: list[str], random: Random, syncs_always: bool, note: Callable[[str], None]
+    ) -> None:
+        self._stage, self._members, self._random, self._note = stage, members, random, note
+        self._destructive = {"wipe", "remove"} if syncs_always else {"wipe", "remove", "power_loss"}
+        self._new_names = (f"n{number}" for number in count(len(members) + 1))
+        self._now = asyncio.get_running_loop().time
+        self._unfit_to_leave: list[str] = []
+        self.timeline = Timeline()
+        self.log: list[str] = []
+
+    async def round(self, faults: Sequence[str], seconds: tuple[float, float]) -> None:
+        """Let `faults` overlap.  Each begins within the shorter of `seconds`, and lasts between the two."""
+        random, self._unfit_to_leave = self._random, []
+        spared, chosen = random.sample(self._members, len(self._members)), dict[str, list[str]]()
+        for fault in faults:
+            is_second_loss = fault in self._destructive and not self._destructive.isdisjoint(chosen)
+            if FAULTS[fault] <= len(spared) and not is_second_loss:
+                chosen[fault], spared = spared[: FAULTS[fault]], spared[FAULTS[fault] :]
+                if fault in ("wipe", "remove", "disk_full"):  # these make a node forget that it was asked to leave
+                    self._unfit_to_leave += chosen[fault]
+
+        async def strike(fault: str, victims: list[str]) -> None:
+            await asyncio.sleep(random.uniform(0, seconds[0]))
+            lasting = random.uniform(*seconds)
+            self.log.append(f"{' '.join([fault, *victims])} for {lasting:.1f} s")
+            self._note(self.log[-1])
+            await getattr(self, fault)(lasting, *victims)
+
+        await asyncio.gather(*(strike(fault, victims) for fault, victims in chosen.items()))
+
+    async def _for_a_while(self, do: str, undo: str, seconds: float, name: str) -> None:
+        await self._stage.act(do, name)
+        await asyncio.sleep(seconds)
+        await self._stage.act(undo, name)
+
+    # Processes and disks
+
+    async def crash(self, seconds: float, name: str) -> None:
+        await self._for_a_while("kill", "start", seconds, name)
+
+    async def kill_two(self, seconds: float, *names: str) -> None:
+        await asyncio.gather(*(self.crash(seconds, name) for name in names))
+
+    async def pause(self, seconds: float, name: str) -> None:
+        await self._for_a_while("pause", "resume", seconds, name)
+
+    async def disk_full(self, seconds: float, name: str) -> None:
+        await self._for_a_while("fill_disk", "free_disk", seconds, name)
+
+    async def power_loss(self, seconds: float, name: str) -> None:
+        if "power_loss" in self._destructive:
+            self.timeline.destroyed.append(self._now())
+            self.timeline.unnoticed.append(self._now())
+        await self._for_a_while("power_loss", "start", seconds, name)
+
+    async def blackout(self, seconds: float, *names: str) -> None:
+        """Cut the power of most nodes at once if they wait for their disks, and otherwise kill them at once."""
+        strike = self.crash if "power_loss" in self._destructive else self.power_loss
+        await asyncio.gather(*(strike(seconds / 2, name) for name in names))
+
+    async def wipe(self, seconds: float, name: str) -> None:
+        self.timeline.destroyed.append(self._now())
+        await self._for_a_while("wipe", "start", seconds / 4, name)
+
+    async def clock_jump(self, seconds: float) -> None:
+        for name in list(self._members):
+            await self._stage.act("jump_clock", name)
+
+    # The network
+
+    async def _cut_for(self, seconds: float, paths: Sequence[tuple[str, str]]) -> None:
+        for path in paths:
+            self._stage.cut(*path)
+        await asyncio.sleep(seconds)
+        for path in paths:
+            self._stage.heal(*path)
+
+    async def partition(self, seconds: float) -> None:
+        members, few = self._members, self._random.sample(self._members, self._random.randint(1, 2))
+        await self._cut_for(
+            seconds, [(one, other) for one in members for other in members if (one in few) != (other in few)]
+        )
+
+    async def all_alone(self, seconds: float) -> None:
+        await self._cut_for(seconds, list(permutations(self._members, 2)))
+
+    async def one_way(self, seconds: float) -> None:
+        paths = list(permutations(self._members, 2))
+        await self._cut_for(seconds, self._random.sample(paths, self._random.randint(1, 6)))
+
+    async def flapping(self, seconds: float) -> None:
+        for _ in range(4):
+            await self.partition(seconds / 4)
+
+    # The ring
+
+    async def join(self, seconds: float) -> None:
+        self._members.append(name := next(self._new_names))
+        self._unfit_to_leave.append(name)
+        await self._stage.act("start", name)
+        await asyncio.sleep(seconds / 2)
+
+    async def leave(self, seconds: float) -> None:
+        if len(self._members) > MEMBERS_MIN:
+            name = self._random.choice([name for name in self._members if name not in self._unfit_to_leave])
+            self._members.remove(name)
+            await self._stage.act("leave", name)
+            await asyncio.sleep(seconds / 2)
+
+    async def remove(self, seconds: float, name: str) -> None:
+        if len(self._members) > MEMBERS_MIN:
+            self._members.remove(name)
+            self.timeline.destroyed.append(self._now())
+            await self._for_a_while("kill", "remove", seconds / 2, name)
+            await asyncio.sleep(seconds / 2)

@@ -1,0 +1,161 @@
+"""The scenario of the key-value store, for simulated and for real nodes.
+
+    form a ring ── write the constant keys ── rounds: clients work while faults overlap, then the cluster settles
+                ── wait until the tombstones are gone ── read every node's own copies ── check
+
+The cluster has settled when the ring is stable, no hint is left, and all Merkle trees are equal.  That must happen within
+SETTLE_S after the faults have stopped.  clients.py has the workload, nemesis.py the faults, checker.py the promises.
+"""
+
+import asyncio
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from itertools import pairwise
+from random import Random
+from typing import Any
+
+from lab.faults.kv.checker import ACKNOWLEDGED, SLOPPY, STRICT, History, Read, Violated, violations_of
+from lab.faults.kv.clients import Workload
+from lab.faults.kv.nemesis import Nemesis, Stage
+
+NODES = ("n1", "n2", "n3", "n4", "n5")
+N = 3
+SETTLE_S = 90.0
+LOOK_S = 0.5
+
+
+@dataclass(frozen=True)
+class Plan:
+    """What one run does.
+
+    overlap    how many of `faults` are drawn for each round
+    seconds    the shortest and the longest duration of a fault
+    pause_s    the mean time between two steps of one client
+    """
+
+    faults: tuple[str, ...]
+    rounds: int = 3
+    overlap: int = 1
+    seconds: tuple[float, float] = (3.0, 6.0)
+    clients: int = 8
+    pause_s: float = 0.01
+    patience_s: float = 6.0
+    hot_keys: int = 20
+    quorums: tuple[str, ...] = (SLOPPY,)
+    sync: str = "everysec"
+    request_timeout: float = 3.0
+
+    def options(self) -> list[str]:
+        """Return the options of every node."""
+        return [
+            *("--allow-mult", "true", "--sync", self.sync, "--request-timeout", str(self.request_timeout)),
+            *("--hint-interval", "0.5", "--anti-entropy-interval", "3"),
+        ]
+
+
+@dataclass
+class Report:
+    """What has happened.  `stall_s` is the longest time in which no read, or no write, was answered."""
+
+    violations: list[str] = field(default_factory=list)
+    faults: list[str] = field(default_factory=list)
+    histories: list[History] = field(default_factory=list)
+    failed_reads: int = 0
+    stall_s: float = 0.0
+    settling_s: float = 0.0
+    hints_delivered: int = 0
+
+
+class Run:
+    """One run of a plan on a stage whose NODES have been started."""
+
+    def __init__(self, stage: Stage, plan: Plan, random: Random, note: Callable[[str], None]) -> None:
+        self._stage, self._plan, self._random, self._note = stage, plan, random, note
+        self._members, self._now = list(NODES), asyncio.get_running_loop().time
+        self._nemesis = Nemesis(stage, self._members, Random(random.random()), plan.sync == "always", note)
+        self._workload = Workload(stage.address_of, self._members, random, plan.hot_keys, plan.quorums, plan.patience_s)
+        self._report = Report(faults=self._nemesis.log)
+
+    async def run(self) -> Report:
+        report, workload = self._report, self._workload
+        try:
+            await self._until_settled()
+            await workload.prepare()
+            await self._settle()
+            for _ in range(self._plan.rounds):
+                await self._round()
+            self._note("waiting until the tombstones are gone")
+            await self._until_settled(without_tombstones=True)
+            await self._read_everything()
+        except Violated as error:
+            report.violations.append(str(error))
+        finally:
+            await workload.close()
+        report.histories, report.failed_reads = list(workload.histories.values()), workload.failed_reads
+        for key, history in workload.histories.items() if self._nemesis.timeline.settled else ():
+            report.violations += [f"{key}: {text}" for text in violations_of(history, self._nemesis.timeline)]
+        return report
+
+    async def _round(self) -> None:
+        """Let the clients work during some faults and a little longer, and then let the cluster settle."""
+        plan, report, began = self._plan, self._report, self._now()
+
+        async def break_things() -> float:
+            await self._nemesis.round(self._random.sample(plan.faults, plan.overlap), plan.seconds)
+            await asyncio.sleep(1.5)
+            return self._now()
+
+        async def work() -> None:
+            while not breaking.done():
+                await self._workload.step()
+                await asyncio.sleep(self._random.expovariate(1 / plan.pause_s))
+
+        breaking = asyncio.create_task(break_things())
+        await asyncio.gather(breaking, *(work() for _ in range(plan.clients)))
+        ended, histories = breaking.result(), self._workload.histories.values()
+        reads = [read.ended for each in histories for read in each.reads]
+        writes = [write.ended for each in histories for write in each.writes if write.outcome == ACKNOWLEDGED]
+        for answers in (reads, writes):
+            moments = [began, *sorted(moment for moment in answers if began < moment < ended), ended]
+            report.stall_s = max(report.stall_s, *(later - earlier for earlier, later in pairwise(moments)))
+        await self._settle()
+        report.settling_s = max(report.settling_s, self._now() - ended)
+
+    async def _settle(self) -> None:
+        await self._until_settled()
+        self._nemesis.timeline.settled.append(self._now())
+        self._note("the trees are equal")
+
+    async def _until_settled(self, without_tombstones: bool = False) -> None:
+        """Return when the cluster has settled.  Raises Violated after SETTLE_S."""
+        deadline = self._now() + SETTLE_S
+        while unrest := await self._unrest(without_tombstones):
+            if self._now() > deadline:
+                raise Violated(f"the cluster has not settled within {SETTLE_S:.0f} s: {unrest}")
+            await asyncio.sleep(LOOK_S)
+
+    async def _unrest(self, without_tombstones: bool) -> str | None:
+        """Return one reason why the cluster has not settled, or None."""
+        wanted = {"ring_members": sorted(self._members), "up": sorted(self._members), "ring_stable": True}
+        wanted |= {"hints": 0, "refilling": False} | ({"tombstones": 0} if without_tombstones else {})
+        seen: dict[str, dict[str, Any]] = {}
+        for name in self._members:
+            if (stats := await self._stage.stats(name)) is None:
+                return f"{name} does not answer"
+            if wrong := {figure: stats[figure] for figure, value in wanted.items() if stats[figure] != value}:
+                return f"{name} has {wrong}"
+            for other, its_stats in seen.items():
+                if stats["tree_roots"][other] != its_stats["tree_roots"][name]:
+                    return f"the trees of {name} and {other} differ"
+            seen[name] = stats
+        self._report.hints_delivered = sum(stats["hints_delivered"] for stats in seen.values())
+        return None
+
+    async def _read_everything(self) -> None:
+        """Compare the nodes' own copies without trusting their trees, and add each key's last read to its history."""
+        copies = [await self._workload.local_copies(name) for name in self._members]
+        for key, history in self._workload.histories.items():
+            held = [of_node[key] for of_node in copies if of_node[key][1]]
+            if held and held != [held[0]] * N:
+                self._report.violations.append(f"{key}: the replicas are not {N} equal ones: {held}")
+            history.reads.append(Read(held[0][1] if held else [], STRICT, self._now(), self._now()))

@@ -1,0 +1,150 @@
+"""Nodes of the key-value store on simulated hosts: the stage of `mini simulate kv`, of `mini learn`, and of tests."""
+
+import asyncio
+import logging
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from typing import Any
+
+from kvstore.errors import KvError
+from kvstore.node import Node
+from kvstore.options import OPTIONS
+from kvstore.server import Server
+from kvstore.stats import stats_of
+from lab.faults.redis.wire import Client
+from serving.readers import read_arguments
+from simulation.disk import SimulatedDisk
+from simulation.world import Host, World
+
+logging.getLogger("kvstore").addHandler(logging.NullHandler())  # simulated troubles are not for the terminal
+
+RESP_PORT, PEER_PORT = 7001, 7101
+DAY_MS = 86_400_000
+
+
+class SimulatedCluster:
+    """A node on each host of `names`, and on every host that is started later.  `on_start` gets each new Node."""
+
+    def __init__(
+        self,
+        world: World,
+        names: Sequence[str],
+        options: Sequence[str] = (),
+        on_start: Callable[[Node], None] = lambda node: None,
+    ) -> None:
+        self.world, self.seeds, self.options, self._on_start = world, list(names), options, on_start
+        self._random = world.random("stage")
+        self.nodes: dict[str, Node] = {}  # the newest Node of each host, even if it is dead
+        self.exit_codes: dict[str, int] = {}
+        self._serving: set[str] = set()
+
+        # By default a node is called like its host, its folder's place is the host's name, and it has `seeds`.
+        self.member_names: dict[str, str] = {}
+        self.places: dict[str, str] = {}
+        self.own_seeds: dict[str, list[str]] = {}
+        for name in names:
+            world.start(name, self._serve)
+
+    async def _serve(self, host: Host) -> None:
+        name, ended = host.name, asyncio.Queue[int]()
+        places = [
+            "--name",
+            self.member_names.get(name, name),
+            "--http",
+            "",
+            "--resp",
+            f"{name}:{RESP_PORT}",
+            "--peer",
+            f"{name}:{PEER_PORT}",
+        ]
+        joins = ["--join", ",".join(f"{seed}:{PEER_PORT}" for seed in self.own_seeds.get(name, self.seeds))]
+        settings = OPTIONS.load(read_arguments([*places, *joins, "--dir", "data", *self.options]).given)
+        place = self.places.get(name, name)
+        server = Server(settings, host.disk, host.clock, host.random, ended.put_nowait, lambda folder: place)
+        starting = asyncio.create_task(server.start())
+        await asyncio.sleep(0)  # the folder is loaded now, and no other node has been heard yet
+        if not starting.done():
+            self.nodes[name] = server.node
+            self._on_start(server.node)
+        await starting
+        self._serving.add(name)
+        self.exit_codes[name] = await ended.get()
+        self._serving.discard(name)
+        await server.stop()
+
+    def address_of(self, name: str) -> tuple[str, int]:
+        return name, RESP_PORT
+
+    def cut(self, source: str, target: str) -> None:
+        self.world.network.cut(source, target)
+
+    def heal(self, source: str, target: str) -> None:
+        self.world.network.heal((source, target))
+
+    async def stats(self, name: str) -> dict[str, Any] | None:
+        return stats_of(self.nodes[name]) if name in self._serving else None
+
+    async def act(self, action: str, name: str) -> None:
+        world, host = self.world, self.world.host(name)
+        if action in ("kill", "power_loss", "wipe"):
+            self._serving.discard(name)
+        match action:
+            case "start" if name in self.nodes and self.nodes[name].view.is_dismissed:
+                pass  # it has left for good
+            case "start":
+                self.seeds += [name] if self.seeds and name not in self.seeds else []
+                world.start(name, self._serve)
+            case "wipe":
+                world.kill(name)
+                host.disk = SimulatedDisk(world.random(f"disk {host.lives} of {name}"), world.disk_options(name))
+                self.nodes.pop(name, None)
+            case "fill_disk" | "free_disk":
+                host.disk.options.capacity = host.disk.used() + 100 if action == "fill_disk" else None
+            case "jump_clock":
+                host.clock.offset_ms += self._random.randint(-30 * DAY_MS, 30 * DAY_MS)
+                world.clock_rate(name, self._random.uniform(0.999, 1.001))
+            case "leave":
+                await self.until(lambda: name in self._serving and not host.process.paused)
+                await world.spawn(name, self._leave(name))
+            case "remove":
+                while not self._is_known_as_gone(name):
+                    await self.until(lambda: self._serving)
+                    other = self._random.choice(sorted(self._serving))
+                    world.spawn(other, self._remove(other, name))
+                    await asyncio.sleep(2)
+            case _:
+                getattr(world, action)(name)
+
+    def _is_known_as_gone(self, name: str) -> bool:
+        return bool(self._serving) and all(name in dict(self.nodes[other].view.ring.gone) for other in self._serving)
+
+    async def _leave(self, name: str) -> None:
+        self.nodes[name].changes.leave()
+
+    async def _remove(self, asked: str, name: str) -> None:
+        with suppress(KvError):
+            await self.nodes[asked].changes.remove((name,))
+
+    # For lessons and tests
+
+    async def until(self, condition: Callable[[], object]) -> None:
+        """Return when `condition()` is true.  The world's end time is the deadline."""
+        while not condition():  # noqa: ASYNC110  the nodes are watched from outside, and set no event
+            await asyncio.sleep(0.05)
+
+    async def formed(self, count: int) -> None:
+        """Return when `count` nodes serve, and each sees all of them up in a stable ring."""
+
+        def is_formed(node: Node) -> bool:
+            ring = node.view.ring
+            return ring.is_stable and len(node.view.up) == len(ring.members) == count and not node.peers.down
+
+        await self.until(lambda: len(self._serving) == count and all(is_formed(self.nodes[n]) for n in self._serving))
+
+    async def call(self, name: str, *command: bytes | str | int) -> Any:
+        """Return the reply of one node to one command.  Raises ReplyError."""
+        client = Client(await asyncio.open_connection(*self.address_of(name)))
+        try:
+            return await client.call(*command)
+        finally:
+            await client.close()

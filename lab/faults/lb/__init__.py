@@ -1,0 +1,1 @@
+"""The load balancer under faults.  Start with scenario.py."""

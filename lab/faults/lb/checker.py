@@ -1,0 +1,78 @@
+"""What the load balancer has promised, judged by what clients and backends have seen.
+
+    intact       a message that ends as if it were whole is whole, and reaches the one for whom it is meant
+    once         a request that must not be repeated reaches at most one backend
+    unnoticed    a request that may be repeated fails only if its answer from a failing backend had begun
+    no excuse    any other request fails only if it was under way while a backend was failing
+    standby      the standby gets nothing while a primary is healthy
+
+scenario.py checks the promises about time and about the balancer's own counts while the faults last.  visitors.py checks
+that one client harms neither the others nor itself.
+"""
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from math import inf
+
+from lab.faults.lb.clients import Call
+
+PRIMARIES, STANDBY = ("a", "b", "c"), "d"
+
+
+class Violated(AssertionError):
+    """A promise was broken; the text names it."""
+
+
+@dataclass
+class Fault:
+    """A fault that struck `victims`.  It may harm requests until `harmless_at`, and is over at `healed_at`."""
+
+    kind: str
+    victims: tuple[str, ...]
+    began: float
+    harmless_at: float = inf
+    healed_at: float = inf
+
+
+def violations(calls: Sequence[Call], reports: Iterable[str], faults: Sequence[Fault]) -> Iterator[str]:
+    """Yield a sentence for each broken promise.  `reports` are the lines of backend.py."""
+    seen: Counter[int] = Counter()
+    for what, number, backend in map(str.split, reports):
+        call = calls[int(number)]
+        seen[call.number] += what == "seen"
+        if what == "damaged":
+            yield f"backend {backend} got a damaged body: {call}"
+        outages = (fault for fault in faults if fault.victims == PRIMARIES)
+        if backend == STANDBY and not any(
+            each.began - 1 <= call.ended and call.began <= each.healed_at for each in outages
+        ):
+            yield f"the standby got a request while a primary was healthy: {call}"
+    for call in calls:
+        meanwhile = [fault for fault in faults if fault.began <= call.ended and call.began <= fault.harmless_at]
+        if seen[call.number] > 1 and not _may_be_seen_twice(call, meanwhile):
+            yield f"a request was sent twice that must not be: {call}"
+        if call.wrong:
+            yield f"a client {call.wrong}: {call}"
+        elif failed(call) and not _excused(call, meanwhile):
+            yield f"a request failed that should not have: {call}"
+
+
+def failed(call: Call) -> bool:
+    """Return whether a client that waited for its answer did not get a whole and good one."""
+    still_running = call.habit == "keyed" and call.status == 409
+    return call.habit != "leaves" and not still_running and not (call.whole and call.status == 200)
+
+
+def _may_be_seen_twice(call: Call, meanwhile: Sequence[Fault]) -> bool:
+    if call.habit == "keyed":  # an answer with 500 frees the key
+        return any(fault.kind == "errors" for fault in meanwhile)
+    return call.method != "POST" and not call.habit.startswith("tcp")
+
+
+def _excused(call: Call, meanwhile: Sequence[Fault]) -> bool:
+    if not call.repeatable:
+        return bool(meanwhile)
+    if call.habit == "http10" and not call.status:  # the reset that breaks its answer off may overtake the head
+        return bool(meanwhile)
+    return call.status == 200 and any(call.backend in fault.victims for fault in meanwhile)

@@ -1,0 +1,134 @@
+"""The clients of the balancer's scenario.  Requests arrive at a fixed rate, whether earlier ones are answered or not."""
+
+import asyncio
+from contextlib import suppress
+from dataclasses import dataclass
+from random import Random
+
+from lab.faults.lb.wire import BROKEN, content_of, message, read_body, read_head
+
+HABITS = ("plain", "pipelined", "http10", "half_close", "leaves", "slow_reader", "keyed", "tcp", "tcp_slow_reader")
+PATIENCE_S = 60.0
+Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
+
+
+@dataclass
+class Call:
+    """One request, and what its client has seen."""
+
+    number: int
+    habit: str
+    method: str
+    sent: int  # bytes of its body
+    wanted: int  # bytes of the answer's body
+    began: float
+    ended: float = 0.0
+    status: int = 0  # 0 until the head of the answer has come
+    backend: str = ""
+    whole: bool = False
+    wrong: str = ""  # a violation that no fault can excuse
+
+    @property
+    def repeatable(self) -> bool:
+        """Whether the balancer may send the request to a second backend."""
+        return self.method != "POST" and self.sent <= 65536 and not self.habit.startswith("tcp")
+
+
+class Clients:
+    """Makes calls through the balancer's two listeners.  `trouble` is what the requests tell the backends to do."""
+
+    def __init__(self, http: tuple[str, int], tcp: tuple[str, int], random: Random, large: float) -> None:
+        self._http, self._tcp, self._random, self._large = http, tcp, random, large
+        self._loop = asyncio.get_running_loop()
+        self._idle: list[Streams] = []
+        self.calls: list[Call] = []
+        self.trouble = "none"
+        self.stopping = False
+
+    async def run(self, rate: float, habits: tuple[str, ...]) -> None:
+        """Begin `rate` visits a second until `stopping` is set, and wait for their end."""
+        due = self._loop.time()
+        async with asyncio.TaskGroup() as visits:
+            while not self.stopping:
+                due += self._random.expovariate(rate)
+                await asyncio.sleep(due - self._loop.time())
+                visits.create_task(self._visit(self._random.choice(habits)))
+        for _, writer in self._idle:
+            writer.close()
+
+    def _call(self, habit: str) -> Call:
+        random = self._random
+        method = "POST" if habit == "keyed" else random.choice(("GET", "GET", "GET", "HEAD", "PUT", "POST"))
+        sent, wanted = (
+            random.choice((60_000, 150_000) if random.random() < self._large else (0, 9, 900)) for _ in "12"
+        )
+        if habit.endswith("slow_reader") and random.random() < 0.1:
+            wanted = 1_200_000
+        self.calls.append(
+            Call(len(self.calls), habit, method, sent * (method in ("PUT", "POST")), wanted, self._loop.time())
+        )
+        return self.calls[-1]
+
+    async def _visit(self, habit: str) -> None:
+        calls = [self._call(habit) for _ in range(3 if habit == "pipelined" else 1)]
+        if habit == "keyed":  # an impatient client sends the request, leaves, and sends it again
+            await self._converse(calls, "leaves")
+            await asyncio.sleep(self._random.choice((0.0, 0.5)))
+        await self._converse(calls, habit)
+
+    async def _converse(self, calls: list[Call], habit: str) -> None:
+        """Send `calls` on one connection, and note what comes back."""
+        tcp = habit.startswith("tcp")
+        if self._idle and not tcp:
+            reader, writer = self._idle.pop()
+        else:
+            reader, writer = await asyncio.open_connection(*(self._tcp if tcp else self._http))
+        data, reusable, unanswered = b"".join(map(self._request, calls)), False, list(calls)
+        try:
+            async with asyncio.timeout(PATIENCE_S):
+                with suppress(*BROKEN):
+                    if habit == "leaves":
+                        writer.write(data[: self._random.choice((len(data), len(data) * 9 // 10))])
+                        await asyncio.sleep(self._random.uniform(0, 0.03))
+                        return
+                    writer.write(data)
+                    if tcp or habit == "half_close":
+                        writer.write_eof()
+                    await asyncio.sleep(1 if habit.endswith("slow_reader") else 0)
+                    while unanswered and await self._read_answer(unanswered.pop(0), reader):
+                        reusable = not unanswered and not tcp and habit != "half_close"
+        except (TimeoutError, ValueError, asyncio.LimitOverrunError) as error:
+            calls[0].wrong = "was never answered" if isinstance(error, TimeoutError) else "got malformed bytes"
+        finally:
+            for call in calls:
+                call.ended = self._loop.time()
+            for call in unanswered if habit == "pipelined" else ():
+                call.habit = "leaves"  # the connection has ended at an earlier call, which is the one to judge
+            if reusable:
+                self._idle.append((reader, writer))
+            else:
+                writer.transport.abort()
+
+    def _request(self, call: Call) -> bytes:
+        fields = {"host": "shop", "x-sent": call.sent, "x-wanted": call.wanted, "x-trouble": self.trouble}
+        fields["x-user"] = call.number % 23
+        if call.habit == "keyed":
+            fields["idempotency-key"] = f'"key-{call.number}"'
+        if call.habit.startswith("tcp"):
+            fields["x-await-end"] = "yes"
+        old = call.habit == "http10"
+        chunked = not old and call.sent > 0 and call.number % 3 == 0
+        first_line = f"{call.method} /{call.number} HTTP/1.{0 if old else 1}"
+        return b"".join(message(first_line, fields, content_of(call.number, call.sent), chunked))
+
+    async def _read_answer(self, call: Call, reader: asyncio.StreamReader) -> bool:
+        """Read the answer to `call`, and return whether the connection stays open."""
+        (_, status, _), fields = await read_head(reader)
+        call.status, call.backend = int(status), fields.get("x-backend", "")
+        body = None if call.method == "HEAD" else await read_body(reader, fields)
+        call.whole = True
+        if call.backend and fields["x-number"] != str(call.number):
+            call.wrong = "got the answer to another request"
+        elif call.backend and body not in (None, content_of(call.number, call.wanted)):
+            call.wrong = "got a damaged body as if it were whole"
+        return fields.get("connection") != "close"

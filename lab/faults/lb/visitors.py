@@ -1,0 +1,94 @@
+"""Awkward visitors of the balancer's scenario.  All backends are healthy while they come.
+
+    bad_request     every backend hangs up on it    one backend is blamed, until its next check; no session moves
+    departure       it closes during a long poll    its request ends, so no backend times out and is blamed
+    slow_receiver   it reads slowly but steadily    it gets the whole stream, though that takes several timeouts
+
+The times fit the settings in scenario.py.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from contextlib import closing, suppress
+from typing import Any
+
+from lab.faults.lb.checker import PRIMARIES, Violated
+from lab.faults.lb.wire import BROKEN, content_of, message, read_head
+
+VISITS = ("bad_request", "departure", "slow_receiver")
+READMITTED_S = 2.5
+"""A check passes within this time, and an ejection by itself takes longer."""
+TIMED_OUT_S = 4.0
+"""A request that is never answered has timed out on its first backend after this time."""
+STREAM_BYTES, BYTES_PER_S = 900_000, 50_000
+
+
+class Visitors:
+    """Makes one visit through the listeners `http` and `tcp`.  `status` returns what `/api/status` answers."""
+
+    def __init__(
+        self, http: tuple[str, int], tcp: tuple[str, int], status: Callable[[], Awaitable[dict[str, Any]]], lag_s: float
+    ) -> None:
+        self._http, self._tcp, self._status, self._lag_s = http, tcp, status, lag_s
+
+    async def visit(self, kind: str) -> None:
+        """Make the visit `kind`, which is one of VISITS.  Raises Violated."""
+        await getattr(self, f"_{kind}")()
+
+    async def _bad_request(self) -> None:
+        sessions = [await self._ask("0") for _ in PRIMARIES * 2]
+        before = await self._failures()
+        await self._ask("crash")
+        if (blamed := await self._failures() - before) > 1:
+            raise Violated(f"one bad request was blamed on {blamed} backends")
+        for first in sessions:
+            later = await self._ask("0", cookie=first["set-cookie"].partition(";")[0])
+            if later.get("x-backend") != first["x-backend"] or "set-cookie" in later:
+                raise Violated(f"one bad request moved a session from {first} to {later}")
+
+        # The sessions have shown that their backends work.  After a second bad request, only a check can show it.
+        await self._ask("crash")
+        await asyncio.sleep(READMITTED_S + self._lag_s)
+        if ejected := [row["address"] for row in await self._rows() if row["state"] == "ejected"]:
+            raise Violated(f"{ejected} is still out after passing a check")
+
+    async def _departure(self) -> None:
+        before = await self._failures()
+        _, writer = await asyncio.open_connection(*self._http)
+        with closing(writer):
+            writer.write(_request("poll"))
+            await asyncio.sleep(0.5)
+        await asyncio.sleep(TIMED_OUT_S)
+        if await self._failures() != before:
+            raise Violated("a backend was blamed for the request of a client that had left")
+
+    async def _slow_receiver(self) -> None:
+        reader, writer = await asyncio.open_connection(*self._tcp)
+        received = b""
+        with closing(writer), suppress(*BROKEN):
+            writer.write(_request(str(STREAM_BYTES)))
+            writer.write_eof()
+            await read_head(reader)
+            while piece := await reader.read(BYTES_PER_S // 4):
+                received += piece
+                await asyncio.sleep(len(piece) / BYTES_PER_S)
+        if received != content_of(0, STREAM_BYTES):
+            raise Violated(f"a slow receiver got {len(received)} of {STREAM_BYTES} bytes")
+
+    async def _ask(self, wish: str, **fields: str) -> dict[str, str]:
+        """Send one request, and return the fields of its answer."""
+        reader, writer = await asyncio.open_connection(*self._http)
+        with closing(writer):
+            writer.write(_request(wish, **fields))
+            return (await read_head(reader))[1]
+
+    async def _rows(self) -> list[dict[str, Any]]:
+        return list((await self._status())["pools"][0]["backends"])
+
+    async def _failures(self) -> int:
+        return sum(row["failures"] for row in await self._rows())
+
+
+def _request(wish: str, **fields: str) -> bytes:
+    """Return a request for `wish`: "crash", "poll", or the number of bytes that its answer is to have."""
+    return b"".join(message(f"GET /visit/{wish} HTTP/1.1", {"host": "shop", **fields}, b"", False))

@@ -1,0 +1,1 @@
+"""minirabbit under faults.  Start with scenario.py."""

@@ -1,0 +1,429 @@
+"""What publishers and consumers of RabbitMQ were promised, and whether it was kept.
+
+    kept        a confirmed message is delivered from each of its queues, or has died there and is delivered from each
+                queue that gets the dead letters
+    once        a queue delivers a message without `redelivered` only once.  After a crash, every recovered message has
+                that flag.  After a clean stop, a message that was never delivered does not have it
+    settled     an acknowledged or rejected message does not come again, nor does one whose dead letter was delivered
+    order       one publisher's messages of one priority come in the order in which they were published, except requeued
+                ones, which return to their old place; higher priorities come first
+    time        no message is delivered after its time to live, and none expires early
+    limits      no more than `x-max-length` messages wait, and a refused message is in no queue.  A quorum queue counts how
+                often a message came back, and dead-letters it exactly at the delivery limit
+
+Most violations are raised the moment a message is delivered.  Missing messages show at the end.
+
+An acknowledgement has no answer.  It is certain only when the server has answered a later request.  Even then a crash
+may undo the most recent acknowledgements, and their messages come again.  `Windows` says how recent.
+
+Source: RabbitMQ documentation, "Consumer Acknowledgements and Publisher Confirms", "Dead Letter
+Exchanges", "Reliability Guide".
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+
+from lab.faults.rabbit.queues import QUEUES, Queue, Route
+
+CLOCKS_DIFFER_S = 0.05  # the difference between the client's and the server's clock, plus rounding to milliseconds
+
+
+class Violated(AssertionError):
+    """A promise was broken; the text names it."""
+
+
+@dataclass(frozen=True)
+class Windows:
+    """For each kind of stop: how many seconds old a settlement must be to survive it.  0 means that all survive.
+
+    deaths   whether dead-lettering is atomic in a crash.  RabbitMQ publishes dead letters without confirms, so after a
+             crash a message can be in both queues or in neither
+    """
+
+    kill: float = 0.0
+    power_failure: float = 3.5
+    stop: float = 0.0
+    deaths: bool = True
+
+    @property
+    def longest(self) -> float:
+        """The age at which a settlement survives every kind of stop."""
+        return max(self.kill, self.power_failure, self.stop)
+
+
+@dataclass(eq=False)
+class Message:
+    """One message as its publisher knows it.
+
+    stream       the session that published it: what came on one channel has an order
+    life         which life of the server it was published in; each start begins a new one
+    answer       "ack", "nack", "rollback", or nothing as long as the server has not answered
+    returned     whether it came back as unroutable
+    """
+
+    name: bytes
+    stream: str
+    serial: int
+    route: Route
+    body: bytes
+    persistent: bool
+    priority: int
+    ttl_s: float | None
+    life: int
+    sent_at: float
+    answer: str = ""
+    answered_at: float = 0.0
+    returned: bool = False
+
+
+@dataclass(eq=False)
+class Delivery:
+    """One message as one consumer got it.
+
+    flagged      whether it said `redelivered`
+    asked_at     the earliest moment at which the server can have sent it; before that, the consumer had no room
+    returns      how often it came back before, as a quorum queue counts
+    death        why it died in the previous queue, according to `x-death`; empty if it did not
+    settled      "ack", "reject", "requeue", or nothing; "gift" where no acknowledgement is expected
+    certain      the `place` of the first reply on its connection which proves that the server has the settlement
+    """
+
+    message: Message
+    queue: Queue
+    reader: Reader
+    at: float
+    asked_at: float
+    place: int
+    flagged: bool
+    returns: int
+    death: str
+    settled: str = ""
+    certain: int | None = None
+    certain_at: float = 0.0
+
+
+@dataclass(eq=False)
+class Reader:
+    """One consumer on one connection; `alone` while nobody else may read its queue."""
+
+    queue: Queue
+    life: int
+    alone: bool
+    prefetch: int
+    began_at: float
+    ended_at: float | None = None
+    clean: bool = False  # whether it was cancelled properly, so that no delivery was in flight
+    released: list[float] = field(default_factory=list)  # the times of its settlements; each made room for a delivery
+    deliveries: list[Delivery] = field(default_factory=list)
+    unsure: list[Delivery] = field(default_factory=list)  # settled, and the server has answered nothing since
+
+    def asked_at(self) -> float:
+        """Return the moment since which the consumer has had room for the next delivery."""
+        missing = len(self.deliveries) - self.prefetch
+        return self.began_at if not self.prefetch or missing < 0 else self.released[missing]
+
+    def settle(self, deliveries: Iterable[Delivery], how: str, now: float) -> None:
+        """Note that the consumer has sent an ack, a reject or a nack for `deliveries`."""
+        for delivery in deliveries:
+            delivery.settled = how
+            self.released.append(now)
+            self.unsure.append(delivery)
+
+    def answered(self, place: int, now: float) -> None:
+        """Note that the server has answered a request about the queue, so it has received all earlier settlements."""
+        for delivery in self.unsure:
+            delivery.certain, delivery.certain_at = place, now
+        self.unsure.clear()
+
+
+@dataclass(frozen=True)
+class Strike:
+    """How one life of the server ended: "kill", "power_failure" or "stop"."""
+
+    how: str
+    at: float
+
+
+class History:
+    """All that the clients saw."""
+
+    def __init__(self, windows: Windows) -> None:
+        self.windows = windows
+        self.messages: dict[bytes, Message] = {}
+        self.stays: dict[tuple[bytes, str], list[Delivery]] = {}
+        self.readers: list[Reader] = []
+        self.strikes: list[Strike] = []  # the end of each life, by its number
+        self.disk_failed = False  # if so, a nack may mean that the server does not know if it kept the message
+
+    @property
+    def life(self) -> int:
+        """The number of the life that the server is in."""
+        return len(self.strikes)
+
+    def unclean(self, since: int, until: int) -> bool:
+        """Return whether one of the stops between two lives was not clean."""
+        return any(strike.how != "stop" for strike in self.strikes[since:until])
+
+    def outlasts(self, at: float, since: int, until: int) -> bool:
+        """Return whether what was certain at time `at` in life `since` must still hold in life `until`.
+
+        `until` may be the earlier life: bytes from a dead server can arrive when the next one is already serving.
+        """
+        if until < since:
+            return False
+        windows = {"kill": self.windows.kill, "power_failure": self.windows.power_failure, "stop": self.windows.stop}
+        return all(
+            not windows[strike.how] or at <= strike.at - windows[strike.how] for strike in self.strikes[since:until]
+        )
+
+    # What is known at once
+
+    def deliver(self, delivery: Delivery) -> None:
+        """Check and record a delivery to a consumer.  Raises Violated."""
+        message, queue = delivery.message, delivery.queue
+        stay = self.stays.setdefault((message.name, queue.name), [])
+        try:
+            self._check_belongs(delivery)
+            self._check_settled(delivery, stay)
+            self._check_flag(delivery, stay)
+            self._check_time(delivery)
+            self._check_death(delivery)
+            self._check_order(delivery, stay)
+            self._check_rank(delivery)
+            self._check_returns(delivery, stay)
+        except Violated as violated:
+            raise Violated(f"{told(delivery)}: {violated}{self.story(message)}") from None
+        stay.append(delivery)
+        delivery.reader.deliveries.append(delivery)
+
+    def _check_belongs(self, delivery: Delivery) -> None:
+        message, queue = delivery.message, delivery.queue
+        sources = [QUEUES[name] for name in message.route.queues]
+        if queue not in sources and not any(queue.name in source.heirs for source in sources):
+            raise Violated("no route leads there")
+        if message.answer == "nack" and queue.refuses and not self.disk_failed:
+            raise Violated("the queue had refused it")
+        if message.answer == "rollback":
+            raise Violated("its transaction was rolled back")
+        spared = message.persistent or queue.quorum or any(source.quorum for source in sources)
+        if not spared and delivery.reader.life > message.life:
+            raise Violated("a transient message outlived the server")
+
+    def _check_settled(self, delivery: Delivery, stay: list[Delivery]) -> None:
+        """Raise Violated if the message was settled in this queue before, or has moved on to a queue for dead letters."""
+        life = delivery.reader.life
+        for earlier in stay:
+            gone = earlier.settled in ("ack", "reject") and earlier.certain is not None
+            at = earlier.at if earlier.settled == "gift" else earlier.certain_at
+            if (gone or earlier.settled == "gift") and self.outlasts(at, earlier.reader.life, life):
+                raise Violated(f"it had been settled there ({earlier.settled}) {delivery.at - at:.3f} s before")
+        if not self.windows.deaths and self.unclean(delivery.message.life, life):
+            return
+        for heir in delivery.queue.heirs:
+            for later in self.stays.get((delivery.message.name, heir), ()):
+                if self.outlasts(later.at, later.reader.life, life):
+                    raise Violated(f"its dead letter had been delivered from {heir!r} before: it is in two places")
+
+    def _check_flag(self, delivery: Delivery, stay: list[Delivery]) -> None:
+        message, queue, life = delivery.message, delivery.queue, delivery.reader.life
+        direct = queue.name in message.route.queues
+        if not delivery.flagged:
+            again = [each for each in stay if not each.flagged]
+            if again and (direct or self.outlasts(again[-1].at, again[-1].reader.life, life)):
+                raise Violated("it was delivered before, and does not say `redelivered`")
+            entered = message.life if direct else self._rejected_in(message, life)
+            is_known = delivery.death in ("", "rejected") and not queue.late  # is the time of its arrival known?
+            if entered is not None and self.unclean(entered, life) and is_known:
+                raise Violated("it was recovered after a crash, and does not say `redelivered`")
+            return
+        known = [reader for reader in self.readers if reader.queue is queue and reader is not delivery.reader]
+        if direct and not known and not stay and not self.unclean(message.life, life):
+            raise Violated("nobody had read that queue, all stops were clean, and it says `redelivered`")
+
+    def _rejected_in(self, message: Message, life: int) -> int | None:
+        """Return the last life in which the message was rejected.  Ignore rejections that a crash may have undone."""
+        rejects = [each for name in message.route.queues for each in self._rejects(message, name)]
+        lives = [
+            each.reader.life
+            for each in rejects
+            if each.certain is not None and self.outlasts(each.certain_at, each.reader.life, life)
+        ]
+        return max(lives, default=None)
+
+    def _rejects(self, message: Message, queue: str) -> list[Delivery]:
+        return [each for each in self.stays.get((message.name, queue), ()) if each.settled == "reject"]
+
+    def _check_time(self, delivery: Delivery) -> None:
+        message, queue = delivery.message, delivery.queue
+        ttl_s = least(message.ttl_s, queue.ttl_s)
+        if queue.name in message.route.queues and ttl_s is not None and message.answer == "ack":
+            late = delivery.asked_at - message.answered_at - ttl_s
+            if late > CLOCKS_DIFFER_S:
+                raise Violated(f"its time to live had ended {late:.3f} s before there was room for it")
+
+    def _check_death(self, delivery: Delivery) -> None:
+        """Raise Violated if a dead letter had no reason to die in the queue that it came from."""
+        message, death = delivery.message, delivery.death
+        if delivery.queue.name in message.route.queues:
+            if death:
+                raise Violated(f"it was published there, and its history says that it has died: {death}")
+            return
+        source = next(QUEUES[name] for name in message.route.queues if delivery.queue.name in QUEUES[name].heirs)
+        if death == "expired":
+            ttl_s = least(message.ttl_s, source.ttl_s)
+            if ttl_s is None:
+                raise Violated("it had no time to live, and its history says that it expired")
+            if delivery.at < message.sent_at + ttl_s - CLOCKS_DIFFER_S:
+                raise Violated(f"it expired {message.sent_at + ttl_s - delivery.at:.3f} s too early")
+        elif death == "delivery_limit":
+            self._check_limit(message, source)
+        elif not (death == "maxlen" and source.most) and not (
+            death == "rejected" and self._rejects(message, source.name)
+        ):
+            raise Violated(f"its history says {death!r}, and nothing of that kind happened to it in {source.name!r}")
+
+    def _check_limit(self, message: Message, source: Queue) -> None:
+        """Raise Violated if a quorum queue gave up too early.
+
+        A consumer that lost its connection may have been sent the message without getting it, so each of them counts once.
+        """
+        seen = len(self.stays.get((message.name, source.name), ()))
+        unseen = sum(reader.queue is source and not reader.clean for reader in self.readers)
+        if source.limit is None or seen + unseen <= source.limit:
+            raise Violated(f"it was dead-lettered after {seen} deliveries, and the limit is {source.limit}")
+
+    def _check_order(self, delivery: Delivery, stay: list[Delivery]) -> None:
+        """Raise Violated if a message came after one that was published later.
+
+        Only deliveries to the same consumer are compared, since between connections no order can be seen.  If several
+        consumers share a queue, first deliveries are in order.  If one consumer is alone, a message that was given back also
+        comes before all that follow it.
+        """
+        message, queue, reader = delivery.message, delivery.queue, delivery.reader
+        if not queue.ordered:
+            return
+        overtaken = [
+            each
+            for each in reader.deliveries
+            if each.message.stream == message.stream
+            and each.message.serial > message.serial
+            and (each.message.priority == message.priority or not queue.ranked)
+        ]
+        if not overtaken:
+            return
+        last = overtaken[-1]
+        if not delivery.flagged:
+            raise Violated(f"{last.message.name!r} came before it")
+        if not reader.alone or queue.quorum:
+            return
+        mine = [each for each in stay if each.reader is reader]
+        if not mine:
+            raise Violated(f"{last.message.name!r} came before it")
+        returned = mine[-1].certain
+        if returned is not None and returned < last.place:
+            raise Violated(f"it had been given back, and {last.message.name!r} came before it all the same")
+
+    def _check_rank(self, delivery: Delivery) -> None:
+        """Raise Violated if a message of a higher priority waited when this one was sent."""
+        queue, message = delivery.queue, delivery.message
+        if not queue.ranked or not delivery.reader.alone:
+            return
+        for other in self.messages.values():
+            if (
+                other.priority > message.priority
+                and other.answer == "ack"
+                and other.answered_at < delivery.asked_at
+                and queue.name in other.route.queues
+                and (other.persistent or other.life == delivery.reader.life)
+                and (other.name, queue.name) not in self.stays
+            ):
+                raise Violated(f"{other.name!r} waits, and has priority {other.priority} over {message.priority}")
+
+    def _check_returns(self, delivery: Delivery, stay: list[Delivery]) -> None:
+        limit, life = delivery.queue.limit, delivery.reader.life
+        if limit is None:
+            return
+        returns = delivery.returns
+        if returns > limit:
+            raise Violated(f"it came back {returns} times, and the limit is {limit}")
+        known = [
+            each.returns
+            for each in stay
+            if each.settled == "requeue"
+            and each.certain is not None
+            and self.outlasts(each.certain_at, each.reader.life, life)
+        ]
+        if known and returns <= max(known):
+            raise Violated(f"x-delivery-count is {returns}, after it was given back with {max(known)}")
+
+    def count(self, queue: Queue, ready: int) -> None:
+        """Check the number of ready messages that the server has reported.  Raises Violated."""
+        if queue.most is not None and not queue.refuses and ready > queue.most:
+            raise Violated(f"{ready} messages wait in {queue.name!r}, which may hold {queue.most}")
+
+    # What is known at the end
+
+    def verify(self) -> None:
+        """Raise Violated if a confirmed message is missing.  Call this when every queue has been read."""
+        lost = []
+        for message in self.messages.values():
+            if message.answer == "ack":
+                lost += [f"{message.name!r} is lost: {why}{self.story(message)}" for why in self._missing(message)]
+        if lost:
+            more = f"\n... and {len(lost) - 5} more" if len(lost) > 5 else ""
+            raise Violated("\n".join(lost[:5]) + more)
+
+    def _missing(self, message: Message) -> list[str]:
+        return [why for name in message.route.queues if (why := self._fate(message, QUEUES[name]))]
+
+    def _fate(self, message: Message, queue: Queue) -> str:
+        """Return a sentence that says how the message is missing from the queue, or "" if all is well."""
+        stay = self.stays.get((message.name, queue.name), [])
+        if any(each.settled in ("ack", "gift") for each in stay):
+            return ""
+        # A restart may lose a transient message, and a crash may lose a dead letter unless dead-lettering is atomic.
+        direct = queue.name in message.route.queues
+        if not message.persistent and not queue.quorum and self.life > message.life:
+            return ""
+        if not direct and not self.windows.deaths and self.unclean(message.life, self.life):
+            return ""
+        if queue.readers == "gifts" and any(
+            reader.queue is queue and not reader.clean and (reader.ended_at or 0) >= message.sent_at
+            for reader in self.readers
+        ):
+            return ""  # without acknowledgements, a message in flight to a consumer that disconnects is lost
+        # If the message may have died here, it must have come out of every queue for dead letters.
+        rejected = any(each.settled == "reject" for each in stay)
+        expired = least(message.ttl_s if direct else None, queue.ttl_s) is not None  # a dead letter loses its TTL
+        if rejected or expired or (queue.most is not None and not queue.refuses) or queue.limit is not None:
+            missing = [heir for heir in queue.heirs if self._fate(message, QUEUES[heir])]
+            return f"it came neither from {queue.name!r} nor, as a dead letter, from {missing}" if missing else ""
+        return f"it was never settled in {queue.name!r}" if stay else f"it never came from {queue.name!r}"
+
+    def story(self, message: Message) -> str:
+        """Return everything that is known of a message, one line for each event."""
+        how = "persistent" if message.persistent else "transient"
+        lines = [f"{message.sent_at:.3f} life {message.life}: published, {how}, priority {message.priority}"]
+        if message.answer:
+            lines.append(f"{message.answered_at:.3f} the server answered {message.answer}")
+        events = [
+            (each.at, f"life {each.reader.life}: {told(each)}; then {each.settled or 'nothing'}")
+            for (name, _), stay in self.stays.items()
+            if name == message.name
+            for each in stay
+        ]
+        events += [(strike.at, strike.how) for strike in self.strikes if strike.at >= message.sent_at]
+        lines += [f"{at:.3f} {what}" for at, what in sorted(events)]
+        return "".join(f"\n    {line}" for line in lines)
+
+
+def told(delivery: Delivery) -> str:
+    """Describe a delivery in a few words."""
+    flag = ", redelivered" if delivery.flagged else ""
+    return f"{delivery.message.name!r} from {delivery.queue.name!r}{flag}"
+
+
+def least(one: float | None, other: float | None) -> float | None:
+    return min((value for value in (one, other) if value is not None), default=None)

@@ -1,0 +1,326 @@
+"""Clients of RabbitMQ, as its tutorials describe them: publishers with confirms, consumers with acknowledgements.
+
+    Publisher   sends a few messages at a time, by any route; waits for their confirms, or sends them in a transaction
+    Consumer    holds some messages, then acknowledges them one by one or all at once, requeues them, or rejects them;
+                now and then it sends a request, since only a reply proves that its acknowledgements have arrived
+
+Each connection is one session.  A client that loses its connection never learns the outcome of what it sent last.  It
+begins a new session, and the checker keeps the two apart.  Now and then a client disconnects by itself, with or without
+`connection.close`.
+
+Source: RabbitMQ tutorials, "Work Queues" and "Publisher Confirms".  Next: checker.py judges what they saw.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from random import Random
+from typing import Protocol
+
+from lab.faults.rabbit.checker import Delivery, History, Message, Reader, Violated
+from lab.faults.rabbit.queues import MAX_PRIORITY, NEWS, ROUTES, Queue, count_ready
+from lab.faults.rabbit.wire import Client, Received, Refused
+
+LOST = (OSError, EOFError, TimeoutError, asyncio.TimeoutError, Refused)
+RECONNECT_S = 0.1
+TAG = "desk"
+IDLE_S = 0.5  # how long a consumer that holds nothing waits before it checks whether to stop
+QUESTION_CHANCE = 0.2
+LEAVING_CHANCE = 0.02
+ROLLBACK_CHANCE = 0.2
+SIZES = (0, 0, 0, 20, 20, 20, 20, 200, 200, 300_000)
+
+
+@dataclass(frozen=True)
+class Pace:
+    """How hard clients push.  Times in seconds."""
+
+    think_s: float = 0.0  # longest wait between two actions
+    answer_s: float = 5.0  # how long to wait for a silent server
+    at_once: int = 10  # most messages that a publisher sends without waiting
+    persistent: float = 0.8  # share of the messages
+    transactions: float = 0.2  # share of the publishers' sessions
+    returns: float = 0.2  # share of the messages that consumers give back
+    rejects: float = 0.2  # share of those that they reject, where there is a queue for dead letters
+    largest: int = 3000  # octets of a body
+
+
+class Place(Protocol):
+    """What clients know of their run: how to reach the server, and when to stop."""
+
+    history: History
+    pace: Pace
+    publishing: bool
+    consuming: bool
+
+    def now(self) -> float: ...
+    async def join(self) -> tuple[Client, int]:
+        """Return a new connection and the number of the server's current life.  Raises one of LOST."""
+
+
+Session = Callable[[Client, int], Awaitable[bool]]
+
+
+async def sessions(place: Place, wanted: Callable[[], bool], session: Session) -> None:
+    """Run one session after another while `wanted()` is true.  `session` returns whether to close cleanly."""
+    while wanted():
+        with suppress(*LOST):
+            async with asyncio.timeout(place.pace.answer_s):
+                client, life = await place.join()
+            try:
+                if await session(client, life):
+                    async with asyncio.timeout(place.pace.answer_s):
+                        await client.close()
+            finally:
+                await client.hang_up()
+        await asyncio.sleep(RECONNECT_S)
+
+
+class Publisher:
+    """Publishes messages by the given routes, and keeps the answers."""
+
+    def __init__(self, name: str, place: Place, random: Random, routes: tuple[str, ...]) -> None:
+        self.name, self.place, self.random, self.routes = name, place, random, routes
+        self._turn = 0
+
+    async def run(self) -> None:
+        await sessions(self.place, lambda: self.place.publishing, self._session)
+
+    async def _session(self, client: Client, life: int) -> bool:
+        place, random = self.place, self.random
+        self._turn += 1
+        stream, serial = f"{self.name}.{self._turn}", 0
+        transactions = random.random() < place.pace.transactions
+        async with asyncio.timeout(place.pace.answer_s):
+            await (client.call("tx.select") if transactions else client.call("confirm.select", False))
+        open_messages: dict[int, Message] = {}
+        while place.publishing:
+            for _ in range(random.randint(1, place.pace.at_once)):
+                serial += 1
+                message = self._publish(client, stream, serial, life)
+                open_messages[serial] = message
+            async with asyncio.timeout(place.pace.answer_s):
+                if transactions and random.random() < ROLLBACK_CHANCE:
+                    await client.call("tx.rollback")
+                    self._answered(open_messages, [*open_messages], "rollback")
+                elif transactions:
+                    await client.call("tx.commit")
+                    await self._take_returns(client, open_messages)
+                    self._answered(open_messages, [*open_messages], "ack")
+                else:
+                    await self._confirms(client, open_messages, random.choice((0, 0, place.pace.at_once)))
+            if random.random() < LEAVING_CHANCE:
+                return random.random() < 0.5
+            await asyncio.sleep(random.uniform(0, place.pace.think_s))
+        async with asyncio.timeout(place.pace.answer_s):
+            await self._confirms(client, open_messages, 0)
+        return True
+
+    def _publish(self, client: Client, stream: str, serial: int, life: int) -> Message:
+        random, pace = self.random, self.place.pace
+        route = ROUTES[random.choice(self.routes)]
+        name = f"{stream}.{serial}".encode()
+        ttl_s = random.choice((0.0, 0.05, 0.5, 2.0, 30.0)) if route.key == "fresh" else None
+        message = Message(
+            name=name,
+            stream=stream,
+            serial=serial,
+            route=route,
+            body=name + b" " + b"." * min(random.choice(SIZES), pace.largest),
+            persistent=random.random() < pace.persistent,
+            priority=random.randint(0, MAX_PRIORITY) if route.key == "ranks" else 0,
+            ttl_s=ttl_s,
+            life=life,
+            sent_at=self.place.now(),
+        )
+        properties: dict[str, object] = {"delivery-mode": 2 if message.persistent else 1}
+        if message.priority:
+            properties["priority"] = message.priority
+        if ttl_s is not None:
+            properties["expiration"] = str(int(ttl_s * 1000))
+        self.place.history.messages[name] = message
+        mandatory = not route.queues or random.random() < 0.3
+        client.publish(route.exchange, route.key, message.body, mandatory, properties)
+        return message
+
+    async def _confirms(self, client: Client, open_messages: dict[int, Message], until: int) -> None:
+        """Wait until no more than `until` messages are without an answer."""
+        while len(open_messages) > until:
+            received = await client.receive()
+            assert received is not None
+            if received.method == "basic.return":
+                self._returned(received, open_messages)
+                continue
+            tag, multiple = received.arguments[:2]
+            tags = [each for each in open_messages if each <= tag] if multiple else [tag]
+            if tag not in open_messages:
+                raise Violated(f"{received.method} answers message {tag}, which waits for no answer")
+            self._answered(open_messages, tags, received.method.removeprefix("basic."))
+
+    async def _take_returns(self, client: Client, open_messages: dict[int, Message]) -> None:
+        """Take the messages that came back before the answer to a transaction."""
+        while (received := await client.receive(0)) is not None:
+            self._returned(received, open_messages)
+
+    def _returned(self, received: Received, open_messages: dict[int, Message]) -> None:
+        name = received.body.split(b" ")[0]
+        message = next((each for each in open_messages.values() if each.name == name), None)
+        if message is None or message.route.queues or received.body != message.body:
+            raise Violated(f"{name!r} came back as unroutable")
+        message.returned = True
+
+    def _answered(self, open_messages: dict[int, Message], tags: list[int], answer: str) -> None:
+        for tag in tags:
+            message = open_messages.pop(tag)
+            message.answer, message.answered_at = answer, self.place.now()
+            if not message.route.queues and not message.returned and answer != "rollback":
+                raise Violated(f"{message.name!r} has no route, was mandatory, and is answered before it came back")
+
+
+class Consumer:
+    """Reads one queue, in the way that its `readers` says."""
+
+    def __init__(self, place: Place, random: Random, queue: Queue) -> None:
+        self.place, self.random, self.queue = place, random, queue
+
+    async def run(self) -> None:
+        await sessions(self.place, lambda: self.place.consuming, self._session)
+
+    async def _session(self, client: Client, life: int) -> bool:
+        random = self.random
+        prefetch = 1 if self.queue.ranked else random.choice((1, 2, 5, 20))
+        desk = Desk(self.place, client, life, self.queue, prefetch)
+        clean = False
+        try:
+            await desk.open()
+            while self.place.consuming and random.random() > LEAVING_CHANCE:
+                got = await desk.take(random.choice((0.01, 0.05, 0.3)) if desk.held else IDLE_S)
+                if not got and not desk.held:
+                    continue
+                if desk.held and (len(desk.held) >= prefetch or random.random() < 0.5):
+                    self._settle(desk)
+                if random.random() < QUESTION_CHANCE:
+                    await desk.ask()
+                await asyncio.sleep(random.uniform(0, self.place.pace.think_s))
+            clean = not self.place.consuming or random.random() < 0.5
+            if clean:
+                await desk.leave()
+        finally:
+            desk.reader.ended_at = self.place.now()
+        return clean
+
+    def _settle(self, desk: Desk) -> None:
+        random, pace = self.random, self.place.pace
+        chance = random.random()
+        if chance < pace.returns:
+            how = "requeue"
+        elif chance < pace.returns + pace.rejects and self.queue.heirs:
+            how = "reject"
+        else:
+            how = "ack"
+        tags = [*desk.held]
+        if random.random() < 0.3:
+            desk.settle_up_to(random.choice(tags), how)
+        else:
+            desk.settle(random.choice((tags[0], random.choice(tags))), how)
+
+
+class Desk:
+    """One consumer on one connection, and the messages that it holds, by their delivery tags.
+
+    last   whether this is the queue's final reader, which is exclusive and acknowledges everything
+    """
+
+    def __init__(
+        self, place: Place, client: Client, life: int, queue: Queue, prefetch: int, last: bool = False
+    ) -> None:
+        self.place, self.client, self.queue = place, client, queue
+        self.gifts = queue.readers == "gifts" and not last
+        self.held: dict[int, Delivery] = {}
+        alone = last or queue.readers == "alone"
+        self.reader = Reader(queue, life, alone, 0 if self.gifts else prefetch, place.now())
+
+    async def open(self) -> None:
+        """Begin to consume.  Raises Refused while another consumer has the queue for itself."""
+        reader = self.reader
+        async with asyncio.timeout(self.place.pace.answer_s):
+            await self.client.call("basic.qos", 0, reader.prefetch, False)
+            reader.began_at = self.place.now()
+            self.place.history.readers.append(reader)
+            await self.client.call("basic.consume", 0, self.queue.name, TAG, False, self.gifts, reader.alone, False, {})
+
+    async def take(self, patience_s: float) -> bool:
+        """Wait for a delivery, and return whether one came.  Raises Violated when it breaks a promise."""
+        received = await self.client.receive(patience_s)
+        if received is None:
+            return False
+        if received.method != "basic.deliver":
+            raise Violated(f"a consumer of {self.queue.name!r} got {received}")
+        self._deliver(received)
+        return True
+
+    def _deliver(self, received: Received) -> None:
+        _, tag, redelivered, _, _ = received.arguments
+        history = self.place.history
+        message = history.messages.get(received.body.split(b" ")[0])
+        if message is None or message.body != received.body:
+            raise Violated(f"{self.queue.name!r} delivered what nobody published: {received.body[:80]!r}")
+        headers = received.properties.get("headers", {})
+        deaths = headers.get("x-death", [])
+        delivery = Delivery(
+            message=message,
+            queue=self.queue,
+            reader=self.reader,
+            at=self.place.now(),
+            asked_at=self.reader.asked_at(),
+            place=received.place,
+            flagged=redelivered,
+            returns=headers.get("x-delivery-count", 0),
+            death=deaths[0]["reason"] if deaths else "",
+            settled="gift" if self.gifts else "",
+        )
+        history.deliver(delivery)
+        if not self.gifts:
+            self.held[tag] = delivery
+
+    def settle(self, tag: int, how: str) -> None:
+        """Acknowledge, reject or requeue one message."""
+        if how == "ack":
+            self.client.send("basic.ack", tag, False)
+        else:
+            self.client.send("basic.reject", tag, how == "requeue")
+        self.reader.settle([self.held.pop(tag)], how, self.place.now())
+
+    def settle_up_to(self, tag: int, how: str) -> None:
+        """Acknowledge, reject or requeue all held messages up to `tag`."""
+        if how == "ack":
+            self.client.send("basic.ack", tag, True)
+        else:
+            self.client.send("basic.nack", tag, True, how == "requeue")
+        self.reader.settle([self.held.pop(each) for each in [*self.held] if each <= tag], how, self.place.now())
+
+    async def ask(self) -> int:
+        """Return how many messages are ready.  The reply also proves that the server has all earlier settlements."""
+        async with asyncio.timeout(self.place.pace.answer_s):
+            ready, place = await count_ready(self.client, self.queue.name)
+        self.reader.answered(place, self.place.now())
+        self.place.history.count(self.queue, ready)
+        return ready
+
+    async def leave(self) -> None:
+        """Stop consuming, and take the deliveries in flight.  Held messages are requeued when the connection ends."""
+        async with asyncio.timeout(self.place.pace.answer_s):
+            await self.client.call("basic.cancel", TAG, False)
+            while await self.take(0):
+                pass
+            await self.ask()
+        self.reader.clean = True
+
+
+def routes_of(random: Random, most: int) -> tuple[str, ...]:
+    """Choose a few routes.  Most bugs need only a few features to interleave."""
+    others = sorted(set(ROUTES) - {NEWS})
+    return (NEWS, *random.sample(others, random.randint(0, min(most, len(others)))))

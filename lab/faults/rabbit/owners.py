@@ -1,0 +1,175 @@
+"""Clients that own a queue: each declares it, fills it, takes from it, purges it, deletes it and declares it again.
+
+Nobody else touches the queue, so its owner knows what must be in it.  Only the request in flight when the connection is
+lost has an unknown outcome.  The owner then begins another queue, and the old one is checked at the end:
+
+    declared     the queue exists if a message in it was confirmed, or if the declaration is old enough
+    deleted      the queue does not exist, and its messages do not return when a queue of that name is declared again
+    contents     what was confirmed and not taken out is there, in order; what was taken out is not
+
+Source: RabbitMQ documentation, "Queues".  Next: scenario.py runs owners beside publishers and consumers.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import dataclass, field
+from random import Random
+
+from lab.faults.rabbit.checker import History, Violated
+from lab.faults.rabbit.clients import Place, sessions
+from lab.faults.rabbit.queues import count_ready
+from lab.faults.rabbit.wire import Client, Refused
+
+NOT_FOUND = 404
+PERSISTENT = {"delivery-mode": 2}
+
+
+@dataclass(eq=False)
+class Deed:
+    """Something that the server was told to do; `at` is None until it has answered."""
+
+    life: int
+    at: float | None = None
+
+    def stands(self, history: History) -> bool:
+        """Return whether the deed was old enough to survive every stop since."""
+        return self.at is not None and history.outlasts(self.at, self.life, history.life)
+
+
+@dataclass(eq=False)
+class Content:
+    """One persistent message."""
+
+    name: bytes
+    published: Deed
+    removed: Deed | None = None
+
+
+@dataclass(eq=False)
+class Owned:
+    """One queue, and all that was ever put into it.
+
+    deed      what was done to the queue itself last
+    declares  whether that was a declaration, not a deletion
+    """
+
+    name: str
+    deed: Deed
+    declares: bool = True
+    contents: list[Content] = field(default_factory=list)
+
+    def remove_all(self, deed: Deed) -> None:
+        for content in self.contents:
+            content.removed = content.removed or deed
+
+    def verify(self, history: History, found: list[bytes] | None) -> None:
+        """Compare with what was read from the queue, which is None if it does not exist.  Raises Violated."""
+        must = [each.name for each in self.contents if each.published.at is not None and not each.removed]
+        may = [each.name for each in self.contents if not (each.removed and each.removed.stands(history))]
+        if found is None:
+            if must or (self.declares and self.deed.stands(history)):
+                raise Violated(f"{self.name!r} was declared, and is not there; it held {must}")
+            return
+        if not self.declares and self.deed.stands(history):
+            raise Violated(f"{self.name!r} was deleted, and is there again with {found}")
+        if missing := [name for name in must if name not in found]:
+            raise Violated(f"{self.name!r} has lost {missing}, which had been confirmed; it holds {found}")
+        if risen := [name for name in found if name not in may]:
+            raise Violated(f"{self.name!r} delivers {risen}, which had been taken out of it")
+        if found != [name for name in may if name in found]:
+            raise Violated(f"{self.name!r} delivers {found}, and the order was {may}")
+
+
+class Owner:
+    """A client that begins a new queue in each session."""
+
+    def __init__(self, name: str, place: Place, random: Random) -> None:
+        self.name, self.place, self.random = name, place, random
+        self.queues: list[Owned] = []
+        self._published = 0  # in this session: the server numbers its confirms in the same way
+
+    async def run(self) -> None:
+        await sessions(self.place, lambda: self.place.publishing, self._session)
+
+    async def _session(self, client: Client, life: int) -> bool:
+        random, place = self.random, self.place
+        queue = Owned(f"{self.name}.{len(self.queues) + 1}", Deed(life))
+        self.queues.append(queue)
+        self._published = 0
+        async with asyncio.timeout(place.pace.answer_s):
+            await client.call("confirm.select", False)
+            await self._declare(client, queue)
+        while place.publishing and queue.declares:
+            work = random.choice((self._fill, self._fill, self._take, self._purge, self._begin_again))
+            async with asyncio.timeout(place.pace.answer_s):
+                await work(client, queue, life)
+            await asyncio.sleep(random.uniform(0, 2 * place.pace.think_s))
+        return True
+
+    async def _declare(self, client: Client, queue: Owned) -> None:
+        """Declare the queue, which must be new.  Raises Violated if it is not empty."""
+        reply = await client.call("queue.declare", 0, queue.name, False, True, False, False, False, {})
+        queue.deed.at = self.place.now()
+        if reply.arguments[1]:
+            raise Violated(f"{queue.name!r} was newly declared, and {reply.arguments[1]} messages wait in it")
+
+    async def _fill(self, client: Client, queue: Owned, life: int) -> None:
+        deed, waiting = Deed(life), set[int]()
+        for _ in range(self.random.randint(1, 4)):
+            self._published += 1
+            waiting.add(self._published)
+            content = Content(f"{queue.name}:{self._published}".encode(), deed)
+            queue.contents.append(content)
+            client.publish("", queue.name, content.name, False, PERSISTENT)
+        while waiting:
+            received = await client.receive()
+            assert received is not None
+            if received.method != "basic.ack":
+                raise ConnectionError("the server cannot keep a message, and so its owner begins a new queue")
+            tag, multiple = received.arguments
+            waiting -= {each for each in waiting if each == tag or (multiple and each < tag)}
+        deed.at = self.place.now()
+
+    async def _take(self, client: Client, queue: Owned, life: int) -> None:
+        """Get the oldest message, and acknowledge it."""
+        oldest = next((content for content in queue.contents if not content.removed), None)
+        received = await client.call("basic.get", 0, queue.name, False)
+        if received.body != (oldest.name if oldest else b""):
+            raise Violated(f"{queue.name!r} gave {received.body!r}, and its oldest is {oldest and oldest.name!r}")
+        if oldest is not None:
+            oldest.removed = Deed(life)
+            client.send("basic.ack", received.arguments[0], False)
+            await count_ready(client, queue.name)
+            oldest.removed.at = self.place.now()
+
+    async def _purge(self, client: Client, queue: Owned, life: int) -> None:
+        deed = Deed(life)
+        queue.remove_all(deed)
+        await client.call("queue.purge", 0, queue.name, False)
+        deed.at = self.place.now()
+
+    async def _begin_again(self, client: Client, queue: Owned, life: int) -> None:
+        """Delete the queue, and usually declare one of the same name."""
+        queue.deed, queue.declares = Deed(life), False
+        queue.remove_all(queue.deed)
+        await client.call("queue.delete", 0, queue.name, False, False, False)
+        queue.deed.at = self.place.now()
+        if self.random.random() < 0.7:
+            queue.deed, queue.declares = Deed(life), True
+            await self._declare(client, queue)
+
+
+async def read_all(client: Client, name: str) -> list[bytes] | None:
+    """Take out and return all messages.  Return None if there is no such queue; the channel is then closed."""
+    found = []
+    try:
+        await count_ready(client, name)
+    except Refused as refused:
+        if refused.code == NOT_FOUND:
+            return None
+        raise
+    while (received := await client.call("basic.get", 0, name, False)).method == "basic.get-ok":
+        found.append(received.body)
+        client.send("basic.ack", received.arguments[0], False)
+    return found

@@ -1,0 +1,163 @@
+"""The queues of the scenario, as a table: how each is declared, and what happens to its messages by design.
+
+    publish to        arrives in            dies into
+    news (fanout)     jobs copy ledger      jobs: rejected -> graves
+    fresh             fresh                 expired -> graves          each message has a time to live of its own
+    delay             delay                 expired -> due             a retry loop: nobody consumes `delay`
+    short             short                 too many -> graves         x-max-length, the oldest goes
+    trials            trials                given back too often -> graves    a quorum queue with a delivery limit
+    claims            claims                expired, rejected -> gate  a quorum queue with at-least-once; `gate` is soon full
+    strict            strict                                           x-max-length, the newest is refused
+    ranks             ranks                                            priorities
+    gifts             gifts                                            consumers without acknowledgements
+    nowhere           no queue: a mandatory message comes back
+
+`graves` is a fanout exchange too, so that two queues share the body of each dead letter: `dead` and `archive`.
+
+Source: RabbitMQ documentation, "Queues", "Dead Letter Exchanges", "Time-To-Live and Expiration", "Queue Length Limit",
+"Priority Queue Support", "Quorum Queues".  Next: clients.py publishes and consumes.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+from lab.faults.rabbit.wire import Client
+
+GRAVES, NEWS = "graves", "news"
+MAX_PRIORITY = 5
+
+
+@dataclass(frozen=True)
+class Queue:
+    """One durable queue.
+
+    heirs     the queues that get its dead letters
+    ttl_s     how long a message may wait in it
+    most      how many messages may wait in it
+    refuses   whether the newest is refused when the queue is full; otherwise the oldest is dropped
+    limit     how often a message may be given back before it is a dead letter; None outside of quorum queues
+    late      whether it gets dead letters that their queue has held until there was room, perhaps across a restart
+    ranked    whether messages of a higher priority overtake
+    ordered   whether its messages come in the order in which they were published; dead letters need not
+    readers   "crowd": several consumers share it; "alone": one exclusive consumer; "gifts": consumers that do not
+              acknowledge; "nobody": it is read at the end only
+    """
+
+    name: str
+    readers: str = "crowd"
+    heirs: tuple[str, ...] = ()
+    ttl_s: float | None = None
+    most: int | None = None
+    refuses: bool = False
+    limit: int | None = None
+    ranked: bool = False
+    ordered: bool = True
+    arguments: Mapping[str, object] = field(default_factory=dict)
+    late: bool = False
+
+    @property
+    def quorum(self) -> bool:
+        return self.limit is not None
+
+
+BURIED: dict[str, object] = {"x-dead-letter-exchange": GRAVES}
+HEIRS = ("dead", "archive")
+DELAY_S = 1.5
+SHORT, STRICT, GATE = 8, 5, 2
+CLAIM_S = 0.2
+
+QUEUES = {
+    queue.name: queue
+    for queue in (
+        Queue("jobs", heirs=HEIRS, arguments=BURIED),
+        Queue("copy", "alone"),
+        Queue("ledger", "nobody"),
+        Queue("fresh", "alone", heirs=HEIRS, arguments=BURIED),
+        Queue(
+            "delay",
+            "nobody",
+            heirs=("due",),
+            ttl_s=DELAY_S,
+            arguments={
+                "x-message-ttl": int(DELAY_S * 1000),
+                "x-dead-letter-exchange": "",
+                "x-dead-letter-routing-key": "due",
+            },
+        ),
+        Queue("due", "alone"),
+        Queue("short", heirs=HEIRS, most=SHORT, arguments={**BURIED, "x-max-length": SHORT}),
+        Queue("trials", heirs=HEIRS, limit=2, arguments={**BURIED, "x-queue-type": "quorum", "x-delivery-limit": 2}),
+        Queue(
+            "claims",
+            heirs=("gate",),
+            ttl_s=CLAIM_S,
+            limit=2,
+            arguments={
+                "x-queue-type": "quorum",
+                "x-delivery-limit": 2,
+                "x-message-ttl": int(CLAIM_S * 1000),
+                "x-overflow": "reject-publish",
+                "x-dead-letter-strategy": "at-least-once",
+                "x-dead-letter-exchange": "",
+                "x-dead-letter-routing-key": "gate",
+            },
+        ),
+        Queue(
+            "gate",
+            "nobody",
+            most=GATE,
+            refuses=True,
+            ordered=False,
+            late=True,
+            arguments={"x-max-length": GATE, "x-overflow": "reject-publish"},
+        ),
+        Queue("strict", most=STRICT, refuses=True, arguments={"x-max-length": STRICT, "x-overflow": "reject-publish"}),
+        Queue("ranks", "alone", ranked=True, arguments={"x-max-priority": MAX_PRIORITY}),
+        Queue("gifts", "gifts"),
+        Queue("dead", ordered=False),
+        Queue("archive", "nobody", ordered=False),
+    )
+}
+
+
+@dataclass(frozen=True)
+class Route:
+    """Where publishers send to, and the queues that must get it."""
+
+    exchange: str
+    key: str
+    queues: tuple[str, ...]
+
+
+ROUTES = {
+    NEWS: Route(NEWS, "", ("jobs", "copy", "ledger")),
+    **{
+        name: Route("", name, (name,))
+        for name in ("fresh", "delay", "short", "trials", "claims", "strict", "ranks", "gifts")
+    },
+    "nowhere": Route("", "nowhere", ()),
+}
+
+
+def reachable(routes: tuple[str, ...]) -> list[Queue]:
+    """Return the queues that messages of these routes can reach.  Queues for dead letters come last."""
+    names = dict.fromkeys(queue for route in routes for queue in ROUTES[route].queues)
+    names |= dict.fromkeys(heir for name in names for heir in QUEUES[name].heirs)
+    return [QUEUES[name] for name in names]
+
+
+async def declare(client: Client) -> None:
+    """Declare everything; what is there already stays."""
+    for exchange in (NEWS, GRAVES):
+        await client.call("exchange.declare", 0, exchange, "fanout", False, True, False, False, False, {})
+    for queue in QUEUES.values():
+        await client.call("queue.declare", 0, queue.name, False, True, False, False, False, queue.arguments)
+    for exchange, names in ((NEWS, ROUTES[NEWS].queues), (GRAVES, HEIRS)):
+        for name in names:
+            await client.call("queue.bind", 0, name, exchange, "", False, {})
+
+
+async def count_ready(client: Client, name: str) -> tuple[int, int]:
+    """Return the number of ready messages, and the reply's `place`.  The server has handled all that was sent before."""
+    reply = await client.call("queue.declare", 0, name, True, True, False, False, False, {})
+    return reply.arguments[1], reply.place

@@ -1,0 +1,1 @@
+"""Raft under faults.  Start with scenario.py."""

@@ -1,0 +1,475 @@
+"""Raft under faults: clients use a replicated table while a nemesis breaks machines, links, disks and clocks.
+
+    clients    each has a session, and sends one command at a time to the node that it takes for the leader.  Without an
+               answer, it sends the same command to another node.  The history of what they saw must be linearizable
+    nemesis    draws one fault after another, and several may overlap.  More nodes may be down than Raft tolerates; it
+               must then wait, and give no wrong answer
+    calm       everything is healed: within `calm_s` a leader must be there, and every client must get an answer
+
+This module covers only what a client can see.  The testbed checks Raft's own invariants (one leader per term, matching
+logs, ...) after every event.
+
+    request   [number, "propose", command] | [number, "read", key] | [number, "transfer", to] | [number, "members", ...]
+    answer    [number, "ok", value]          carried out
+              [number, "elsewhere", leader]  certainly not carried out: ask the leader, when it is known (else None)
+              [number, "lost", None]         certainly not carried out: another entry took its place
+              [number, "unknown", None]      the outcome is unknown; the session makes a retry safe
+              [number, "refused", reason]    not carried out, and will not be; but an earlier attempt may have been
+
+Sources: Ongaro (2014 thesis) §6.3, §6.4; Jepsen's nemeses for the faults.  Next: simulated.py has the nodes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import dataclass, field
+from random import Random
+from typing import Any, Protocol, cast
+
+import msgpack
+
+LOST = (OSError, EOFError, TimeoutError)  # IncompleteReadError is an EOFError
+Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
+FAULTS = (
+    "kill", "strike", "power_loss", "power_loss_of_all", "restart_storm", "pause", "cut_off", "cut_one_way", "split",
+    "slow_disk", "clock_rate", "transfer", "members", "fsync_error",
+)  # fmt: skip
+
+
+class Violated(AssertionError):
+    """A promise was broken; the text names it."""
+
+
+class Cluster(Protocol):
+    """What a nemesis can do.  Nodes are numbers; `members` are those that should be running."""
+
+    members: list[int]
+
+    async def connect(self, node: int) -> Streams: ...
+    def start(self, node: int) -> None: ...
+    def kill(self, node: int) -> None: ...
+    def strike(self, node: int, steps: int) -> None:
+        """Kill the node just before step number `steps` of its coming writes.  1 is the next step; 0 cancels."""
+
+    def power_loss(self, node: int) -> None: ...
+    def running(self, node: int) -> bool: ...
+    def pause(self, node: int) -> None: ...
+    def resume(self, node: int) -> None: ...
+    def cut(self, source: int, target: int) -> None: ...
+    def heal(self) -> None: ...
+    def slow_disk(self, node: int, factor: float) -> None: ...
+    def break_disk(self, node: int, broken: bool) -> None:
+        """Set whether the node's fsyncs fail.  The node must exit at the first one that does."""
+
+    def clock_rate(self, node: int, rate: float) -> None: ...
+    def leader(self) -> int | None:
+        """Return a node that believes itself the leader.  There may be several."""
+
+    def fresh(self) -> int:
+        """Return a number that no node has ever had."""
+
+
+class Recorder(Protocol):
+    """What the clients need of simulation.history.History."""
+
+    def invoke(self, client: str, key: Any, operation: tuple[Any, ...]) -> Any: ...
+    def complete(self, call: Any, result: Any) -> None: ...
+    def refuse(self, call: Any) -> None: ...
+
+
+@dataclass(frozen=True)
+class Plan:
+    """How hard to push.  Times are in seconds, and values are drawn uniformly from the ranges."""
+
+    nodes: int = 3
+    clients: int = 3
+    keys: int = 3
+    faults: tuple[str, ...] = ("kill",)
+    strikes: int = 8
+    between_s: tuple[float, float] = (0.2, 2.0)
+    lasts_s: tuple[float, float] = (0.1, 3.0)
+    overlap: float = 0.3  # chance that the next fault does not wait for the end of this one
+    think_s: tuple[float, float] = (0.01, 0.2)
+    answer_s: float = 1.0  # how long a client waits for one answer
+    patience_s: float = 8.0  # how long a client retries one command before it gives up and opens a new session
+    calm_s: float = 60.0  # longer than the slowest fsync that began before
+
+
+@dataclass
+class Report:
+    """What happened, in numbers."""
+
+    acknowledged: int = 0
+    retried: int = 0
+    unknown: int = 0
+    faults: dict[str, int] = field(default_factory=dict)
+    members: list[int] = field(default_factory=list)
+    calm_after_s: float = 0.0
+
+
+class Link:
+    """A connection to one node, one request at a time."""
+
+    def __init__(self, streams: Streams) -> None:
+        self.reader, self.writer = streams
+        self.number = 0
+
+    async def ask(self, *request: Any) -> tuple[str, Any]:
+        """Send a request, and return the status and the value of its answer.  Raises OSError, EOFError."""
+        self.number += 1
+        data = cast(bytes, msgpack.packb([self.number, *request]))
+        self.writer.write(len(data).to_bytes(4, "big") + data)
+        while True:
+            size = int.from_bytes(await self.reader.readexactly(4), "big")
+            number, status, value = msgpack.unpackb(await self.reader.readexactly(size), use_list=False)
+            if number == self.number:  # else an answer to a request we gave up on
+                return status, value
+
+
+class Asker:
+    """Asks the leader, wherever it is: connects, follows hints, tries others."""
+
+    def __init__(self, cluster: Cluster, random: Random, answer_s: float) -> None:
+        self._cluster, self._random, self._answer_s = cluster, random, answer_s
+        self._links: dict[int, Link] = {}
+        self._believed: int | None = None
+
+    async def ask(self, *request: Any, anyone: bool = False) -> tuple[str, Any]:
+        """Make one attempt.  The status is "unknown" if the answer was lost, and "elsewhere" if nothing was carried out."""
+        node = self._believed
+        if node is None or anyone:
+            node = self._random.choice(self._cluster.members)
+        try:
+            async with asyncio.timeout(self._answer_s):
+                link = self._links.get(node)
+                if link is None:
+                    link = self._links[node] = Link(await self._cluster.connect(node))
+        except LOST:
+            self._believed = None
+            return "elsewhere", None
+        try:
+            async with asyncio.timeout(self._answer_s):
+                status, value = await link.ask(*request)
+        except LOST:
+            self._drop(node)
+            self._believed = None
+            return "unknown", None
+        if status == "elsewhere":
+            self._believed = value if value != node else None
+        elif status == "ok" and not anyone:
+            self._believed = node
+        return status, value
+
+    def _drop(self, node: int) -> None:
+        link = self._links.pop(node, None)
+        if link is not None:
+            link.writer.transport.abort()
+
+    def close(self) -> None:
+        for node in list(self._links):
+            self._drop(node)
+
+
+class Client:
+    """One client.  It opens one session after another, and sends one command at a time."""
+
+    def __init__(self, name: str, arena: Arena, random: Random) -> None:
+        self.name, self._arena, self._random = name, arena, random
+        self.answered = 0
+        self._lives = 0
+
+    async def run(self) -> None:
+        while not self._arena.over:
+            self._lives += 1
+            asker = Asker(self._arena.cluster, self._random, self._arena.plan.answer_s)
+            try:
+                await self._session(asker)
+            finally:
+                asker.close()
+
+    async def _session(self, asker: Asker) -> None:
+        """Send commands until the outcome of one is unknown.  That one may still take effect, so the session must end."""
+        status, session = await self._until_answered(asker, "propose", msgpack.packb(["open"]))
+        number = 0
+        while status == "ok" and not self._arena.over:
+            key = f"k{self._random.randrange(self._arena.plan.keys)}"
+            value = self._arena.next_value()
+            operation = self._random.choice((("get",), ("put", value), ("cas", self._arena.last.get(key), value)))
+            call = self._arena.history.invoke(f"{self.name}.{self._lives}", key, operation)
+            if operation == ("get",):
+                status, answer = await self._until_answered(asker, "read", key)
+            else:
+                number += 1
+                command = msgpack.packb([session, number, operation[0], key, *operation[1:]])
+                status, answer = await self._until_answered(asker, "propose", command)
+            if status == "ok":
+                self._arena.history.complete(call, answer)
+                self._arena.report.acknowledged += 1
+                self.answered += 1
+                if operation[0] == "get" or answer is not False:
+                    self._arena.last[key] = answer if operation[0] == "get" else value
+            elif operation == ("get",):
+                self._arena.history.refuse(call)
+            else:
+                self._arena.report.unknown += 1
+            await asyncio.sleep(self._random.uniform(*self._arena.plan.think_s))
+
+    async def _until_answered(self, asker: Asker, kind: str, content: Any) -> tuple[str, Any]:
+        """Retry a request until it is "ok" or "refused", and return the answer.  After `patience_s` it is "unknown"."""
+        until = asyncio.get_running_loop().time() + self._arena.plan.patience_s
+        while True:
+            anyone = kind == "read" and self._random.random() < 0.5
+            status, value = await asker.ask(kind, content, anyone=anyone)
+            if status in ("ok", "refused"):
+                return status, value
+            if self._arena.over or asyncio.get_running_loop().time() > until:
+                return "unknown", None
+            self._arena.report.retried += 1
+            await asyncio.sleep(self._random.uniform(0.02, 0.2))
+
+
+class Arena:
+    """One run."""
+
+    def __init__(self, cluster: Cluster, plan: Plan, history: Recorder, random: Random) -> None:
+        self.cluster, self.plan, self.history = cluster, plan, history
+        self.report = Report()
+        self.last: dict[str, Any] = {}  # the last value seen of each key, which the next `cas` expects
+        self.over = False
+        self._random = random
+        self._values = 0
+
+    def next_value(self) -> int:
+        """Return a new value.  Values are unique, so each identifies the command that wrote it."""
+        self._values += 1
+        return self._values
+
+    async def run(self) -> Report:
+        """Run the whole scenario against a cluster that has been started.  Raises Violated."""
+        fork = [Random(self._random.getrandbits(64)) for _ in range(self.plan.clients + 1)]
+        clients = [Client(f"c{number}", self, random) for number, random in enumerate(fork[1:])]
+        tasks = [asyncio.create_task(client.run()) for client in clients]
+        try:
+            await Nemesis(self, fork[0]).run()
+            await self._calm(clients)
+        finally:
+            self.over = True
+            for task in tasks:
+                task.cancel()
+            await asyncio.gather(*tasks, return_exceptions=True)
+        self.report.members = sorted(self.cluster.members)
+        return self.report
+
+    async def _calm(self, clients: list[Client]) -> None:
+        """Check that every client is served soon after the faults have ended (liveness)."""
+        loop = asyncio.get_running_loop()
+        began, answered = loop.time(), [client.answered for client in clients]
+        while any(client.answered < before + 2 for client, before in zip(clients, answered, strict=True)):
+            await asyncio.sleep(0.1)
+            if loop.time() > began + self.plan.calm_s:
+                waiting = [
+                    client.name
+                    for client, before in zip(clients, answered, strict=True)
+                    if client.answered < before + 2
+                ]
+                raise Violated(f"{self.plan.calm_s} s after everything was healed, {waiting} are not served")
+        self.report.calm_after_s = loop.time() - began
+
+
+class Nemesis:
+    """Breaks things, one after the other or together, and mends them all in the end."""
+
+    def __init__(self, arena: Arena, random: Random) -> None:
+        self._arena, self._cluster, self._plan, self._random = arena, arena.cluster, arena.plan, random
+        self._broken: int | None = None
+        self._leaving: int | None = None
+
+    async def run(self) -> None:
+        under_way: list[asyncio.Task[None]] = []
+        for _ in range(self._plan.strikes):
+            await asyncio.sleep(self._random.uniform(*self._plan.between_s))
+            fault = self._random.choice(self._plan.faults)
+            self._arena.report.faults[fault] = self._arena.report.faults.get(fault, 0) + 1
+            strike = asyncio.create_task(getattr(self, fault)())
+            under_way.append(strike)
+            if self._random.random() >= self._plan.overlap:
+                await strike
+        for strike in under_way:
+            await strike
+        self._cluster.heal()
+        for node in self._cluster.members:
+            self._cluster.strike(node, 0)
+            self._cluster.slow_disk(node, 1.0)
+            self._cluster.break_disk(node, False)
+            self._cluster.clock_rate(node, 1.0)
+            self._cluster.resume(node)
+            self._start(node)
+
+    async def _lasting(self) -> None:
+        await asyncio.sleep(self._random.uniform(*self._plan.lasts_s))
+
+    def _victim(self) -> int:
+        """Choose a node: half of the time the leader, and otherwise any."""
+        leader = self._cluster.leader()
+        if leader in self._cluster.members and self._random.random() < 0.5:
+            return leader
+        return self._random.choice(self._cluster.members)
+
+    def _start(self, node: int) -> None:
+        if node in self._cluster.members and not self._cluster.running(node):
+            self._cluster.start(node)
+
+    async def kill(self) -> None:
+        node = self._victim()
+        self._cluster.kill(node)
+        await self._lasting()
+        self._start(node)
+
+    async def strike(self) -> None:
+        """Kill a node between a write and its fsync, and usually cut its power soon after the restart.
+
+        This catches a node that trusts data which is written but not durable.
+        """
+        node = self._victim()
+        self._cluster.strike(node, self._random.randint(1, 4))
+        await self._lasting()
+        self._start(node)
+        if self._random.random() < 0.7:
+            await asyncio.sleep(self._random.choice((0.001, self._random.uniform(0.02, 0.6))))
+            self._cluster.power_loss(node)
+            await self._lasting()
+            self._start(node)
+
+    async def power_loss(self) -> None:
+        node = self._victim()
+        self._cluster.power_loss(node)
+        await self._lasting()
+        self._start(node)
+
+    async def power_loss_of_all(self) -> None:
+        nodes = list(self._cluster.members)
+        for node in nodes:
+            self._cluster.power_loss(node)
+        await self._lasting()
+        for node in nodes:
+            self._start(node)
+
+    async def restart_storm(self) -> None:
+        for _ in range(self._random.randint(3, 8)):
+            node = self._victim()
+            (self._cluster.power_loss if self._random.random() < 0.5 else self._cluster.kill)(node)
+            await asyncio.sleep(self._random.uniform(0.01, 0.3))
+            self._start(node)
+            await asyncio.sleep(self._random.uniform(0.01, 0.5))
+
+    async def pause(self) -> None:
+        node = self._victim()
+        self._cluster.pause(node)
+        await self._lasting()
+        self._cluster.resume(node)
+
+    async def cut_off(self) -> None:
+        """Cut one node off from all others, in both directions."""
+        node = self._victim()
+        for other in self._cluster.members:
+            self._cluster.cut(node, other)
+            self._cluster.cut(other, node)
+        await self._lasting()
+        self._cluster.heal()
+
+    async def cut_one_way(self) -> None:
+        """Cut either the outgoing or the incoming links of one node."""
+        node = self._victim()
+        heard = self._random.random() < 0.5
+        for other in self._cluster.members:
+            self._cluster.cut(*((node, other) if heard else (other, node)))
+        await self._lasting()
+        self._cluster.heal()
+
+    async def split(self) -> None:
+        """Split the cluster into two parts, or into a chain in which only neighbours hear each other."""
+        nodes = list(self._cluster.members)
+        self._random.shuffle(nodes)
+        chain = self._random.random() < 0.3
+        half = self._random.randint(1, len(nodes))
+        for place, node in enumerate(nodes):
+            for other_place, other in enumerate(nodes):
+                apart = abs(place - other_place) > 1 if chain else (place < half) != (other_place < half)
+                if apart:
+                    self._cluster.cut(node, other)
+        await self._lasting()
+        self._cluster.heal()
+
+    async def slow_disk(self) -> None:
+        node = self._victim()
+        self._cluster.slow_disk(node, self._random.choice((5.0, 20.0)))
+        await self._lasting()
+        self._cluster.slow_disk(node, 1.0)
+
+    async def clock_rate(self) -> None:
+        node = self._victim()
+        self._cluster.clock_rate(node, self._random.choice((0.5, 0.9, 0.99, 1.01, 1.1, 2.0)))
+        await self._lasting()
+
+    async def fsync_error(self) -> None:
+        """Let a node's fsyncs fail.  A run always picks the same node, because lost data may keep it down forever."""
+        self._broken = self._broken or self._victim()
+        if self._broken in self._cluster.members:
+            self._cluster.break_disk(self._broken, True)
+            await self._lasting()
+            self._cluster.break_disk(self._broken, False)
+            await self._lasting()
+            if self._random.random() < 0.5:
+                self._cluster.power_loss(self._broken)
+            self._start(self._broken)
+
+    async def transfer(self) -> None:
+        asker = self._asker()
+        await asker.ask("transfer", self._random.choice(self._cluster.members))
+        asker.close()
+
+    async def members(self) -> None:
+        """Add a new node, or remove one.  A removed node never comes back."""
+        nodes = self._cluster.members
+        if self._leaving in nodes:
+            # The outcome of the last removal is unknown.  Removing a second node might cost the majority.
+            await self._leave(self._leaving)
+        elif len(nodes) > 3 and self._random.random() < 0.5:
+            await self._leave(self._victim())
+        else:
+            await self._join()
+
+    async def _join(self) -> None:
+        """Add a node, first as a learner and then as a voter.  It keeps running even if the change fails."""
+        node = self._cluster.fresh()
+        self._cluster.start(node)
+        if await self._change("learn", node) and await self._change("add", node):
+            self._cluster.members.append(node)
+
+    async def _leave(self, node: int) -> None:
+        self._leaving = node
+        if await self._change("remove", node) and node in self._cluster.members:
+            self._cluster.members.remove(node)
+            await asyncio.sleep(self._random.uniform(0.0, 2.0))
+            if self._cluster.running(node):
+                self._cluster.kill(node)
+
+    async def _change(self, change: str, node: int) -> bool:
+        """Request a membership change, and return whether it was acknowledged."""
+        asker = self._asker()
+        until = asyncio.get_running_loop().time() + self._plan.patience_s
+        status = ""
+        while status != "ok" and asyncio.get_running_loop().time() < until:
+            status, _ = await asker.ask("members", change, node)
+            await asyncio.sleep(0.3)
+        asker.close()
+        return status == "ok"
+
+    def _asker(self) -> Asker:
+        """Return a new Asker.  Each fault needs its own, because faults overlap."""
+        return Asker(self._cluster, self._random, self._plan.answer_s)
+
+
+async def run(cluster: Cluster, plan: Plan, history: Recorder, random: Random) -> Report:
+    """Run the whole scenario.  Raises Violated."""
+    return await Arena(cluster, plan, history, random).run()

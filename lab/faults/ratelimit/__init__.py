@@ -1,0 +1,1 @@
+"""The rate limiters under faults.  Start with scenario.py."""

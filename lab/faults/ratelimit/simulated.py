@@ -1,0 +1,234 @@
+"""`mini simulate ratelimit`: eight limiters and one miniredis under virtual time must never admit more than is allowed.
+
+    World ─┬─ limiter-0 .. limiter-7   a GuardedStore on a RedisStore behind a socket
+           ├─ store                    miniredis
+           └─ callers, nemesis         scenario.py
+
+All limiters read the same file of rules, as they would from a Kubernetes ConfigMap.
+
+A seed draws the limits and their algorithms, what happens without a store, the faults, how the network and the disks
+behave, and how far clocks drift.  Limiters use the store's clock, so it does not matter that their own clocks differ.
+"""
+
+import asyncio
+import logging
+import sys
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from random import Random
+from typing import Any, Literal, cast
+
+import click
+
+from lab.faults import campaign
+from lab.faults.campaign import seed_options
+from lab.faults.ratelimit import scenario
+from lab.faults.ratelimit.scenario import Streams
+from lab.faults.redis.host import miniredis
+from ratelimit import Ask, Decision, Limit
+from ratelimit.config.reload import RulesFile
+from ratelimit.matching.rules import Asked, Request, RuleSet
+from ratelimit.stores.circuit_breaker import CircuitBreaker
+from ratelimit.stores.failing import Blind, GuardedStore
+from ratelimit.stores.redis import RedisStore
+from ratelimit.stores.redis_link import RedisLink
+from simulation.world import Host, Software, World
+
+STORE, PORT, STORE_PORT = "store", 80, 6379
+UNTIL_S, RESTART_S = 1800.0, 0.1
+logging.getLogger("ratelimit").addHandler(logging.NullHandler())  # stores are lost all the time here
+
+
+class Rules:
+    """The file of rules, with the limits of the plan.  `version` grows with every change."""
+
+    def __init__(self, plan: scenario.Plan) -> None:
+        limits = ", ".join(map(written, plan.limits))
+        rule = f'[[rules]]\nname = "all"\nwho = "ip"\non_failure = "{plan.on_failure}"\nlimit = [{limits}]\n'
+        self._texts = {"good": rule, "empty": "", "broken": rule.replace("limit =", "limt =")}
+        self.text, self.version, self.good = rule, 0, True
+
+    def write(self, kind: str) -> None:
+        self.text, self.good = self._texts[kind], kind == "good"
+        self.version += 1
+
+
+def written(limit: scenario.Limit) -> str:
+    """Return a limit in the syntax of a file of rules."""
+    burst = f", burst = {limit.burst}" if limit.algorithm in scenario.BUCKETS else ""
+    return f'{{ limit = "{limit.rate} per {round(limit.per_s * 1000)} ms", algorithm = "{limit.algorithm}"{burst} }}'
+
+
+class SimulatedStage:
+    """Implements `lab.faults.ratelimit.scenario.Stage` on simulated hosts."""
+
+    def __init__(self, world: World, store: Software, limiter: Software, rules: Rules) -> None:
+        self._world, self._store, self._limiter, self._rules = world, store, limiter, rules
+
+    async def connect(self, limiter: int) -> Streams:
+        return await asyncio.open_connection(name_of(limiter), PORT)
+
+    async def start(self, limiter: int | None) -> None:
+        self._world.start(name_of(limiter), self._store if limiter is None else self._limiter)
+
+    async def kill(self, limiter: int | None) -> None:
+        self._world.kill(name_of(limiter))
+
+    async def power_failure(self) -> None:
+        self._world.power_loss(STORE)
+
+    async def write_rules(self, kind: str) -> None:
+        self._rules.write(kind)
+
+    async def pause(self, limiter: int | None) -> None:
+        self._world.pause(name_of(limiter))
+
+    async def resume(self, limiter: int | None) -> None:
+        self._world.resume(name_of(limiter))
+
+    async def cut(self, limiter: int) -> None:
+        self._world.network.partition([name_of(limiter)], [STORE])
+
+    async def heal(self) -> None:
+        self._world.network.heal()
+
+
+def name_of(limiter: int | None) -> str:
+    return STORE if limiter is None else f"limiter-{limiter}"
+
+
+class FromRedis(Decision):
+    """A decision of Redis.  The type distinguishes it from a local decision."""
+
+    __slots__ = ()
+
+
+class Witness(RedisStore):
+    """Marks what Redis decided."""
+
+    async def hit(self, asks: Sequence[Ask], now_ms: int | None = None) -> list[Decision]:
+        return [FromRedis(*decision) for decision in await super().hit(asks, now_ms)]
+
+
+async def limiter(host: Host, plan: scenario.Plan, rules: Rules) -> None:
+    """Run one limiter.  Nothing in it knows that it is simulated."""
+    link = RedisLink(f"redis://{STORE}:{STORE_PORT}", timeout_ms=round(plan.timeout_s * 1000), random=host.random)
+    guard = GuardedStore(
+        Witness(link),
+        timeout_ms=round(plan.timeout_s * 1000),
+        on_failure=cast(Literal["open", "closed", "local"], plan.on_failure),
+        nodes=plan.limiters,
+        breaker=CircuitBreaker(failures=5, open_ms=200, open_ms_max=1000),
+        now_ms=host.clock.now_ms,
+    )
+    await guard.connect()
+    while not rules.good:  # noqa: ASYNC110 (it would refuse to start, and be started again)
+        await asyncio.sleep(RESTART_S)
+    file = RulesFile("rules.toml", now_ms=host.clock.now_ms, read=lambda _: rules.text, sign=lambda _: rules.version)
+    now = asyncio.get_running_loop().time
+
+    async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with suppress(OSError, EOFError):
+            while True:
+                _, key, count = (await reader.readuntil(b"\n")).decode().split()
+                asked = now()
+                asked_by = asks_of(file.current(), key)
+                times = int(count) if asked_by.asks else 0
+                hits = [guard.hit(asked_by.asks, None, asked_by.on_failure) for _ in range(times)]
+                for decisions in await asyncio.gather(*hits) or [[]] * int(count):
+                    by = decided_by(decisions)
+                    allowed = all(decision.allowed for decision in decisions)
+                    writer.write(f"{allowed:d} {by} {host.lives} {now() - asked:.6f}\n".encode())
+        writer.close()
+
+    async with await asyncio.start_server(answer, None, PORT) as server:
+        await server.serve_forever()
+
+
+def limit_of(limit: scenario.Limit) -> Limit:
+    """Convert a limit of the scenario to the limiter's own type."""
+    burst = limit.burst if limit.algorithm in scenario.BUCKETS else None
+    return Limit(limit.rate, round(limit.per_s * 1000), burst, limit.algorithm)
+
+
+def asks_of(rules: RuleSet, key: str) -> Asked:
+    """Return what the rules ask about a caller.  `key-7` has the address 10.0.0.7."""
+    address = "" if key == scenario.NO_ADDRESS else f"10.0.0.{key.removeprefix('key-')}"
+    return rules.asks(Request("GET", "/", address))
+
+
+def decided_by(decisions: Sequence[Decision]) -> str:
+    """Return what has decided, in the scenario's words: store, blind, local or nobody."""
+    if not decisions:
+        return "nobody"
+    return {FromRedis: "store", Blind: "blind"}.get(type(decisions[0]), "local")
+
+
+def drawn_limit(random: Random) -> scenario.Limit:
+    algorithm = random.choice((*scenario.BUCKETS, "fixed_window", "sliding_window_log", "sliding_window_counter"))
+    rate = random.choice((1, 3, 10, 20))
+    burst = random.choice((1, rate, 2 * rate)) if algorithm in scenario.BUCKETS else rate
+    return scenario.Limit(algorithm, rate, random.choice((0.2, 1.0, 3.7, 10.0)), burst)
+
+
+def drawn_plan(random: Random, appendfsync: str) -> scenario.Plan:
+    """Return the plan of one seed."""
+    faults: tuple[str, ...] = random.choice(
+        (
+            (),
+            scenario.LIMITER_FAULTS,
+            scenario.STORE_FAULTS,
+            ("kill store", "power failure"),
+            scenario.LIMITER_FAULTS + scenario.STORE_FAULTS,
+            (random.choice(scenario.LIMITER_FAULTS + scenario.STORE_FAULTS),),
+        )
+    )
+    plan = scenario.Plan(
+        limits=tuple(dict.fromkeys(drawn_limit(random) for _ in range(random.choice((1, 1, 2, 3))))),
+        appendfsync=appendfsync,
+        on_failure=random.choice(("open", "closed", "closed", "local")),
+        timeout_s=random.choice((0.1, 0.3, 1.0)),
+        clock_rate=random.choice((1.0, 1.01, 1.02)),
+        callers=random.randint(3, 6),
+        keys=random.randint(1, 3),
+        faults=faults,
+        rounds=random.randint(2, 5),
+        calm_s=random.choice(((0.05, 0.5), (0.2, 2.0))),
+        fault_s=random.choice(((0.01, 0.3), (0.1, 3.0))),
+        think_s=random.choice((0.02, 0.1)),
+        store_after_s=random.choice((0.0, 0.0, 0.0, 0.1, 3.0)),
+    )
+    return replace(plan, faults=faults + scenario.RULES_FAULTS) if random.random() < 0.3 else plan
+
+
+async def ratelimit_run(world: World, store: Software, plan: scenario.Plan) -> scenario.Report:
+    """Run one seed.  Raises lab.faults.ratelimit.scenario.Violated if a promise was broken."""
+    world.note(f"plan {plan}")
+    random = world.random("clocks")
+    rules = Rules(plan)
+    stage = SimulatedStage(world, store, partial(limiter, plan=plan, rules=rules), rules)
+    for each in (None, *range(plan.limiters)):
+        if each is not None or not plan.store_after_s:
+            await stage.start(each)
+        world.clock_rate(name_of(each), random.uniform(2 - plan.clock_rate, plan.clock_rate))
+    report = await scenario.run(stage, plan, world.random("scenario"), world.note)
+    world.note(f"{report}")
+    return report.verify()
+
+
+async def judge_ratelimit(world: World, appendfsync: str = "always") -> object:
+    """Run the plan that the seed of `world` draws."""
+
+    plan = drawn_plan(world.random("plan"), appendfsync)
+    return await ratelimit_run(world, partial(miniredis, appendfsync=appendfsync), plan)
+
+
+@click.command()
+@seed_options(200)
+@click.option("--appendfsync", type=click.Choice(["always", "everysec"]), default="always", show_default=True)
+def ratelimit(appendfsync: str, **seeds: Any) -> None:
+    """Limiters and their store crash, freeze and lose each other.  They must never admit more than is allowed."""
+    judge = partial(judge_ratelimit, appendfsync=appendfsync)
+    sys.exit(campaign.run(f"ratelimit --appendfsync {appendfsync}", judge, until=UNTIL_S, **seeds))

@@ -1,0 +1,1 @@
+"""miniredis under faults.  Start with scenario.py."""

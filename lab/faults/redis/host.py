@@ -1,0 +1,133 @@
+"""miniredis on a simulated host, with slow loading and busy scripts added.
+
+In the simulator, computing takes no time.  So no script would ever run too long, and no client would arrive while the
+data is loading.  Servers often have bugs in both situations, so this module causes them from outside:
+
+    loading       rests for a moment every few commands, and clients are answered -LOADING
+    scripts       are now and then declared busy between two of their commands; the requests that other clients have in
+                  flight arrive at that moment, and are served as `serving/rescue.py` serves real sockets
+"""
+
+import asyncio
+import sys
+from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
+from random import Random
+from typing import Any, cast
+
+from lab.faults.redis.scenario import Plan
+from miniredis.errors import RedisError
+from miniredis.persistence.snapshotter import StepSnapshotter
+from miniredis.process.host import NoHost, ShutdownWish
+from miniredis.server import Server
+from miniredis.settings.options import OPTIONS
+from serving.connection import Link
+from serving.open_connections import OpenConnections
+from serving.readers import read_arguments
+from simulation.transport import SimulatedTransport
+from simulation.world import Host
+
+PORT = 6379
+REST_S = 0.01  # of virtual time, between two slices of loading
+BUSY_CHANCE = 0.3  # that a script is found to be busy after one of its commands
+
+
+def streaming_plan(plan: Plan, random: Random) -> Plan:
+    """Return `plan` with SHUTDOWN among its faults, and with clients that use streams, consumer groups and functions."""
+    faults = plan.faults if "shutdown" in plan.faults else (*plan.faults, "shutdown")
+    return replace(plan, faults=faults, private_writers=1, sharing_writers=0, stream_writers=random.randint(2, 4))
+
+
+class Interruption:
+    """An action that the testbed schedules for the middle of the next script."""
+
+    def __init__(self) -> None:
+        self.deed: Callable[[], None] | None = None
+
+    def happen(self) -> None:
+        deed, self.deed = self.deed, None
+        if deed is not None:
+            deed()
+
+
+class SimulatedRescue:
+    """Replaces `serving.rescue.Rescue`, since simulated connections have no sockets."""
+
+    def __init__(self, connections: OpenConnections) -> None:
+        self.connections = connections
+
+    def look(self, standing: Link | None) -> None:
+        """Serve every client that has something under way, except `standing`."""
+        for connection in self.connections:
+            if connection is not standing and not connection.closing:
+                cast(SimulatedTransport, connection.transport).read_now()
+
+    def hand_over(self) -> None:
+        """Do nothing: the simulated loop accepts new connections itself."""
+
+
+class EndedByClients(NoHost):
+    """A process that SHUTDOWN ends."""
+
+    def __init__(self, server: Server) -> None:
+        super().__init__()
+        self._server = server
+
+    def shut_down(self, wish: ShutdownWish) -> bool:
+        return self._server.shut_down(wish)
+
+
+async def miniredis(
+    host: Host, appendfsync: str, maxmemory: Callable[[], int] | None = None, interruption: Interruption | None = None
+) -> None:
+    """Run miniredis with the clock, random generator and disk of `host`.
+
+    maxmemory      is called at each start, and returns bytes
+    interruption   if given, loading takes time, and scripts are busy now and then
+    """
+    directives = f"--port {PORT} --bind * --protected-mode no --appendonly yes --appendfsync {appendfsync}"
+    if maxmemory is not None:
+        policy = host.random.choice(("allkeys-lru", "allkeys-lfu", "allkeys-random"))
+        directives += f" --maxmemory {maxmemory()} --maxmemory-policy {policy}"
+    arguments = [*directives.split(), "--save", ""]
+    settings = OPTIONS.load(read_arguments(arguments).given)
+    snapshotter = StepSnapshotter(host.disk, asyncio.get_running_loop().call_later)
+    server = Server(settings, clock=host.clock, random=host.random, disk=host.disk, snapshotter=snapshotter)
+    server.use_host(EndedByClients(server))
+    if interruption is not None:
+        server.persistence.slice_steps = 1
+        server.persistence.rest = partial(asyncio.sleep, REST_S)
+        make_scripts_busy(server, Random(host.random.getrandbits(64)), interruption)
+    stopping: asyncio.Future[int] = asyncio.get_running_loop().create_future()
+
+    def request_stop(exit_code: int = 0) -> None:
+        if not stopping.done():
+            stopping.set_result(exit_code)
+
+    server.request_stop = request_stop
+    await server.start()
+    exit_code = await stopping
+    await server.stop()
+    sys.exit(exit_code)
+
+
+def make_scripts_busy(server: Server, random: Random, interruption: Interruption) -> None:
+    """Serve other clients after some commands of a script.  If one of them kills the script, it ends there."""
+    server.rescue = SimulatedRescue(server.connections)  # type: ignore[assignment]
+    engine = server.engine
+    scripts = engine.scripts
+    carry_out = scripts.session.carry_out
+
+    def carried_out_slowly(*call: Any) -> Any:
+        reply = carry_out(*call)
+        if interruption.deed is not None or random.random() < BUSY_CHANCE:
+            interruption.happen()
+            scripts.busy = True
+            engine.guards.add("busy")
+            engine.serve_while_busy()
+            if scripts.kill_asked:
+                raise RedisError("ERR killed")
+        return reply
+
+    scripts.session.carry_out = carried_out_slowly  # type: ignore[method-assign, assignment]

@@ -1,0 +1,508 @@
+"""Redis under faults: clients write, a nemesis kills the server, and a checker reads everything afterwards.
+
+    Arena ──┬─ private writers   each owns its keys, so every reply can be predicted, and after a crash one cut through
+            │                    its commands must explain all its keys (checker.py)
+            ├─ sharing writers   counter, set, list, queues for all (errands.py): nothing acknowledged may be
+            │                    missing, nothing may appear twice or out of nowhere, no job may be in two places
+            ├─ cache writers     keys that may be evicted, while memory is short (cache.py)
+            ├─ stream writers    producers and consumers of shared streams, and functions (streams.py)
+            └─ nemesis           kill -9, power failure, SHUTDOWN, pause, cut, failing disk; a start; a check; and again
+
+A client that loses its connection never learns what became of its last commands, so it ends its *session* there and
+begins another with fresh keys: in each session the unknown commands are the last ones.  While the server is down a
+gate keeps the clients away, and the check reads a database that nobody is writing to.
+
+What must survive is the documented promise.  If the process is killed, every acknowledged write survives.  If the power
+fails, those older than `WINDOW_S[appendfsync]` survive.  Under `always`, whose window is zero, what the checker has
+once read after a crash must also be there at every later check.
+
+Source: redis.io/docs, "Redis persistence"; the single-cut check is the prefix property of a write-ahead log.
+Next: real.py runs this against real processes, `mini simulate redis` under virtual time.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable
+from contextlib import suppress
+from dataclasses import dataclass, field
+from random import Random
+from typing import Protocol, cast
+
+from lab.faults.redis.cache import CacheWriter
+from lab.faults.redis.checker import DATABASES, Claim, History, Session, Unit
+from lab.faults.redis.errands import Errands
+from lab.faults.redis.model import Model, draw
+from lab.faults.redis.streams import StreamWriter
+from lab.faults.redis.wire import Client, Command, PatientReader, Reply, ReplyError, Streams
+
+# Seconds of acknowledged writes that a power failure may take; everysec waits up to two for a slow fsync to end.
+WINDOW_S = {"always": 0.0, "everysec": 2.0}
+CHECK_DEADLINE_S = 60.0
+CRASHES = ("kill", "power_failure", "shutdown")
+DISK_FAULTS = ("disk_full", "append_error", "fsync_error")
+RECONNECT_S = 0.02
+LOST = (OSError, EOFError, TimeoutError, asyncio.TimeoutError)  # IncompleteReadError is an EOFError
+
+
+class Server(Protocol):
+    """What a nemesis can do to a server.  `start` returns at once; the scenario waits until PING is answered.
+
+    kill, power_failure    return when the process is gone; a power failure also loses what was not durable
+    pause, resume          the process is frozen, and its connections stay open
+    cut, heal              every connection is reset, new ones too, while the process keeps running
+    """
+
+    async def connect(self) -> Streams: ...
+    async def start(self) -> None: ...
+    async def kill(self) -> None: ...
+    async def pause(self) -> None: ...
+    async def resume(self) -> None: ...
+    async def cut(self) -> None: ...
+    async def heal(self) -> None: ...
+    async def power_failure(self) -> None: ...
+
+
+class ServerWithDisk(Server, Protocol):
+    """A server whose disk can fail while it runs.
+
+    break_disk   disk_full: nothing more fits, perhaps after some bytes; append_error, fsync_error: some or all fail
+    mend_disk    repairs the disk, and returns whether the server has exited during the fault
+    """
+
+    async def break_disk(self, fault: str) -> None: ...
+    async def mend_disk(self) -> bool: ...
+
+
+class ServerWithShutdown(Server, Protocol):
+    """A server that can be told to end.
+
+    shut_down    sends SHUTDOWN NOSAVE, and returns when the process has exited
+    """
+
+    async def shut_down(self) -> None: ...
+
+
+Deed = Callable[[], Awaitable[None]]
+Role = Callable[[Client, int, int, Random], Awaitable[None]]
+"""What a writer does with one connection.  It is given its own number, and the number of the connection."""
+
+
+@dataclass(frozen=True)
+class Plan:
+    """How hard to push.  Times are in seconds, and values are drawn uniformly from the ranges."""
+
+    appendfsync: str = "always"
+    rounds: int = 20
+    private_writers: int = 4
+    sharing_writers: int = 3
+    cache_writers: int = 0  # for a server that evicts: no other writer can work with that
+    leases: tuple[str, ...] = ("PX",)  # how keys get their deadlines: of redis_errands.LEASES
+    faults: tuple[str, ...] = ("kill",)  # of CRASHES, pause, cut, and DISK_FAULTS
+    load_s: tuple[float, float] = (0.1, 0.6)
+    pause_s: tuple[float, float] = (0.1, 1.0)  # how long a pause or a cut lasts
+    request_deadline_s: float = 5.0
+    think_s: float = 0.0  # longest wait between two batches; virtual time would pass too slowly without one
+    rewrite_chance: float = 0.3  # that a BGREWRITEAOF is running when the fault strikes
+    double_kill_chance: float = 0.15  # that the server dies again while it starts
+    idle_crash_chance: float = 0.1  # that it dies once more before anybody has written again
+    start_deadline_s: float = 60.0
+    recovery_deadline_s: float = 30.0  # how soon after its disk is mended the server must accept writes
+    stream_writers: int = 0
+
+
+@dataclass
+class Report:
+    """What happened, in numbers; `violations` is empty when the server kept its promises."""
+
+    acknowledged: int = 0
+    refused: int = 0
+    unknown: int = 0
+    lost: int = 0
+    restarts: int = 0
+    checks: int = 0
+    rewrites: int = 0
+    longest_unavailability_s: float = 0.0
+    faults: dict[str, int] = field(default_factory=dict)
+    violations: list[str] = field(default_factory=list)
+
+    def verify(self) -> "Report":
+        """Return the report itself.  Raises Violated if a promise was broken."""
+        if self.violations:
+            raise Violated("\n".join(self.violations))
+        return self
+
+
+class Violated(AssertionError):
+    """A promise was broken; the text names each."""
+
+
+class Arena:
+    """One run.  Each actor gets its own random generator, so that an extra draw in one does not change the others."""
+
+    def __init__(
+        self, server: Server, plan: Plan, random: Random, note: Callable[[str], None] = lambda _: None
+    ) -> None:
+        self.server, self.plan, self.note = server, plan, note
+        self.report = Report()
+        self._random = Random(random.getrandbits(64))
+        self._now = asyncio.get_running_loop().time
+        self._gate = asyncio.Event()
+        self._nobody = asyncio.Event()
+        self._connected = 0
+        self._stopped = False
+        pin = not WINDOW_S[plan.appendfsync] or "power_failure" not in plan.faults
+        self.history = History(WINDOW_S[plan.appendfsync], pin, self._now)
+
+    async def run(self) -> Report:
+        """Run the whole scenario against a server that has been started, and leave it running."""
+        await self._until_ready()
+        self._gate.set()
+        plan = self.plan
+        roles = (
+            [self._private_session] * plan.private_writers
+            + [self._sharing_session] * plan.sharing_writers
+            + [self._cache_session] * plan.cache_writers
+            + [self._stream_session] * plan.stream_writers
+        )
+        writers = [
+            asyncio.create_task(self._writer(role, number, Random(self._random.getrandbits(64))))
+            for number, role in enumerate(roles)
+        ]
+        try:
+            await self._nemesis(Random(self._random.getrandbits(64)))
+            if not self.history.violations:
+                await asyncio.sleep(self.plan.load_s[0])
+                await self._everybody_out()
+                await self._check(nothing_in_flight=False)
+        except Violated as violated:
+            self._violation(str(violated))
+        finally:
+            self._stopped = True
+            for writer in writers:
+                writer.cancel()
+            outcomes = await asyncio.gather(*writers, return_exceptions=True)
+        for outcome in outcomes:
+            if isinstance(outcome, Exception):
+                self._violation(f"a writer failed: {outcome!r}")
+        self._tally()
+        return self.report
+
+    # The nemesis
+
+    async def _nemesis(self, random: Random) -> None:
+        for turn in range(1, self.plan.rounds + 1):
+            await asyncio.sleep(random.uniform(*self.plan.load_s))
+            fault = random.choice(self.plan.faults)
+            self.report.faults[fault] = self.report.faults.get(fault, 0) + 1
+            if fault == "pause":
+                await self._disturb(random, self.server.pause, self.server.resume)
+            elif fault == "cut":
+                await self._disturb(random, self.server.cut, self.server.heal)
+            elif fault in DISK_FAULTS:
+                await self._fail_disk(fault, random)
+            else:
+                await self._crash(fault, random)
+            acknowledged = sum(unit.acknowledged_at is not None for s in self.history.sessions for unit in s.units)
+            self.note(f"round {turn}/{self.plan.rounds}: {fault}, {acknowledged} private writes acknowledged so far")
+            if self.history.violations:
+                return
+
+    async def _disturb(self, random: Random, begin: Deed, end: Deed) -> None:
+        """Make the server unreachable for a while.  Clients time out or lose their connections, but no data is lost."""
+        since = self._now()
+        await begin()
+        await asyncio.sleep(random.uniform(*self.plan.pause_s))
+        await end()
+        await self._until_ready()
+        self._unavailable(since)
+
+    async def _fail_disk(self, fault: str, random: Random) -> None:
+        """Let the disk fail for a while, and check that no acknowledged write is lost.
+
+        Under `always` the server may exit.  Otherwise it must refuse writes until it can store them.
+
+        No crash happens during this fault, because under `everysec` an acknowledged write may be only queued until the
+        disk works again.  After a failed fsync, the page cache may show what the disk does not hold.  So the next crash
+        waits for a rewrite, which is also what operators are told to run.
+        """
+        since, server = self._now(), cast(ServerWithDisk, self.server)
+        await server.break_disk(fault)
+        while random.random() < self.plan.rewrite_chance:
+            await self._rewrite(random)
+            await asyncio.sleep(random.uniform(0, 0.5))
+        await asyncio.sleep(random.uniform(*self.plan.pause_s))
+        ended = await server.mend_disk()
+        await self._everybody_out()
+        if ended:
+            if self.plan.appendfsync != "always":
+                raise Violated(f"the server ended because of {fault}, with appendfsync {self.plan.appendfsync}")
+            await self.server.start()
+            self.report.restarts += 1
+        await self._until("takes writes", ("SET", "shared:probe", "1"), lambda reply: reply == b"OK")
+        await self._check(nothing_in_flight=ended)
+        if fault == "fsync_error":
+            await self._until_rewritten()
+        self._unavailable(since)
+        self._gate.set()
+        await asyncio.sleep(2 * WINDOW_S[self.plan.appendfsync])
+
+    async def _until_rewritten(self) -> None:
+        def rewritten(reply: Reply) -> bool:
+            lines = cast(bytes, reply).split()
+            return {b"aof_rewrite_in_progress:0", b"aof_rewrite_scheduled:0", b"aof_last_bgrewrite_status:ok"} <= {
+                *lines
+            }
+
+        await self._until("begins a rewrite", ("BGREWRITEAOF",), lambda reply: True)
+        await self._until("ends its rewrite", ("INFO", "persistence"), rewritten)
+
+    async def _until(self, what: str, command: tuple[str, ...], done: Callable[[Reply], bool]) -> None:
+        deadline = self._now() + self.plan.recovery_deadline_s
+        reply: Reply = None
+        while self._now() < deadline:
+            try:
+                async with asyncio.timeout(self.plan.request_deadline_s):
+                    client = await Client.connected(self.server.connect)
+                    try:
+                        reply = await client.call(*command)
+                    finally:
+                        await client.close()
+            except (*LOST, ReplyError) as error:
+                reply = error
+            else:
+                if done(reply):
+                    return
+            await asyncio.sleep(0.5)
+        seconds = self.plan.recovery_deadline_s
+        raise Violated(
+            f"timed out {seconds:.0f} s after a disk fault, waiting until the server {what}; last reply {reply!r}"
+        )
+
+    async def _crash(self, fault: str, random: Random) -> None:
+        if random.random() < self.plan.rewrite_chance:
+            await self._rewrite(random)
+            await asyncio.sleep(random.uniform(0, 0.05))
+        since = self._now()
+        await self._strike(fault)
+        await self._come_back(fault, random, since)
+        while random.random() < self.plan.idle_crash_chance and not self.history.violations:
+            since = self._now()
+            fault = random.choice([fault for fault in self.plan.faults if fault in CRASHES])
+            await self._strike(fault)
+            await self._come_back(fault, random, since)
+        self._gate.set()
+
+    async def _come_back(self, fault: str, random: Random, since: float) -> None:
+        await self.server.start()
+        if random.random() < self.plan.double_kill_chance:
+            await asyncio.sleep(random.uniform(0, 0.3))
+            await self._strike(fault)
+            await self.server.start()
+        await self._until_ready()
+        self._unavailable(since)
+        self.report.restarts += 1
+        await self._check(nothing_in_flight=True)
+
+    async def _strike(self, fault: str) -> None:
+        if fault == "power_failure":
+            await self.server.power_failure()
+        elif fault == "shutdown":
+            await cast(ServerWithShutdown, self.server).shut_down()
+        else:
+            await self.server.kill()
+        struck = self._now()
+        await self._everybody_out()
+        if fault == "power_failure":
+            self.history.power_failures.append((struck, self._now()))  # replies may have been on their way
+
+    async def _rewrite(self, random: Random) -> None:
+        command = random.choice(("BGREWRITEAOF", "BGREWRITEAOF", "BGSAVE"))
+        with suppress(*LOST, ReplyError):  # "already in progress" is not a violation
+            client = await asyncio.wait_for(Client.connected(self.server.connect), self.plan.request_deadline_s)
+            try:
+                await asyncio.wait_for(client.call(command), self.plan.request_deadline_s)
+                self.report.rewrites += 1
+            finally:
+                await client.close()
+
+    async def _everybody_out(self) -> None:
+        self._gate.clear()
+        if self._connected:
+            self._nobody.clear()
+            await self._nobody.wait()
+
+    async def _until_ready(self) -> None:
+        deadline = self._now() + self.plan.start_deadline_s
+        while self._now() < deadline:
+            with suppress(*LOST, ReplyError):
+                client = await asyncio.wait_for(Client.connected(self.server.connect), self.plan.request_deadline_s)
+                try:
+                    await asyncio.wait_for(client.call("PING"), self.plan.request_deadline_s)
+                    return
+                finally:
+                    await client.close()
+            await asyncio.sleep(RECONNECT_S)
+        raise Violated(f"the server does not answer PING within {self.plan.start_deadline_s:.0f} s of its start")
+
+    async def _check(self, nothing_in_flight: bool) -> None:
+        self.report.checks += 1
+        try:
+            async with asyncio.timeout(CHECK_DEADLINE_S):
+                client = await PatientReader.connected(self.server.connect)
+                try:
+                    await self.history.check(client, nothing_in_flight)
+                finally:
+                    await client.close()
+        except LOST as error:
+            self._violation(f"the server went away while everything was read: {error!r}")
+
+    def _violation(self, text: str) -> None:
+        self.history.violations.append(text)
+
+    def _unavailable(self, since: float) -> None:
+        self.report.longest_unavailability_s = max(self.report.longest_unavailability_s, self._now() - since)
+
+    # The writers
+
+    async def _writer(self, role: Role, number: int, random: Random) -> None:
+        turn = 0
+        while not self._stopped:
+            await self._gate.wait()
+            turn += 1
+            with suppress(*LOST):
+                client = await asyncio.wait_for(Client.connected(self.server.connect), self.plan.request_deadline_s)
+                self._connected += 1
+                try:
+                    await role(client, number, turn, random)
+                finally:
+                    await client.close()
+                    self._connected -= 1
+                    if not self._connected:
+                        self._nobody.set()
+            await asyncio.sleep(RECONNECT_S)
+
+    async def _private_session(self, client: Client, number: int, turn: int, random: Random) -> None:
+        session = Session(prefix=b"private:%d:%d:" % (number, turn), database=random.randrange(DATABASES))
+        self.history.sessions.append(session)
+        model, serial = Model(), 0
+        async with asyncio.timeout(self.plan.request_deadline_s):
+            try:
+                await client.call("SELECT", session.database)
+            except ReplyError as error:
+                if not is_refusal([error]):
+                    raise
+                return
+        while self._gate.is_set():
+            # Draw a batch of units, and let the model predict their replies.
+            batch = []
+            for _ in range(random.choice((1, 1, 1, 3, 12))):
+                commands = []
+                for _ in range(random.choice((1, 1, 1, 1, 3))):
+                    serial += 1
+                    commands.append(draw(random, session.prefix, b"%d-%d-%d" % (number, turn, serial)))
+                batch.append(Unit(tuple(commands), [model.apply(command) for command in commands]))
+            session.units += batch
+            # Send the batch as one pipeline, and compare each reply with the prediction.
+            client.send(on_the_wire(batch))
+            for unit in batch:
+                async with asyncio.timeout(self.plan.request_deadline_s):
+                    reply = await self._unit_reply(client, unit)
+                if reply == unit.expected and not any(earlier.refused for earlier in batch):
+                    unit.acknowledged_at = self._now()
+                elif is_refusal(reply):
+                    unit.refused = True
+                elif any(earlier.refused for earlier in batch):
+                    self.history.sessions.remove(session)  # refused in part: the model has run ahead of the server
+                    return
+                else:
+                    commands = list(unit.commands)
+                    self._violation(f"{commands} answered {reply}, expected {unit.expected}")
+                    return
+            if any(unit.refused for unit in batch):
+                return  # the model has run ahead of the server; a new session starts from nothing
+            await asyncio.sleep(random.uniform(0, self.plan.think_s))
+
+    async def _unit_reply(self, client: Client, unit: Unit) -> list[Reply]:
+        if len(unit.commands) == 1:
+            return [await client.receive()]
+        replies = [await client.receive() for _ in range(len(unit.commands) + 2)]
+        last = replies[-1]
+        return last if isinstance(last, list) else [last]
+
+    async def _sharing_session(self, client: Client, number: int, turn: int, random: Random) -> None:
+        done = b"shared:done:%d:%d" % (number, turn)
+        errands = Errands(client, self.history, random, self._now, done, self.plan.leases)
+        serial = 0
+        while self._gate.is_set():
+            serial += 1
+            unique = b"%d-%d-%d" % (number, turn, serial)
+            errand = random.choice(errands.all)
+            async with asyncio.timeout(self.plan.request_deadline_s):
+                try:
+                    await errand(Claim(unique, number))
+                except ReplyError as error:
+                    if not is_refusal([error]):
+                        raise
+                    self.report.refused += 1
+            await asyncio.sleep(random.uniform(0, self.plan.think_s))
+
+    async def _cache_session(self, client: Client, number: int, turn: int, random: Random) -> None:
+        writer = CacheWriter(client, self.history.cache, b"cache:%d:%d" % (number, turn), random, self._now)
+        serial = 0
+        while self._gate.is_set():
+            serial += 1
+            async with asyncio.timeout(self.plan.request_deadline_s):
+                try:
+                    wrong = await writer.act(b"%d-%d-%d" % (number, turn, serial))
+                except ReplyError as error:
+                    if not is_refusal([error]):
+                        raise
+                    self.report.refused += 1
+                    return  # a refused write must not count as done, so the next session uses new keys
+            if wrong is not None:
+                self._violation(wrong)
+                return
+            await asyncio.sleep(random.uniform(0, self.plan.think_s))
+
+    async def _stream_session(self, client: Client, number: int, turn: int, random: Random) -> None:
+        writer = StreamWriter(client, self.history.streams, b"writer_%d_%d" % (number, turn), random, self._now)
+        serial = 0
+        while self._gate.is_set():
+            serial += 1
+            try:
+                async with asyncio.timeout(self.plan.request_deadline_s):
+                    await writer.act(b"%d-%d-%d" % (number, turn, serial))
+            except ReplyError as error:
+                if not is_refusal([error]):
+                    raise
+            await asyncio.sleep(random.uniform(0, self.plan.think_s))
+
+    def _tally(self) -> None:
+        units = [unit for session in self.history.sessions for unit in session.units]
+        history = self.history
+        claims = [*history.pushed, *history.jobs, *history.counts, *history.bag.added, *history.stack.added]
+        outcomes = [unit.acknowledged_at for unit in units] + [claim.acknowledged_at for claim in claims]
+        refused = sum(unit.refused for unit in units)
+        self.report.acknowledged = sum(at is not None for at in outcomes)
+        self.report.unknown = len(outcomes) - self.report.acknowledged - refused - self.report.refused
+        self.report.refused += refused
+        self.report.acknowledged += history.streams.acknowledged
+        self.report.lost, self.report.violations = self.history.lost, self.history.violations
+
+
+def on_the_wire(units: Iterable[Unit]) -> list[Command]:
+    """Return the commands of all units.  A unit of several commands is wrapped in MULTI and EXEC."""
+    commands: list[Command] = []
+    for unit in units:
+        commands += unit.commands if len(unit.commands) == 1 else [(b"MULTI",), *unit.commands, (b"EXEC",)]
+    return commands
+
+
+def is_refusal(reply: list[Reply]) -> bool:
+    """Return whether every reply is an error which says that nothing was done, such as for a full disk or full memory."""
+    refusals = {"MISCONF", "OOM", "LOADING", "EXECABORT", "BUSY"}
+    return bool(reply) and all(isinstance(one, ReplyError) and one.code in refusals for one in reply)
+
+
+async def run(server: Server, plan: Plan, random: Random, note: Callable[[str], None] = lambda _: None) -> Report:
+    """Run the scenario on the running loop's time.  The report says whether the server kept its promises."""
+    return await Arena(server, plan, random, note).run()

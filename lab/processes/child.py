@@ -1,0 +1,219 @@
+"""One child process, which can be started, paused, stopped and killed.
+
+A child is known by the pid that its start returned, never by its name.  It runs in a session of its own, so Ctrl-C in
+the terminal reaches only the parent, which then stops its children in order.  On Linux, the kernel ends a child when
+the thread that started it ends.  So start children from the main thread.
+
+    start -> running -> terminate (SIGTERM, a deadline, SIGKILL) -> exit_code
+                     -> kill (SIGKILL)    pause (SIGSTOP)    resume (SIGCONT)
+
+Blocking programs wait for a child with `wait_ready`, and programs on an event loop with `until_ready`.
+"""
+
+import asyncio
+import ctypes
+import os
+import signal
+import socket
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import IO
+
+from mini_infra import REAL_SERVERS_VARIABLES
+
+PORT_TAKEN = 2  # the exit code of our servers if their port is in use
+POLL_S = 0.02
+PR_SET_PDEATHSIG = 1
+ROOT = Path(__file__).resolve().parents[2]  # the folder of our packages
+
+_libc = ctypes.CDLL(None) if sys.platform == "linux" else None
+
+
+class ChildError(Exception):
+    """A child did not start or did not become ready; the text holds the last lines of its log."""
+
+
+class Child:
+    """One program and its log.  The same object can be started again after it ended."""
+
+    def __init__(self, name: str, command: Sequence[str], log: Path, env: Mapping[str, str] | None = None) -> None:
+        self.name, self.command, self.log = name, list(command), log
+        inherited = {name: value for name, value in os.environ.items() if not name.startswith(REAL_SERVERS_VARIABLES)}
+        self._env = {**inherited, "PYTHONPATH": python_path(), "PYTHONUNBUFFERED": "1", **(env or {})}
+        self._process: subprocess.Popen[bytes] | None = None
+        self._paused = False
+        self._log_start = 0  # where this run's lines begin
+
+    def start(self) -> None:
+        """Start the program, without waiting until it is ready.  Raises ChildError if it cannot be run."""
+        assert not self.running, f"{self.name} runs already"
+        self._paused = False
+        self.log.parent.mkdir(parents=True, exist_ok=True)
+        with self.log.open("ab") as log:
+            self._log_start = log.tell()
+            self._process = self._spawn(log)
+
+    def _spawn(self, log: IO[bytes]) -> subprocess.Popen[bytes]:
+        try:
+            return subprocess.Popen(
+                self.command,
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=subprocess.STDOUT,
+                env=self._env,
+                start_new_session=True,
+                preexec_fn=die_with_parent if _libc else None,
+            )
+        except OSError as error:
+            raise ChildError(f"{self.name} cannot be started: {error}") from error
+
+    @property
+    def pid(self) -> int | None:
+        return self._process.pid if self._process else None
+
+    @property
+    def exit_code(self) -> int | None:
+        """The exit code, negative if a signal ended the child.  None if the child runs or was never started."""
+        return self._process.poll() if self._process else None
+
+    @property
+    def running(self) -> bool:
+        return self._process is not None and self._process.poll() is None
+
+    @property
+    def state(self) -> str:
+        """The word "running", "paused" or "stopped"."""
+        if not self.running:
+            return "stopped"
+        return "paused" if self._paused else "running"
+
+    def kill(self) -> None:
+        """Send SIGKILL, and wait until the child has ended."""
+        self._signal(signal.SIGKILL)
+        if self._process:
+            self._process.wait()
+
+    def pause(self) -> None:
+        self._signal(signal.SIGSTOP)
+        self._paused = self.running
+
+    def resume(self) -> None:
+        self._signal(signal.SIGCONT)
+        self._paused = False
+
+    def terminate(self) -> None:
+        """Send SIGTERM.  A paused child is resumed, because it could not handle the signal otherwise."""
+        self._signal(signal.SIGTERM)
+        self.resume()
+
+    def stop(self, deadline_s: float = 10.0) -> int | None:
+        """Send SIGTERM, and SIGKILL if the child still runs after `deadline_s`.  Returns the exit code."""
+        if self._process and self.running:
+            self.terminate()
+            try:
+                self._process.wait(deadline_s)
+            except subprocess.TimeoutExpired:
+                self.kill()
+        return self.exit_code
+
+    async def stopped(self, deadline_s: float = 10.0) -> int | None:
+        """Stop the child as `stop` does, without blocking the event loop."""
+        self.terminate()
+        deadline = time.monotonic() + deadline_s
+        while self.running and time.monotonic() < deadline:  # noqa: ASYNC110  a process sets no event
+            await asyncio.sleep(POLL_S)
+        if self.running:
+            self.kill()
+        return self.exit_code
+
+    def wait_ready(self, answers: Callable[[], bool], deadline_s: float = 20.0) -> None:
+        """Wait until `answers()` is true.  Raises ChildError if the child ends first or the deadline passes."""
+        deadline = time.monotonic() + deadline_s
+        while not self._ready(answers, deadline):
+            time.sleep(POLL_S / 4)
+
+    async def until_ready(self, answers: Callable[[], bool], deadline_s: float = 20.0) -> None:
+        """Wait as `wait_ready` does, without blocking the event loop.  `answers` runs on a thread."""
+        deadline = time.monotonic() + deadline_s
+        while not await asyncio.to_thread(self._ready, answers, deadline):  # noqa: ASYNC110  nor does a port
+            await asyncio.sleep(POLL_S)
+
+    def _ready(self, answers: Callable[[], bool], deadline: float) -> bool:
+        answered = answers()
+        if not self.running:  # checked second, because the answer may be from another program on that port
+            raise ChildError(f"{self.name} ended with exit code {self.exit_code}\n{self.last_lines()}".rstrip())
+        if not answered and time.monotonic() > deadline:
+            raise ChildError(f"{self.name} runs but does not answer\n{self.last_lines()}".rstrip())
+        return answered
+
+    def last_lines(self, count: int = 8) -> str:
+        """Return the last lines that the child has logged since its start."""
+        with suppress(OSError), self.log.open("rb") as log:
+            log.seek(max(self._log_start, self.log.stat().st_size - 8192))
+            return "\n".join(log.read().decode(errors="replace").splitlines()[-count:])
+        return ""
+
+    def _signal(self, number: signal.Signals) -> None:
+        if self._process and self._process.poll() is None:  # unreaped, so the pid is still ours
+            self._process.send_signal(number)
+
+
+def die_with_parent() -> None:
+    """Ask the kernel to send SIGTERM to this process when its parent dies.  This runs between fork and exec."""
+    assert _libc is not None
+    _libc.prctl(PR_SET_PDEATHSIG, signal.SIGTERM, 0, 0, 0)
+
+
+def our_program(module: str, *words: str) -> list[str]:
+    """Return the command that runs one of our modules as a child.
+
+    Without `-P`, `python -m` looks into the current folder first: a user's `cli/main.py` would be run in place of ours.
+    """
+    return [sys.executable, "-P", "-m", module, *words]
+
+
+def python_path() -> str:
+    """Return the PYTHONPATH of children.  Our packages come first, whether mini is installed or not."""
+    return os.pathsep.join(filter(None, [str(ROOT), os.environ.get("PYTHONPATH")]))
+
+
+def free_port(preferred: int = 0, host: str = "127.0.0.1") -> int:
+    """Return `preferred` or the next free port after it.  For 0, the kernel chooses one, and it is held back.
+
+    A program that asks for the port by its number can still take it.  A child then exits with PORT_TAKEN.
+    """
+    wanted = range(preferred, min(preferred + 100, 65536)) if preferred else ()
+    for port in (*wanted, 0):
+        with socket.socket() as probe, suppress(OSError):
+            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            probe.bind((host, port))
+            if not port:
+                _hold_back(probe)
+            bound: int = probe.getsockname()[1]
+            return bound
+    raise ChildError(f"{host} has no free port")
+
+
+def _hold_back(probe: socket.socket) -> None:
+    """Keep the kernel from choosing the port of `probe` again in the next minute, for any process.
+
+    A connection that its server closes first stays in TIME_WAIT for that long.  A server with SO_REUSEADDR can still
+    listen on the port.
+    """
+    probe.listen()
+    with socket.create_connection(probe.getsockname()):
+        probe.accept()[0].close()
+
+
+def free_ports(preferred: int, count: int, host: str = "127.0.0.1") -> int:
+    """Return the first of `count` consecutive free ports, from `preferred` on or anywhere for 0.  Raises ChildError."""
+    for _ in range(100):
+        first = free_port(preferred, host)
+        if all(free_port(port, host) == port for port in range(first + 1, min(first + count, 65536))):
+            return first
+        preferred = first + 1 if preferred else 0
+    raise ChildError(f"{host} has no {count} neighbouring ports free")

@@ -1,0 +1,112 @@
+"""Our load balancer, nginx and haproxy as child processes, for tests, drills and benchmarks."""
+
+import http.client
+import json
+import os
+import shutil
+import socket
+import subprocess
+from collections.abc import Iterator, Sequence
+from contextlib import closing, contextmanager
+from pathlib import Path
+from typing import Any
+
+from lab.processes.child import Child, free_port, our_program
+from lab.processes.redis import PeerMissing, how_to_get
+
+NGINX_CONF = """daemon off; master_process off; pid nginx.pid; error_log stderr;
+events {{ worker_connections 1024; }}
+http {{
+    access_log off; keepalive_requests 100000000; client_max_body_size 0;
+    client_body_temp_path .; proxy_temp_path .; fastcgi_temp_path .; uwsgi_temp_path .; scgi_temp_path .;
+    types {{ text/html html; text/css css; text/javascript js; image/svg+xml svg; }}
+    {http}
+}}
+"""
+
+
+def program(name: str) -> str:
+    """Return the path of an installed program.  Raises PeerMissing."""
+    if (path := shutil.which(name, path=f"{os.environ.get('PATH', '')}:/usr/sbin")) is None:
+        raise PeerMissing(f"{name} is not installed; {how_to_get('peers', f'apt-get install {name}')}")
+    return path
+
+
+def distinct_ports(count: int) -> list[int]:
+    """Return `count` different free ports of the kernel's choice."""
+    ports: set[int] = set()
+    while len(ports) < count:
+        ports.add(free_port())
+    return list(ports)
+
+
+def accepts(port: int) -> bool:
+    """Return whether something accepts connections on `port`."""
+    with socket.socket() as probe:
+        probe.settimeout(0.5)
+        return probe.connect_ex(("127.0.0.1", port)) == 0
+
+
+def http_status(port: int, path: str, patience_s: float = 0.5) -> int | None:
+    """Return the status of a GET for `path`, or None if there is no answer."""
+    try:
+        return _call(port, "GET", path, patience_s)[0]
+    except (OSError, http.client.HTTPException):
+        return None
+
+
+def admin_call(port: int, method: str, path: str) -> dict[str, Any]:
+    """Call our balancer's admin API, and return its status.  Raises OSError, also if the call is refused."""
+    status, body = _call(port, method, f"/api/{path}", 30)
+    if status != 200:
+        raise OSError(body.decode())
+    return dict(json.loads(body))
+
+
+def _call(port: int, method: str, path: str, patience_s: float) -> tuple[int, bytes]:
+    with closing(http.client.HTTPConnection("127.0.0.1", port, timeout=patience_s)) as connection:
+        connection.request(method, path)
+        answer = connection.getresponse()
+        return answer.status, answer.read()
+
+
+@contextmanager
+def running(name: str, command: Sequence[str], folder: Path, port: int) -> Iterator[Child]:
+    """Run a program for the length of a block, which begins when `port` accepts.  Raises ChildError."""
+    child = Child(name, command, folder / f"{name}.log")
+    child.start()
+    try:
+        child.wait_ready(lambda: accepts(port))
+        yield child
+    finally:
+        child.stop()
+
+
+def mini_lb_command(folder: Path, content: str, admin_port: int) -> list[str]:
+    """Write `content` to lb.toml in `folder`, and return the command that runs our balancer with it."""
+    (folder / "lb.toml").write_text(content)
+    options = ("--admin-port", str(admin_port), "--access-log", str(folder / "access.log"))
+    return our_program("cli.main", "lb", "start", str(folder / "lb.toml"), *options)
+
+
+def nginx_command(folder: Path, name: str, http: str) -> list[str]:
+    """Return the command that runs nginx as one process in `folder`, with `http` inside its block of that name."""
+    (folder / f"{name}.conf").write_text(NGINX_CONF.format(http=http))
+    return [program("nginx"), "-e", "stderr", "-p", str(folder), "-c", f"{name}.conf"]
+
+
+def haproxy_command(folder: Path, sections: str) -> list[str]:
+    """Return the command that runs haproxy with one thread, and with `sections` behind its defaults."""
+    start = "global\n nbthread 1\n maxconn 400\n log stdout format raw local0\n"
+    defaults = "defaults\n timeout connect 2s\n timeout client 60s\n timeout server 60s\n"
+    (folder / "haproxy.cfg").write_text(f"{start}{defaults}{sections}\n")
+    return [program("haproxy"), "-db", "-f", str(folder / "haproxy.cfg")]
+
+
+def self_signed(folder: Path, name: str) -> Path:
+    """Make a certificate for the host `name` that vouches for itself, and return the file that holds it and its key."""
+    key = ("-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-keyout", "-")
+    names = ("-subj", f"/CN={name}", "-addext", f"subjectAltName=DNS:{name}")
+    made = subprocess.run([program("openssl"), "req", "-x509", *key, *names], check=True, capture_output=True)
+    (folder / f"{name}.pem").write_bytes(made.stdout)
+    return folder / f"{name}.pem"

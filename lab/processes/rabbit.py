@@ -1,0 +1,231 @@
+"""RabbitMQ itself as a child process, on loopback and ports of the kernel's choice, with all its files in one folder.
+
+    with rabbitmq_server(management=True) as rabbit:
+        pika.BlockingConnection(pika.ConnectionParameters(port=rabbit.port))
+        rabbit.ctl("list_queues", "name", "messages")
+
+The same from a shell; the broker stops with Ctrl-C:
+
+    python -m lab.processes.rabbit --management vm_memory_high_watermark.absolute=512MB
+
+Debian's package `rabbitmq-server` brings the broker and a service, and the service is not used.  The script in /usr/sbin
+changes the user and the folder, so the one below /usr/lib is called, with an environment of its own: otherwise the files in
+/etc/rabbitmq count.
+
+A node of Erlang registers its name with a program named epmd.  If none runs, Erlang starts one that outlives the broker
+and listens on every address.  So each broker here has an epmd of its own, on loopback and a private port, that ends with
+the broker.
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from lab.processes.child import Child, ChildError, free_port, our_program
+from lab.processes.redis import ATTEMPTS, Peer, PeerMissing, how_to_get, running
+
+SCRIPTS = Path("/usr/lib/rabbitmq/bin")
+COOKIE = "minirabbit"
+PLUGINS = ("rabbitmq_consistent_hash_exchange",)
+MANAGEMENT = ("rabbitmq_management", "rabbitmq_prometheus")
+PORT_LOST = ("eaddrinuse", "ddress already in use", "port_in_use")
+START_DEADLINE_S = 240.0
+
+
+@dataclass(frozen=True)
+class Rabbit:
+    """A running broker.  `management_port` and `metrics_port` are 0 without the management plugin."""
+
+    port: int
+    management_port: int
+    metrics_port: int
+    child: Child
+    epmd: Child
+    directory: Path
+    environment: dict[str, str]
+
+    def start(self) -> None:
+        """Start again on the same ports and files; returns when the broker answers."""
+        if not self.epmd.running:
+            self.epmd.start()
+            self.epmd.wait_ready(lambda: accepts(int(self.environment["ERL_EPMD_PORT"])))
+        self.child.start()
+        self.child.wait_ready(lambda: rabbit_answers(self.port), START_DEADLINE_S)
+
+    def stop(self) -> None:
+        """Stop the broker and its epmd."""
+        self.child.stop(30.0)
+        self.epmd.stop()
+
+    def ctl(self, *words: str, check: bool = True) -> str:
+        """Return what rabbitmqctl prints, after about two seconds.  Raises ChildError if it fails and `check` is set."""
+        ended = subprocess.run(
+            [str(SCRIPTS / "rabbitmqctl"), "--quiet", "--node", self.environment["RABBITMQ_NODENAME"], *words],
+            env=self.environment,
+            capture_output=True,
+            text=True,
+            timeout=60,
+        )
+        if check and ended.returncode:
+            raise ChildError(f"rabbitmqctl {' '.join(words)}: {ended.stderr or ended.stdout}".rstrip())
+        return ended.stdout
+
+
+def accepts(port: int) -> bool:
+    """Return whether something listens on that port of the loopback."""
+    with suppress(OSError), socket.create_connection(("127.0.0.1", port), timeout=1.0):
+        return True
+    return False
+
+
+def rabbit_answers(port: int, host: str = "127.0.0.1", patience_s: float = 2.0) -> bool:
+    """Return whether the AMQP protocol header is answered with Connection.Start on that port."""
+    try:
+        with socket.create_connection((host, port), timeout=patience_s) as connection:
+            connection.sendall(b"AMQP\0\0\x09\x01")
+            return connection.recv(11, socket.MSG_WAITALL)[7:] == b"\0\x0a\0\x0a"
+    except OSError:
+        return False
+
+
+def server_script() -> Path:
+    """Return the path of RabbitMQ's start script.  Raises PeerMissing."""
+    if (SCRIPTS / "rabbitmq-server").exists() and shutil.which("epmd"):
+        return SCRIPTS / "rabbitmq-server"
+    raise PeerMissing(f"RabbitMQ is not here; {how_to_get('real-rabbit', 'apt-get install rabbitmq-server')}")
+
+
+@contextmanager
+def rabbitmq_server(*settings: str, management: bool = False) -> Iterator[Rabbit]:
+    """Run Debian's RabbitMQ.  Each setting is `key=value`, as in rabbitmq.conf.  Raises ChildError, PeerMissing.
+
+    The broker is stopped, and its folder removed, on leaving.
+    """
+    with tempfile.TemporaryDirectory(prefix="mini-rabbitmq-") as folder:
+        for attempt in range(1, ATTEMPTS + 1):
+            rabbit = _planned(settings, management, Path(folder) / str(attempt))
+            try:
+                rabbit.start()
+                break
+            except ChildError as error:
+                rabbit.stop()
+                log = str(error) + rabbit.child.last_lines(100)
+                if not any(text in log for text in PORT_LOST) or attempt == ATTEMPTS:
+                    raise
+            except BaseException:
+                rabbit.stop()
+                raise
+        try:
+            yield rabbit
+        finally:
+            rabbit.stop()
+
+
+def _planned(settings: tuple[str, ...], management: bool, folder: Path) -> Rabbit:
+    """Choose ports and write the files of a broker, without starting it."""
+    folder.mkdir(parents=True)
+    ports = [free_port() for _ in range(5)]
+    port, distribution_port, epmd_port, management_port, metrics_port = ports
+
+    # Write the settings, the list of plugins and Erlang's cookie.
+    lines = {
+        "listeners.tcp.1": f"127.0.0.1:{port}",
+        "log.console": "true",
+        "log.console.level": "info",
+        "log.file": "false",
+        "disk_free_limit.absolute": "50MB",
+    }
+    if management:
+        lines |= {
+            "management.tcp.ip": "127.0.0.1",
+            "management.tcp.port": str(management_port),
+            "prometheus.tcp.ip": "127.0.0.1",
+            "prometheus.tcp.port": str(metrics_port),
+        }
+    lines |= {key.strip(): value.strip() for key, _, value in (setting.partition("=") for setting in settings)}
+    (folder / "rabbitmq.conf").write_text("".join(f"{key} = {value}\n" for key, value in lines.items()))
+    (folder / "enabled_plugins").write_text(f"[{','.join(PLUGINS + (MANAGEMENT if management else ()))}].\n")
+    (folder / "environment").touch()
+    cookie = folder / ".erlang.cookie"
+    cookie.write_text(COOKIE)
+    cookie.chmod(0o400)
+
+    # Point every path and port into this folder and to the loopback, so that /etc/rabbitmq has no effect.
+    environment = {
+        "PATH": os.environ.get("PATH", "/usr/bin:/bin"),
+        "LANG": "C.UTF-8",
+        "HOME": str(folder),
+        "ERL_EPMD_PORT": str(epmd_port),
+        "ERL_EPMD_ADDRESS": "127.0.0.1",
+        "RABBITMQ_NODENAME": f"rabbit{port}@localhost",
+        "RABBITMQ_DIST_PORT": str(distribution_port),
+        "RABBITMQ_CONF_ENV_FILE": str(folder / "environment"),
+        "RABBITMQ_CONFIG_FILE": str(folder / "rabbitmq.conf"),
+        "RABBITMQ_ADVANCED_CONFIG_FILE": str(folder / "advanced.config"),
+        "RABBITMQ_GENERATED_CONFIG_DIR": str(folder / "generated"),
+        "RABBITMQ_ENABLED_PLUGINS_FILE": str(folder / "enabled_plugins"),
+        "RABBITMQ_MNESIA_BASE": str(folder / "data"),
+        "RABBITMQ_LOG_BASE": str(folder / "log"),
+        "RABBITMQ_PID_FILE": str(folder / "pid"),
+        "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": "-kernel inet_dist_use_interface {127,0,0,1} -start_epmd false",
+        "RUNNING_UNDER_SYSTEMD": "true",  # the script is replaced by the virtual machine, whose pid is then ours
+    }
+    return Rabbit(
+        port,
+        management_port if management else 0,
+        metrics_port if management else 0,
+        Child("rabbitmq-server", [str(server_script())], folder / "server.log", environment),
+        Child("epmd", ["epmd", "-address", "127.0.0.1", "-port", str(epmd_port)], folder / "epmd.log", environment),
+        folder,
+        environment,
+    )
+
+
+@contextmanager
+def mini_rabbit(*words: str) -> Iterator[Peer]:
+    """Run minirabbit on a free port and in a temporary folder, for the length of a block."""
+
+    def command(port: int, directory: Path) -> list[str]:
+        ports = ("--port", str(port), "--management-port", "0")
+        return our_program("cli.main", "rabbit", "start", *ports, "--dir", str(directory / "data"), *words)
+
+    with running("mini-rabbit", command, rabbit_answers) as peer:
+        yield peer
+
+
+def main() -> None:
+    """Run a broker until Ctrl-C or SIGTERM, and print where it listens."""
+    parser = argparse.ArgumentParser(
+        prog="python -m lab.processes.rabbit", description="Run Debian's RabbitMQ for a while."
+    )
+    parser.add_argument("settings", nargs="*", metavar="key=value", help="a line of rabbitmq.conf")
+    parser.add_argument("--management", action="store_true", help="with the management API and the metrics")
+    parser.add_argument("--seconds", type=float, help="stop by itself after this time")
+    arguments = parser.parse_args()
+    over = threading.Event()
+    for number in (signal.SIGTERM, signal.SIGINT):
+        signal.signal(number, lambda *_: over.set())
+    with suppress(KeyboardInterrupt), rabbitmq_server(*arguments.settings, management=arguments.management) as rabbit:
+        print(f"amqp://guest:guest@127.0.0.1:{rabbit.port}/")
+        if rabbit.management_port:
+            print(f"http://guest:guest@127.0.0.1:{rabbit.management_port}/api/overview")
+            print(f"http://127.0.0.1:{rabbit.metrics_port}/metrics")
+        print(f"log: {rabbit.child.log}")
+        sys.stdout.flush()
+        over.wait(arguments.seconds)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,1 @@
+"""`mini up`: the supervisor, its control socket, and what it prints."""

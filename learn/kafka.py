@@ -1,0 +1,207 @@
+"""`mini learn kafka`: a leader dies, another takes over, and the first comes back and truncates its uncommitted record.
+
+Three nodes of minikafka run on simulated hosts, each as broker and controller.  The seed decides the timing.  A watcher
+looks at them every few virtual milliseconds and prints what has changed: the leader and its epoch, the ISR, and each
+log with its committed part.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterator
+from typing import Any
+
+from lab.faults.kafka import wire
+from lab.faults.kafka.simulated_cluster import CLIENTS, NODES, Shape, SimulatedCluster, name_of
+from simulation.network import NetworkOptions
+from simulation.world import World
+
+TOPIC = "orders"
+LOOK_S = 0.002
+PATIENCE_S = 30.0
+UNTIL_S = 120.0
+LEADER_ALONE, EVERYBODY = 1, -1
+
+
+class Settings(Shape):
+    """Fixed settings; the seed draws none of them."""
+
+    def __init__(self) -> None:
+        self.settings = {
+            "broker.session.timeout.ms": 2500,
+            "broker.heartbeat.interval.ms": 500,
+            "replica.lag.time.max.ms": 30000,
+            "default.replication.factor": 3,
+            "min.insync.replicas": 2,
+            "auto.create.topics.enable": "false",
+        }
+
+
+class Stage:
+    """The cluster, and what was seen of it so far."""
+
+    def __init__(self, world: World) -> None:
+        self.world = world
+        self.cluster = SimulatedCluster(world, Settings())
+        self.lines: list[str] = []
+        self.began = 0.0
+        self._seen: dict[str, Any] = {}
+
+    def tell(self, *lines: str) -> None:
+        """Add narration between the events."""
+        self.lines += ["", *lines, ""]
+
+    def event(self, text: str) -> None:
+        ms = (self.world.loop.time() - self.began) * 1000
+        self.lines.append(f"{ms:7.0f} ms   {text}")
+
+    def partitions(self) -> dict[int, Any]:
+        """Return each running broker's replica of the one partition."""
+        found = {}
+        for number, node in self.cluster.live().items():
+            if node.broker is not None:
+                for partition in node.broker.partitions.values():
+                    if partition.topic == TOPIC:
+                        found[number] = partition
+        return found
+
+    async def watch(self) -> None:
+        """Add a line for every change, forever."""
+        while True:
+            self._look()
+            await asyncio.sleep(LOOK_S)
+
+    def _look(self) -> None:
+        partitions = self.partitions()
+        leading = [(each.leader_epoch, number) for number, each in partitions.items() if each.leading]
+        if leading:
+            epoch, number = max(leading)
+            leader = partitions[number]
+            self._changed("leader", (number, epoch), f"broker {number} leads, epoch {epoch}")
+            isr = ", ".join(map(str, sorted(leader.isr)))
+            self._changed("isr", isr, f"in sync: {isr}")
+        for number, each in sorted(partitions.items()):
+            log = each.log
+            self._changed(f"log {number}", (log.log_end_offset, log.high_watermark), picture(number, each))
+
+    def _changed(self, what: str, now: Any, text: str) -> None:
+        if self._seen.get(what) != now:
+            self._seen[what] = now
+            self.event(text)
+
+    async def until(self, reached: Callable[[], bool]) -> None:
+        """Wait until `reached()` is true."""
+        async with asyncio.timeout(PATIENCE_S):
+            while not reached():  # noqa: ASYNC110 — the brokers set no event
+                await asyncio.sleep(LOOK_S)
+
+    def leader(self) -> int | None:
+        leading = [(each.leader_epoch, number) for number, each in self.partitions().items() if each.leading]
+        return max(leading)[1] if leading else None
+
+    async def ask(self, node: int, key: int, body: bytes) -> wire.Reader:
+        connection = wire.Connection(await asyncio.open_connection(name_of(node), CLIENTS), "stage")
+        try:
+            return await connection.ask(key, body, PATIENCE_S)
+        finally:
+            connection.close()
+
+    async def produce(self, value: str, acks: int = EVERYBODY) -> None:
+        """Send one record to the leader, and add a line for the request and one for the answer."""
+        leader = self.leader()
+        assert leader is not None
+        batch = wire.batch_of([value.encode()], 0)
+        body = wire.produce_request(TOPIC, 0, batch, 10_000)
+        body = body[:2] + acks.to_bytes(2, "big", signed=True) + body[4:]
+        said = "all" if acks == EVERYBODY else str(acks)
+        self.event(f'a producer sends "{value}" with acks={said} to broker {leader}')
+        error, offset = wire.produce(await self.ask(leader, wire.PRODUCE, body))
+        self.event(f'"{value}" is acknowledged: offset {offset}' if not error else f'"{value}" is refused: {error}')
+
+
+def picture(number: int, partition: Any) -> str:
+    """Return a log as one line, with the committed records in brackets."""
+    log = partition.log
+    data = bytes(log.read(log.log_start_offset, 1 << 20, log.log_end_offset).records) if log.log_end_offset else b""
+    cells = [
+        f"[{record.value.decode()}]" if record.offset < log.high_watermark else f" {record.value.decode()} "
+        for record in wire.records_of(data)
+    ]
+    return f"   log of broker {number}  {''.join(cells)}".rstrip()
+
+
+async def play(world: World) -> list[str]:
+    """Play the three scenes, and return their lines."""
+    stage = Stage(world)
+    for node in NODES:
+        stage.cluster.start(node)
+    await stage.until(lambda: len(live := stage.cluster.live()) == len(NODES) and all(n.ready for n in live.values()))
+    stage.began = world.loop.time()
+    watching = asyncio.create_task(stage.watch())
+    try:
+        await committed(stage)
+        dead = await killed(stage)
+        await returned(stage, dead)
+    finally:
+        watching.cancel()
+    return stage.lines
+
+
+async def committed(stage: Stage) -> None:
+    stage.tell(
+        "1  Three replicas are in sync.  A record is committed when all of them have it.",
+        "   A broker shows [a] if it knows that a is committed.  A follower learns the",
+        "   high watermark from the answer to its next fetch.",
+    )
+    await stage.ask(1, wire.CREATE_TOPICS, wire.create_topics_request(TOPIC, 1, 3, {}, 10_000))
+    await stage.until(lambda: stage.leader() is not None and len(stage.partitions()) == len(NODES))
+    for value in "ab":
+        await stage.produce(value)
+    await stage.until(lambda: all(each.log.high_watermark == 2 for each in stage.partitions().values()))
+
+
+async def killed(stage: Stage) -> int:
+    leader = stage.leader()
+    assert leader is not None
+    stage.tell(
+        '2  The leader is cut off from the others, accepts "x" with acks=1, and dies.',
+        "   The controller misses its heartbeats, and elects a replica that is in sync.",
+    )
+    for node in NODES:
+        if node != leader:
+            stage.cluster.cut(leader, node)
+            stage.cluster.cut(node, leader)
+    await stage.produce("x", LEADER_ALONE)
+    stage.event(f"broker {leader} is killed")
+    stage.cluster.kill(leader)
+    await stage.until(lambda: stage.leader() not in (None, leader))
+    await stage.produce("c")
+    return leader
+
+
+async def returned(stage: Stage, dead: int) -> None:
+    stage.tell(
+        "3  The old leader returns, and asks where its leader epoch ended.  The record",
+        '   "x" was never committed, so the broker truncates it and fetches "c".',
+    )
+    stage.cluster.heal()
+    stage.event(f"broker {dead} is started again")
+    stage.cluster.start(dead)
+
+    def one() -> bool:
+        found = stage.partitions()
+        return len(found) == len(NODES) and all(
+            each.log.high_watermark == 3 and len(each.isr) == len(NODES) for each in found.values()
+        )
+
+    await stage.until(one)
+    await asyncio.sleep(2 * LOOK_S)  # let the watcher see the last change
+    stage.tell("The three logs are equal, and no committed record was lost.")
+
+
+def perform(seed: int) -> Iterator[str]:
+    """Yield the lines of the lesson for one seed."""
+    quiet = NetworkOptions(latency_min_s=0.0005, latency_mean_s=0.001)
+    lines = World(seed, network=quiet).run(play, until=UNTIL_S)
+    assert lines is not None
+    yield from lines

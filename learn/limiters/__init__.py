@@ -1,0 +1,1 @@
+"""`mini ratelimit plot`: what each rate limiter does with the same requests."""

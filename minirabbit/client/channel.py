@@ -1,0 +1,288 @@
+"""One channel of the client in __init__.py: requests and answers, publishes and their confirms, consumers and their
+messages.
+
+A broker answers the requests of a channel in order, so each answer belongs to the oldest waiting request.  Other
+methods name their target: a delivery names its consumer, and a confirm names the number of the publish.
+
+When a channel ends, every waiting call raises the error, and so does every later call.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from typing import TYPE_CHECKING, Any, NamedTuple, Self, TypeVar
+
+from minirabbit.errors import AmqpError, ChannelError, UnexpectedFrame
+from minirabbit.wire import methods as m
+from minirabbit.wire.content import with_content
+from minirabbit.wire.properties import make_header, properties_of
+from minirabbit.wire.types import Table
+
+if TYPE_CHECKING:
+    from minirabbit.client import Connection
+
+Answer = TypeVar("Answer", bound=m.Method)
+
+
+class PublishFailed(Exception):
+    """The broker did not take a message: no queue is bound for it, or a queue refused it."""
+
+
+class QueueGone(Exception):
+    """The broker ended a consumer because its queue was deleted."""
+
+
+class Conversation:
+    """Requests and answers on one channel; channel 0 belongs to the connection itself."""
+
+    def __init__(self, connection: Connection, number: int) -> None:
+        self.connection = connection
+        self.number = number
+        self.error: Exception | None = None  # the error that ended the channel
+        self._questions: deque[asyncio.Future[Any]] = deque()
+
+    def tell(self, method: m.Method) -> None:
+        """Sends a method that has no answer.  Raises the error that ended the channel."""
+        self._write(method.frame(self.number))
+
+    async def ask(self, method: m.Method, answer: type[Answer]) -> Answer:
+        """Sends a method and returns its answer.  Raises the error that ended the channel, also while it waits."""
+        self.tell(method)
+        found = await self._next_answer()
+        if not isinstance(found, answer):
+            raise UnexpectedFrame(f"{found} does not answer {method}")
+        return found
+
+    def _write(self, octets: bytes) -> None:
+        if self.error is not None:
+            raise self.error
+        self.connection._output.write(octets)
+
+    def _next_answer(self) -> asyncio.Future[Any]:
+        question: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
+        self._questions.append(question)
+        return question
+
+    def _answer(self, answer: object) -> None:
+        """Pass an answer to the oldest waiting request."""
+        if not self._questions:
+            raise UnexpectedFrame(f"{answer} answers no request")
+        question = self._questions.popleft()
+        if not question.done():  # its caller may have given up
+            question.set_result(answer)
+
+    def _end(self, error: Exception) -> None:
+        """Wakes everybody who waits: nothing more will come."""
+        if self.error is None:
+            self.error = error
+            for question in self._questions:
+                fail(question, error)
+
+
+class Message:
+    """A message from a queue.  `message_count`, after `get` only: how many others are ready."""
+
+    def __init__(self, channel: Channel, method: m.BasicDeliver | m.BasicGetOk, header: bytes, body: bytes) -> None:
+        self.body = body
+        self.properties = properties_of(header)
+        self.exchange = method.exchange
+        self.routing_key = method.routing_key
+        self.redelivered = method.redelivered
+        self.delivery_tag = method.delivery_tag
+        self.message_count = method.message_count if isinstance(method, m.BasicGetOk) else None
+        self._channel = channel
+
+    def ack(self) -> None:
+        """Tells the broker that the message is done with."""
+        self._channel.tell(m.BasicAck(self.delivery_tag))
+
+    def reject(self, *, requeue: bool) -> None:
+        """Gives the message back to its queue, or has it dropped or dead-lettered."""
+        self._channel.tell(m.BasicReject(self.delivery_tag, requeue))
+
+
+class Channel(Conversation):
+    """One channel of a connection."""
+
+    def __init__(self, connection: Connection, number: int) -> None:
+        super().__init__(connection, number)
+        self._consumers: dict[str, Consumer] = {}
+        self._started = 0  # how many consumers were started
+        self._published = 0
+        self._unconfirmed: dict[int, Publish] = {}  # by number, in order
+
+    async def declare_queue(
+        self,
+        name: str = "",
+        *,
+        passive: bool = False,
+        durable: bool = False,
+        exclusive: bool = False,
+        auto_delete: bool = False,
+        arguments: Table | None = None,
+    ) -> m.QueueDeclareOk:
+        """Creates a queue, or with `passive` only asks for it; the answer has its name, `message_count`, `consumer_count`."""
+        method = m.QueueDeclare(0, name, passive, durable, exclusive, auto_delete, False, arguments or {})
+        return await self.ask(method, m.QueueDeclareOk)
+
+    async def declare_exchange(
+        self, name: str, kind: str = "direct", *, durable: bool = False, arguments: Table | None = None
+    ) -> None:
+        """Creates an exchange."""
+        method = m.ExchangeDeclare(exchange=name, type=kind, durable=durable, arguments=arguments or {})
+        await self.ask(method, m.ExchangeDeclareOk)
+
+    async def bind(self, queue: str, exchange: str, routing_key: str = "", arguments: Table | None = None) -> None:
+        """Lets messages of an exchange into a queue."""
+        await self.ask(m.QueueBind(0, queue, exchange, routing_key, False, arguments or {}), m.QueueBindOk)
+
+    async def publish(
+        self, body: bytes, *, exchange: str = "", routing_key: str = "", mandatory: bool = True, **properties: object
+    ) -> None:
+        """Publishes a message, and returns when the broker has taken responsibility for it.
+
+        mandatory    raise PublishFailed if no queue takes the message
+        properties   as in wire/properties.py: delivery_mode=2, headers={"tries": 1}
+        """
+        confirmed = self.send(body, exchange=exchange, routing_key=routing_key, mandatory=mandatory, **properties)
+        await self.connection._output.drain()
+        await confirmed
+
+    def send(
+        self, body: bytes, *, exchange: str = "", routing_key: str = "", mandatory: bool = True, **properties: object
+    ) -> asyncio.Future[None]:
+        """Publish without waiting, and return a future for the confirm.  Many messages can thus be in flight at once."""
+        method, header = m.BasicPublish(0, exchange, routing_key, mandatory), make_header(len(body), **properties)
+        self._write(with_content(self.number, method.encode(), header, body, self.connection.frame_max))
+        confirmed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._published += 1
+        self._unconfirmed[self._published] = Publish(confirmed, (exchange, routing_key, header, body), [])
+        return confirmed
+
+    async def consume(
+        self, queue: str, *, prefetch: int = 100, no_ack: bool = False, arguments: Table | None = None
+    ) -> Consumer:
+        """Starts a consumer: the messages of the queue, to be taken with `async for`.
+
+        prefetch   how many messages the broker sends ahead of their acknowledgement
+        no_ack     messages count as done with once they are sent
+        """
+        await self.ask(m.BasicQos(prefetch_count=prefetch), m.BasicQosOk)
+        self._started += 1
+        consumer = Consumer(self, f"mini-{self._started}")
+        self._consumers[consumer.tag] = consumer  # before the answer: deliveries may come right after it
+        method = m.BasicConsume(queue=queue, consumer_tag=consumer.tag, no_ack=no_ack, arguments=arguments or {})
+        await self.ask(method, m.BasicConsumeOk)
+        return consumer
+
+    async def get(self, queue: str, *, no_ack: bool = False) -> Message | None:
+        """The first message of the queue, or None if it is empty."""
+        self.tell(m.BasicGet(queue=queue, no_ack=no_ack))
+        found = await self._next_answer()
+        return found if isinstance(found, Message) else None
+
+    async def close(self) -> None:
+        """Closes the channel; messages that were not acknowledged go back to their queues."""
+        if self.error is None:
+            await self.ask(m.ChannelClose(200, "Goodbye"), m.ChannelCloseOk)
+            self._end(ChannelError("the channel is closed"))
+
+    def _hear(self, method: m.Method, header: bytes, body: bytes) -> None:
+        """Handle a method that the broker sent on this channel."""
+        match method:
+            case m.BasicDeliver():
+                if consumer := self._consumers.get(method.consumer_tag):
+                    consumer._arrived.put_nowait(Message(self, method, header, body))
+            case m.BasicAck():
+                self._confirm(method.delivery_tag, method.multiple, None)
+            case m.BasicNack():
+                self._confirm(method.delivery_tag, method.multiple, "the broker refused the message")
+            case m.BasicReturn():
+                content = method.exchange, method.routing_key, header, body
+                waiting = (one for one in self._unconfirmed.values() if one.content == content and not one.returned)
+                for one in waiting:
+                    one.returned.append(f"{method.reply_text}: no queue takes the message")
+                    break
+            case m.BasicCancel():
+                if consumer := self._consumers.pop(method.consumer_tag, None):
+                    consumer._arrived.put_nowait(QueueGone("the queue was deleted"))
+            case m.BasicGetOk():
+                self._answer(Message(self, method, header, body))
+            case m.ChannelClose():
+                self.tell(m.ChannelCloseOk())
+                self._end(error_of(method.reply_code, method.reply_text, ChannelError))
+            case _:
+                self._answer(method)
+
+    def _confirm(self, number: int, multiple: bool, refusal: str | None) -> None:
+        """The broker has settled one publish, or all up to this number."""
+        first = next(iter(self._unconfirmed), 0) if multiple else number
+        for each in range(first, number + 1):
+            if one := self._unconfirmed.pop(each, None):
+                why = refusal or "".join(one.returned)
+                if one.confirmed.done():
+                    continue
+                if why:
+                    fail(one.confirmed, PublishFailed(why))
+                else:
+                    one.confirmed.set_result(None)
+
+    def _end(self, error: Exception) -> None:
+        if self.error is None:
+            self.connection._channels.pop(self.number, None)
+            for one in self._unconfirmed.values():
+                fail(one.confirmed, error)
+            for consumer in self._consumers.values():
+                consumer._arrived.put_nowait(error)
+        super()._end(error)
+
+
+class Consumer:
+    """The messages of a queue as they come, for `async for`.  Ends after `cancel`, and raises what ended the channel."""
+
+    def __init__(self, channel: Channel, tag: str) -> None:
+        self.channel = channel
+        self.tag = tag
+        self._arrived: asyncio.Queue[Message | Exception] = asyncio.Queue()
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> Message:
+        found = await self._arrived.get()
+        if isinstance(found, Exception):
+            self._arrived.put_nowait(found)  # for the next one who asks
+            raise found
+        return found
+
+    async def cancel(self) -> None:
+        """Stop the deliveries.  Messages that have arrived can still be read."""
+        await self.channel.ask(m.BasicCancel(self.tag), m.BasicCancelOk)
+        self.channel._consumers.pop(self.tag, None)
+        self._arrived.put_nowait(StopAsyncIteration())
+
+
+class Publish(NamedTuple):
+    """A publish that the broker has not confirmed yet."""
+
+    confirmed: asyncio.Future[None]
+    content: tuple[str, str, bytes, bytes]
+    """Exchange, routing key, content header and body: a message that comes back is known by them."""
+    returned: list[str]
+    """Why the message came back, if it did; the confirm follows."""
+
+
+def fail(waiting: asyncio.Future[Any], error: Exception) -> None:
+    """Fail a future, without asyncio's warning that nobody retrieved the exception."""
+    if not waiting.done():
+        waiting.set_exception(error)
+        waiting.exception()
+
+
+def error_of(code: int, text: str, family: type[AmqpError]) -> AmqpError:
+    """The error for the reply code and the reply text of a close."""
+    for kind in family.__subclasses__():
+        if kind.code == code:
+            return kind(text.removeprefix(kind.name).removeprefix(" - "))
+    return family(f"{code} {text}")

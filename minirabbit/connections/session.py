@@ -1,0 +1,421 @@
+"""One client's connection, without its socket: bytes go in by `receive`, and what is to be sent collects in `out`.
+
+    socket ── receive(data) ── Reader ── items ──┬── Basic.Publish ───── handlers/publish.py ──┐
+                                                 ├── Basic.Ack ───────── channel.py ───────────┼── queues
+                                                 ├── any other method ── handlers/ ────────────┘      │
+                                                 └── channel 0 ───────── handshake.py
+    socket ── take_output() ── out ── replies, confirms, deliveries ──────────────────────────────────┘
+
+Everything that came in one read is carried out at once, in order.  A mistake ends one channel or the whole connection:
+
+    ChannelError       Channel.Close is sent.  Whatever the client had sent on that channel before it knew of the mistake is
+                       dropped, until its Channel.CloseOk comes; then the number may be used again.
+    ConnectionError_   Connection.Close is sent, and everything is dropped until the client's Connection.CloseOk.
+
+RabbitMQ does the same with a process for the connection and one for each channel, so there the channels overtake one
+another.
+
+Source: AMQP 0-9-1, section 2.2.4, "Opening and Closing", and 4.10, "Error Handling".
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, Any
+
+from minirabbit.connections.handshake import NEW, RUNNING, SILENCE_MS, Handshake, start
+from minirabbit.connections.subscription import wake
+from minirabbit.errors import (
+    AmqpError,
+    ChannelFault,
+    ConnectionError_,
+    InternalError,
+    LoginRefused,
+    NotAllowed,
+)
+from minirabbit.handlers import carry_out
+from minirabbit.handlers.channel import open_channel
+from minirabbit.handlers.publish import Destinations, publish
+from minirabbit.queues.consumers import Consumer, end_subscriptions
+from minirabbit.wire.methods import (
+    BasicAck,
+    ChannelClose,
+    ChannelCloseOk,
+    ChannelOpen,
+    ConnectionBlocked,
+    ConnectionClose,
+    ConnectionCloseOk,
+    ConnectionUnblocked,
+)
+from minirabbit.wire.reader import PROTOCOL_HEADER, Item, Reader
+
+if TYPE_CHECKING:
+    from minirabbit.broker import Broker
+    from minirabbit.connections.channel import Channel
+    from minirabbit.definitions.access import User
+    from minirabbit.queues.entry import Entry
+    from minirabbit.queues.queue import Queue
+    from minirabbit.virtual_host import VirtualHost
+
+logger = logging.getLogger("minirabbit")
+
+ACK = BasicAck.ID
+CLOSE_OK_MS = 10_000
+"""How long a client may take to answer Connection.Close, or to close its socket after its own one was answered."""
+FRAME_MAX_MOST = 2**32 - 1
+"""The largest frame that its size field can announce, for peers that agree on no limit."""
+
+
+class Session:
+    """The state of one connection.
+
+    What the shell (server.py) does with it:
+
+    - `begin()` once, `receive(data)` for what the socket gave, `lost()` once the socket is closed, whoever closed it.
+    - At the end of a turn, for each session in `broker.to_flush`: writes `take_output()`; closes the socket if `ended`.
+    - `pause_output()` if the peer does not read; `resume_output()` if it does again.  If `throttled` is true after a write
+      and the socket has room, it calls `resume_output()` in a later turn: the deliveries of one turn are limited.
+    - Stops reading the socket while `blocked` is true (an alarm holds this publisher).
+    - `tick()` about once a second: handshakes that take too long, consumers that never acknowledge.
+    - Heartbeats: `heartbeat` is the agreed interval in seconds, 0 for none.
+
+    What the management API may read beside that:
+
+    user, vhost        after the login, and after Connection.Open; None before
+    client_properties  what the client says about itself
+    channels           the open channels by number
+    state              "starting", "tuning", "opening", "running", "blocked" or "closing"
+    """
+
+    def __init__(self, broker: Broker, name: str = "", *, is_local: bool = True, tls: bool = False) -> None:
+        """`name` shows both ends, as "127.0.0.1:5000 -> 127.0.0.1:5672"; `is_local`: the client is on this machine."""
+        self.broker = broker
+        self.name = name
+        self.is_local = is_local
+        self.tls = tls
+
+        # The connection.
+        settings = broker.settings
+        self.handshake = Handshake()
+        self.reader = Reader(settings.initial_frame_max, settings.max_message_size)
+        self.channel_max: int = settings.channel_max
+        self.frame_max: int = settings.frame_max
+        self.heartbeat = 0  # none before both sides have agreed on an interval
+        self.mechanism = ""
+        self.client_properties: dict[str, Any] = {}
+        self.capabilities: dict[str, Any] = {}
+        self.user: User | None = None
+        self.vhost: VirtualHost | None = None
+        self.connected_at_ms = broker.now_ms
+        self.end_at_ms = broker.now_ms + settings.handshake_timeout  # when to close the socket; 0: not at all
+        self.closing = False  # Connection.Close was sent or answered: other methods are ignored
+        self.ended = False  # when `out` is written, the socket is to be closed
+
+        # What leaves.
+        self.out: list[bytes] = []  # in order; while it is not empty, `broker.to_flush` holds this session
+        self.unsent_bytes = 0  # of the deliveries in `out`
+        self.throttled = False  # this turn has delivered enough to this client
+        self.unread = False  # the client does not read
+
+        # What comes in.
+        self.blocked = False  # an alarm holds this publisher: nothing that it sends is carried out
+        self.held: list[Item] = []  # what came while it was blocked
+        self.channels: dict[int, Channel] = {}
+        self.closed_channels: dict[int, bool] = {}  # we sent Channel.Close; True if the client did so too
+        self.exclusive_queues: dict[str, Queue] = {}  # by name; the virtual host enters and removes them
+        self.destinations = Destinations()  # cached routes, by the payload of Basic.Publish
+        self.to_wake: dict[Consumer, None] = {}  # consumers that may have room again
+        self.to_confirm: dict[Channel, None] = {}  # channels with publishes that can be answered
+
+    @property
+    def held_bytes(self) -> int:
+        """The octets of contents that are half received, which count for the memory alarm.
+
+        What a blocked connection holds does not count.  Only the end of the alarm can free it, so the alarm would never end.
+        """
+        return 0 if self.blocked else self.reader.held_bytes
+
+    @property
+    def state(self) -> str:
+        """In which phase the connection is, in RabbitMQ's words."""
+        return "closing" if self.closing else "blocked" if self.blocked else self.handshake.state
+
+    def understands(self, capability: str) -> bool:
+        """Whether the client announced this extension of the protocol."""
+        return self.capabilities.get(capability) is True
+
+    def use_limits(self, channel_max: int, frame_max: int, heartbeat: int) -> None:
+        """Connection.TuneOk: these limits hold from now on."""
+        self.channel_max, self.heartbeat = channel_max, heartbeat
+        self.reader.frame_max = self.frame_max = frame_max or FRAME_MAX_MOST
+
+    def enter(self, vhost: VirtualHost) -> None:
+        """Connection.Open: the client works in this virtual host from now on."""
+        assert self.user is not None
+        self.vhost = vhost
+        self.destinations = vhost.destinations.setdefault(self.user.name, self.destinations)
+        self.end_at_ms = 0
+
+    # -- what comes in ------------------------------------------------------------------------------------------------
+
+    def begin(self) -> None:
+        """Do nothing on a new connection: the server waits for the client's protocol header."""
+
+    def receive(self, data: bytes) -> None:
+        """Take what the socket gave, and carry out each whole method in it."""
+        if self.ended:
+            return
+        if self.handshake.state == NEW:
+            is_right, data = self.handshake.read_protocol_header(data)
+            if is_right is None:
+                return
+            if not is_right:
+                self.send(PROTOCOL_HEADER)  # tell the client which protocol we speak
+                self._end()
+                return
+            self.send(start(self.broker.cluster_name, " ".join(self.broker.settings.auth_mechanisms.values())))
+        items = self.reader.receive(data)
+        if self.blocked:
+            self.held += items
+        else:
+            self._take(items)
+
+    def _take(self, items: list[Item]) -> None:
+        """Carry out the methods that were read, then report the reader's error if there is one."""
+        if self.broker.alarms:
+            self._hold_publishes(items)
+        else:
+            self._carry_out(items)
+        if self.reader.error is not None and not self.blocked:
+            self.refuse(0, self.reader.error_method, self.reader.error)
+
+    def _carry_out(self, items: Iterable[Item]) -> None:
+        """Carry out methods in the order in which they came."""
+        channels, to_wake = self.channels, self.to_wake
+        remaining = iter(items)
+        number, payload, published = 0, b"", 0
+        while True:  # after an error, continue with the remaining items
+            try:
+                for number, payload, header, body in remaining:
+                    channel = channels.get(number)
+                    if channel is None:
+                        self._take_outside_of_channels(number, payload)
+                    elif header is not None:
+                        published += 1
+                        if to_wake:
+                            self._wake_consumers()
+                        publish(channel, payload, header, body)
+                    elif payload[:4] == ACK:
+                        channel.acknowledge(payload)
+                    else:
+                        if to_wake:
+                            self._wake_consumers()
+                        carry_out(channel, payload, body)
+                if to_wake:
+                    self._wake_consumers()
+                if self.to_confirm:
+                    self._send_confirms()
+                break
+            except AmqpError as error:
+                self.refuse(number, payload, error)
+            except Exception:  # a bug in the server ends only this connection
+                logger.exception("%s: a method failed, payload %r", self.name, payload[:64])
+                self.refuse(number, payload, InternalError())
+        self.broker.counts.received += published
+
+    def _take_outside_of_channels(self, number: int, payload: bytes) -> None:
+        """Handle a method without an open channel: a connection method, Channel.Open, or a late one for a closed channel."""
+        kind = payload[:4]
+        if number == 0 and kind == ConnectionClose.ID:
+            self._release()
+            self.send(ConnectionCloseOk().frame(0))
+            self._await_end()  # the client closes the socket
+        elif number == 0 and kind == ConnectionCloseOk.ID and self.closing:
+            self._end()
+        elif self.closing:
+            pass
+        elif number == 0:
+            answer = self.handshake.take(self, payload)
+            if answer is not None:
+                self.send(answer.frame(0))
+        elif kind == ChannelOpen.ID and self.vhost is not None and self.closed_channels.get(number, True):
+            open_channel(self, self.vhost, number)
+        elif number in self.closed_channels:
+            if kind == ChannelOpen.ID:  # the client has not answered our Channel.Close, so the number is still in use
+                raise ChannelFault("second 'channel.open' seen")
+            if kind == ChannelCloseOk.ID:
+                del self.closed_channels[number]
+            elif kind == ChannelClose.ID:  # both sides closed it at the same time
+                self.closed_channels[number] = True
+                self.reader.keep(number)
+                self.send(ChannelCloseOk().frame(number))
+        else:
+            raise ChannelFault("expected 'channel.open'")
+
+    def _wake_consumers(self) -> None:
+        """Deliver to consumers that may have room again: once for all acks that came together."""
+        wake(self.to_wake)
+        self.to_wake.clear()
+        self.broker.consumer_woken_ms = self.broker.now_ms
+
+    def _send_confirms(self) -> None:
+        """Answer the publishes of this read that are safe already."""
+        for channel in self.to_confirm:
+            channel.send_confirms()
+        self.to_confirm.clear()
+
+    # -- alarms -------------------------------------------------------------------------------------------------------
+
+    def _hold_publishes(self, items: list[Item]) -> None:
+        """While memory or disk is low, carry out what comes before the first publish, and hold back the rest."""
+        place = next((place for place, item in enumerate(items) if item[2] is not None), len(items))
+        self._carry_out(items[:place])
+        if place < len(items) and not self.closing:
+            self.held = items[place:]
+            self.blocked = True
+            if self.understands("connection.blocked"):
+                self.send(ConnectionBlocked(f"low on {' & '.join(self.broker.alarms)}").frame(0))
+
+    def unblock(self) -> None:
+        """The alarms are over: say so, and go on with what was held back.  The broker calls this."""
+        if self.blocked:
+            self.blocked = False
+            if self.understands("connection.blocked"):
+                self.send(ConnectionUnblocked().frame(0))
+            items, self.held = self.held, []
+            self._take(items)
+
+    # -- what leaves --------------------------------------------------------------------------------------------------
+
+    def send(self, frames: bytes) -> None:
+        """Queue frames for the client; they are written at the end of this turn."""
+        if not self.out:
+            self.broker.to_flush[self] = None
+        self.out.append(frames)
+
+    def take_output(self) -> list[bytes]:
+        """Remove and return the queued output, in order."""
+        out, self.out = self.out, []
+        self.unsent_bytes = 0
+        return out
+
+    def throttle(self) -> None:
+        """Pause deliveries to this client, which got enough in this turn.  The shell calls `resume_output` later."""
+        self.throttled = True
+        self._pause_consumers(True)
+
+    def pause_output(self) -> None:
+        """Pause deliveries to a client that does not read.  Its acks and publishes are still handled."""
+        self.unread = True
+        self._pause_consumers(True)
+
+    def resume_output(self) -> None:
+        """Resume deliveries, because the client has read its output."""
+        self.unread = self.throttled = False
+        self._pause_consumers(False)
+        self._wake_consumers()
+
+    def _pause_consumers(self, paused: bool) -> None:
+        for channel in self.channels.values():
+            for subscription in channel.subscriptions.values():
+                subscription.paused = paused
+            if not paused:
+                channel.wake_all()
+
+    # -- mistakes, and the end ----------------------------------------------------------------------------------------
+
+    def refuse(self, number: int, payload: bytes, error: AmqpError) -> None:
+        """A method failed: end its channel, or the connection."""
+        if isinstance(error, LoginRefused) or (isinstance(error, NotAllowed) and payload[:4] == ChannelOpen.ID):
+            payload = b""  # RabbitMQ names no method here
+        class_id, method_id = int.from_bytes(payload[:2], "big"), int.from_bytes(payload[2:4], "big")
+        channel = self.channels.get(number)
+        if channel is None or isinstance(error, ConnectionError_):
+            self._close_for(error, class_id, method_id)
+        else:
+            self.end_channels(channel)
+            self.closed_channels[number] = False
+            self.reader.drop(number)
+            self.send(ChannelClose(error.code, error.text, class_id, method_id).frame(number))
+
+    def end_channels(self, *channels: Channel) -> None:
+        """Forget channels, whoever closed them: their consumers end, and what they have not acknowledged goes back at once.
+
+        If several end together, all their consumers end before the first message returns, so that none gets it again.
+        """
+        consumers: list[Consumer] = []
+        entries: list[Entry] = []
+        for channel in channels:
+            self.to_confirm.pop(channel, None)
+            del self.channels[channel.number]
+            channel.end()
+            consumers += channel.subscriptions.values()
+            entries += channel.unacked.values()
+            channel.subscriptions.clear()
+            channel.unacked.clear()
+        end_subscriptions(consumers, entries)
+        self.broker.counts.channels_closed += len(channels)
+
+    def _close_for(self, error: AmqpError, class_id: int = 0, method_id: int = 0) -> None:
+        """Close the connection because of an error.  During the handshake the client may get no answer."""
+        if self.closing:
+            self._end()  # a second error while closing: do not wait any longer
+            return
+        logger.warning("%s: closed: %s", self.name, error.text)
+        self._release()
+        if self.handshake.tells(self, error):
+            self.send(ConnectionClose(error.code, error.text, class_id, method_id).frame(0))
+            self._await_end()
+        else:
+            self._await_end(SILENCE_MS)
+
+    def close(self, code: int, text: str) -> None:
+        """End the connection from outside: an operator, the shutdown, a virtual host that was deleted."""
+        if self.closing:
+            return
+        if self.handshake.state == RUNNING:
+            self._release()
+            self.send(ConnectionClose(code, text).frame(0))
+            self._await_end()
+        else:
+            self._end()
+
+    def _end(self) -> None:
+        """Ask the shell to close the socket after it has written the queued output."""
+        self.closing = self.ended = True
+        self.broker.to_flush[self] = None
+
+    def _await_end(self, within_ms: int = CLOSE_OK_MS) -> None:
+        """Stop carrying out methods, and wait up to `within_ms` for the client to answer or to close its socket."""
+        self.closing = True
+        self.blocked = False
+        self.held.clear()
+        self.end_at_ms = self.broker.now_ms + within_ms
+
+    def _release(self) -> None:
+        """Give back all that this connection holds, and delete the queues that live as long as it does."""
+        self.end_channels(*self.channels.values())
+        if self.vhost is not None:
+            for queue in tuple(self.exclusive_queues.values()):
+                self.vhost.remove_queue(queue, "exclusive")
+        self.to_wake.clear()
+
+    def lost(self) -> None:
+        """Clean up after either side has closed the socket."""
+        if not self.closing:
+            self._release()
+        self.closing = self.ended = True
+        self.out.clear()
+        self.broker.to_flush.pop(self, None)
+
+    def tick(self) -> None:
+        """Look at the deadlines of this connection; called about once a second."""
+        now_ms = self.broker.now_ms
+        if 0 < self.end_at_ms <= now_ms:
+            self._end()
+        for channel in tuple(self.channels.values()):
+            try:
+                channel.check_age(now_ms)
+            except AmqpError as error:
+                self.refuse(channel.number, b"", error)

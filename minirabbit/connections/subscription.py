@@ -1,0 +1,115 @@
+"""A consumer of a channel: what turns a message that a queue hands over into a Basic.Deliver.
+
+    Queue  --deliver(message, redelivered, entry)-->  Subscription  --frames-->  Session.out
+
+The queue decides who gets a message and when; this class only writes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import TYPE_CHECKING, Any
+
+from minirabbit.definitions.access import check_right
+from minirabbit.errors import AccessRefused
+from minirabbit.queues.consumers import Consumer
+from minirabbit.wire.content import Deliveries
+from minirabbit.wire.methods import BasicCancel, BasicConsume
+
+if TYPE_CHECKING:
+    from minirabbit.connections.channel import Channel
+    from minirabbit.connections.session import Session
+    from minirabbit.message import Message
+    from minirabbit.queues.entry import Entry
+    from minirabbit.queues.queue import Queue
+
+BACKLOG_BYTES = 1024 * 1024
+"""How much of a backlog one turn of the event loop delivers to one client.  A client that starts to consume a long queue
+would otherwise get all of it into our memory at once, and everybody else would wait meanwhile."""
+TURN_BYTES = 16 * 1024 * 1024
+"""The most that one turn delivers to one client when there is no backlog.  Newly published messages then go straight
+through, because keeping them in the queue for a turn would cost more than sending them.
+"""
+
+
+class Subscription(Consumer):
+    """A consumer that a client started with Basic.Consume."""
+
+    __slots__ = ("_deliveries", "channel")
+
+    def __init__(
+        self,
+        channel: Channel,
+        tag: str,
+        *,
+        no_ack: bool = False,
+        exclusive: bool = False,
+        arguments: Mapping[str, Any] | None = None,
+    ) -> None:
+        super().__init__(
+            tag,
+            no_ack=no_ack,
+            exclusive=exclusive,
+            prefetch=channel.prefetch,
+            budget=channel.budget,
+            arguments=arguments,
+        )
+        self.channel = channel
+        self.paused = channel.session.unread or channel.session.throttled
+        self._deliveries = Deliveries(channel.number, tag, channel.session.frame_max)
+
+    def deliver(self, message: Message, redelivered: bool, entry: Entry | None) -> None:
+        """Write one message to the client.  The channel remembers `entry`, if there is one, until the client settles it."""
+        channel = self.channel
+        channel.last_delivery_tag = tag = channel.last_delivery_tag + 1
+        if entry is not None:
+            channel.unacked[tag] = entry
+        session = channel.session
+        frames = self._deliveries.frames(tag, redelivered, message.address, message.header, message.body)
+        out = session.out
+        if not out:  # as `Session.send` does it, without the call
+            session.broker.to_flush[session] = None
+        out.append(frames)
+        session.unsent_bytes = unsent_bytes = session.unsent_bytes + len(frames)
+        if unsent_bytes > BACKLOG_BYTES:
+            queue = self.queue
+            if (queue is not None and queue.ready) or unsent_bytes > TURN_BYTES:
+                self.paused = True
+                session.throttle()
+
+    def cancelled(self) -> None:
+        """End this consumer because its queue was deleted.  Send Basic.Cancel if the client supports that."""
+        channel = self.channel
+        channel.subscriptions.pop(self.tag, None)
+        if channel.session.understands("consumer_cancel_notify"):
+            channel.send(BasicCancel(consumer_tag=self.tag, no_wait=True))
+
+
+def stop_forbidden_consumers(sessions: Iterable[Session]) -> None:
+    """Close with ACCESS_REFUSED each channel that consumes from a queue which its user may no longer read.
+
+    All such consumers are paused first.  Otherwise one of them could get the messages that a closed channel gives back.
+    """
+    refused: dict[Channel, AccessRefused] = {}
+    for session in sessions:
+        for channel in session.channels.values():
+            for consumer in channel.subscriptions.values():
+                if session.user is None or consumer.queue is None:  # a consumer of direct replies has no queue
+                    continue
+                try:
+                    check_right(session.user, "read", channel.vhost.name, "queue", consumer.queue.name)
+                except AccessRefused as error:
+                    consumer.paused = True
+                    refused[channel] = error
+    for channel, refusal in refused.items():
+        channel.session.refuse(channel.number, BasicConsume.ID, refusal)
+
+
+def wake(consumers: Iterable[Consumer]) -> None:
+    """Resume deliveries to consumers that may have room again.  Consumers of the same queue take turns."""
+    together: dict[Queue, list[Consumer]] = {}
+    for consumer in consumers:
+        if consumer.queue is not None:
+            together.setdefault(consumer.queue, []).append(consumer)
+    for queue, group in together.items():
+        queue.wake(*group)

@@ -1,0 +1,87 @@
+"""The publishes and acknowledgements of a channel since its last Tx.Commit.
+
+Until the commit no queue sees any of them.  If RabbitMQ fails in the middle of a commit over several queues, a part of it
+may be left.  Here all effects of a commit are in one batch of the message log, so a crash keeps all of them or none.
+
+Source: https://www.rabbitmq.com/docs/semantics.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, NamedTuple
+
+from minirabbit.errors import ChannelFault, PreconditionFailed
+from minirabbit.handlers.publish import Publication, hand_over
+from minirabbit.wire.methods import TxCommitOk
+
+if TYPE_CHECKING:
+    from minirabbit.connections.channel import Channel, Outcome
+    from minirabbit.queues.entry import Entry
+
+
+class Settlement(NamedTuple):
+    """Deliveries by their tags, and what the client decided about them."""
+
+    entries: dict[int, Entry]
+    outcome: Outcome
+
+
+class Transaction:
+    """What waits for the commit.  `commits_with` is the batch of the log that a running commit waits for, or 0."""
+
+    __slots__ = ("channel", "commits_with", "publications", "settlements")
+
+    def __init__(self, channel: Channel) -> None:
+        self.channel = channel
+        self.publications: list[Publication] = []
+        self.settlements: list[Settlement] = []
+        self.commits_with = 0
+
+    def check_idle(self) -> None:
+        """Raise ChannelFault while a commit runs: the client must wait for Tx.CommitOk."""
+        if self.commits_with:
+            raise ChannelFault("unexpected command while processing 'tx.commit'")
+
+    def settle(self, entries: dict[int, Entry], outcome: Outcome) -> None:
+        """Remember what the client decided about deliveries.  Raises ChannelFault while a commit runs."""
+        self.check_idle()
+        self.settlements.append(Settlement(entries, outcome))
+
+    def publish(self, publication: Publication) -> None:
+        """Remember a message.  Raises ChannelFault while a commit runs."""
+        self.check_idle()
+        self.publications.append(publication)
+
+    def commit(self) -> None:
+        """Publish, then settle deliveries.  Tx.CommitOk is sent as soon as the messages are durable."""
+        channel = self.channel
+        publications, self.publications = self.publications, []
+        settlements, self.settlements = self.settlements, []
+        accepted, in_log = True, False
+        for message, properties, queues, mandatory in publications:
+            left = [queue for queue in queues if not queue.deleted]
+            if left or not queues:  # a message whose queues were deleted meanwhile was routed, and is gone with them
+                accepted = hand_over(channel, message, properties, left, mandatory) and accepted
+                in_log = in_log or (message.persistent and message.number != 0)
+        for settlement in settlements:
+            channel.settle_now(settlement.entries.values(), settlement.outcome)
+        if not accepted:
+            raise PreconditionFailed("partial tx completion")
+        if in_log:
+            self.commits_with = channel.session.broker.store.batch
+            channel.wait_for_disk()
+        else:
+            channel.send(TxCommitOk())
+
+    def on_durable(self, batch: int) -> None:
+        """Answer the commit if its batch of the log is durable."""
+        if 0 < self.commits_with <= batch:
+            self.commits_with = 0
+            self.channel.send(TxCommitOk())
+
+    def roll_back(self) -> None:
+        """Forget the publishes; the deliveries that were settled wait for the client's decision again."""
+        self.publications.clear()
+        for settlement in self.settlements:
+            self.channel.take_back(settlement.entries)
+        self.settlements.clear()

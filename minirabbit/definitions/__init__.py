@@ -1,0 +1,1 @@
+"""Users, policies and parameters, and how all definitions are stored, exported and imported."""

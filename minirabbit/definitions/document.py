@@ -1,0 +1,293 @@
+"""Definitions as a JSON document: everything of a broker except its messages, to move it or to set one up.
+
+    {"users":     [{"name": "ann", "password_hash": "Xux...", "hashing_algorithm": "...", "tags": ["management"]}],
+     "vhosts":    [{"name": "shop"}],
+     "exchanges": [{"name": "orders", "vhost": "shop", "type": "topic", "durable": true, ...}],
+     "queues":    [...],  "bindings": [...],  "policies": [...],  ...}
+
+`rabbitmqctl export_definitions` and `GET /api/definitions` write such documents, `import_definitions`, `POST
+/api/definitions` and the setting `load_definitions` read them.  This file knows the document only;
+transfer.py moves it into a broker and out.
+
+RabbitMQ has written some things in more than one way, and all of them are read here: tags as one text with commas, an empty
+table as `[]`, a table as a list of pairs.  Unknown fields are ignored, as in RabbitMQ.  But where RabbitMQ answers
+`function_clause`, our error names the place: `queues[3] 'jobs': durable must be true or false`.
+
+Source: https://www.rabbitmq.com/docs/definitions, and documents that RabbitMQ 3.10.8 exported.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any, NamedTuple
+
+from minirabbit import PRODUCT, RABBIT_VERSION
+
+
+class BadDefinitions(ValueError):
+    """The document cannot be imported; the text says where and why."""
+
+
+class Item(NamedTuple):
+    """One entry of a document, checked and complete.
+
+    section   its part of the document: `queues`
+    where     for error messages: `queues[3] 'jobs'`
+    value     its fields; those that were absent have their defaults
+    """
+
+    section: str
+    where: str
+    value: dict[str, Any]
+
+
+class DefinitionFiles(NamedTuple):
+    """The documents that a server loads at its start.  They are imported together, as if they were one.
+
+    documents  by the name of their file in the folder; a single file has the empty name
+    digest     of the files, if they are to be skipped while they are unchanged; otherwise empty
+    """
+
+    documents: dict[str, Any]
+    digest: str = ""
+
+
+# -- the fields of an entry -----------------------------------------------------------------------------------------------
+# Each function checks a value from the document and returns it in the form that the broker needs.  It raises ValueError.
+
+
+def text(value: Any) -> str:
+    """Read a text."""
+    if not isinstance(value, str):
+        raise ValueError("must be a text")
+    return value
+
+
+def flag(value: Any) -> bool:
+    """Read a truth value."""
+    if not isinstance(value, bool):
+        raise ValueError("must be true or false")
+    return value
+
+
+def number(value: Any) -> float:
+    """Read a number."""
+    if isinstance(value, bool) or not isinstance(value, int | float):
+        raise ValueError("must be a number")
+    return value
+
+
+def table(value: Any) -> dict[str, Any]:
+    """Read a table; `rabbitmqctl` writes some of them as lists of pairs."""
+    if isinstance(value, list) and all(isinstance(pair, list) and len(pair) == 2 for pair in value):
+        value = {str(name): inner for name, inner in value}
+    if not isinstance(value, dict):
+        raise ValueError("must be an object")
+    return value
+
+
+def tags(value: Any) -> list[str]:
+    """Read a list of tags, or one text with commas between them."""
+    if isinstance(value, str):
+        value = value.split(",")
+    if not isinstance(value, list) or not all(isinstance(tag, str) for tag in value):
+        raise ValueError("must be a list of texts")
+    return [tag.strip() for tag in value if tag.strip()]
+
+
+def end(value: Any) -> str:
+    """Read what a binding leads to."""
+    if value not in ("queue", "exchange"):
+        raise ValueError('must be "queue" or "exchange"')
+    return str(value)
+
+
+def anything(value: Any) -> Any:
+    """Read the value of a parameter, of any type.  Here, too, a list of pairs is read as a table."""
+    if value and isinstance(value, list) and all(isinstance(pair, list) and len(pair) == 2 for pair in value):
+        value = table(value)
+    return {name: anything(inner) for name, inner in value.items()} if isinstance(value, dict) else value
+
+
+REQUIRED = object()
+"""Marks a field that has no default."""
+
+SECTIONS: dict[str, dict[str, tuple[Callable[[Any], Any], Any]]] = {
+    "users": {
+        "name": (text, REQUIRED),
+        "password_hash": (text, ""),
+        "hashing_algorithm": (text, ""),
+        "password": (text, None),
+        "tags": (tags, REQUIRED),
+        "limits": (table, None),  # without this field, a user keeps its limits
+    },
+    "vhosts": {
+        "name": (text, REQUIRED),
+        "description": (text, ""),
+        "tags": (tags, []),
+        "default_queue_type": (text, ""),
+        "metadata": (table, {}),
+    },
+    "permissions": {
+        "user": (text, REQUIRED),
+        "vhost": (text, REQUIRED),
+        "configure": (text, REQUIRED),
+        "write": (text, REQUIRED),
+        "read": (text, REQUIRED),
+    },
+    "topic_permissions": {
+        "user": (text, REQUIRED),
+        "vhost": (text, REQUIRED),
+        "exchange": (text, REQUIRED),
+        "write": (text, REQUIRED),
+        "read": (text, REQUIRED),
+    },
+    "exchanges": {
+        "name": (text, REQUIRED),
+        "vhost": (text, REQUIRED),
+        "type": (text, REQUIRED),
+        "durable": (flag, True),
+        "auto_delete": (flag, False),
+        "internal": (flag, False),
+        "arguments": (table, {}),
+    },
+    "global_parameters": {
+        "name": (text, REQUIRED),
+        "value": (anything, REQUIRED),
+    },
+    "policies": {
+        "name": (text, REQUIRED),
+        "vhost": (text, REQUIRED),
+        "pattern": (text, REQUIRED),
+        "apply-to": (text, "all"),
+        "definition": (table, REQUIRED),
+        "priority": (number, 0),
+    },
+    "parameters": {
+        "component": (text, REQUIRED),
+        "vhost": (text, REQUIRED),
+        "name": (text, REQUIRED),
+        "value": (anything, REQUIRED),
+    },
+    "queues": {
+        "name": (text, REQUIRED),
+        "vhost": (text, REQUIRED),
+        "durable": (flag, True),
+        "auto_delete": (flag, False),
+        "arguments": (table, {}),
+    },
+    "bindings": {
+        "source": (text, REQUIRED),
+        "vhost": (text, REQUIRED),
+        "destination": (text, REQUIRED),
+        "destination_type": (end, REQUIRED),
+        "routing_key": (text, ""),
+        "arguments": (table, {}),
+    },
+}
+"""The sections in the order in which they must be applied.  Each field has a function that reads it and a default."""
+
+OF_ONE_VIRTUAL_HOST = ("parameters", "policies", "queues", "exchanges", "bindings")
+"""The sections in a document of one virtual host."""
+
+
+# -- reading --------------------------------------------------------------------------------------------------------------
+
+
+def items_of(document: Any, vhost: str | None = None) -> list[Item]:
+    """All entries of a document, in the order in which they have to be applied.  Raises BadDefinitions.
+
+    vhost   put everything into this virtual host, whatever the document says, and leave out what belongs to none
+    """
+    if not isinstance(document, dict):
+        raise BadDefinitions("the document must be an object")
+    items = []
+    for section, fields in SECTIONS.items():
+        if vhost is not None and section not in OF_ONE_VIRTUAL_HOST:
+            continue
+        entries = document.get(section) or []
+        if not isinstance(entries, list):
+            raise BadDefinitions(f"{section} must be a list")
+        for index, entry in enumerate(entries):
+            where = f"{section}[{index}]"
+            if not isinstance(entry, dict):
+                raise BadDefinitions(f"{where} must be an object")
+            if isinstance(entry.get("name"), str):
+                where += f" '{entry['name']}'"
+            if vhost is not None:
+                entry = {**entry, "vhost": vhost}
+            items.append(Item(section, where, {name: _read(where, entry, name, *how) for name, how in fields.items()}))
+    if _is_older_than_3_6(document):
+        for item in items:
+            if item.section == "users" and not item.value["hashing_algorithm"]:
+                item.value["hashing_algorithm"] = "rabbit_password_hashing_md5"
+    return items
+
+
+def items_of_files(files: DefinitionFiles) -> list[Item]:
+    """All entries of several documents, section by section, so that a file may refer to a later one.
+
+    Raises BadDefinitions.
+    """
+    items = []
+    for name, document in files.documents.items():
+        file = f"{name}: " if name else ""
+        try:
+            items += [item._replace(where=file + item.where) for item in items_of(document)]
+        except BadDefinitions as error:
+            raise BadDefinitions(f"{file}{error}") from None
+    return sorted(items, key=lambda item: list(SECTIONS).index(item.section))
+
+
+def _read(where: str, entry: dict[str, Any], name: str, read: Callable[[Any], Any], default: Any) -> Any:
+    value = entry.get(name)
+    if value is None:
+        if default is REQUIRED:
+            hint = "; a document of one virtual host can only be imported into one" if name == "vhost" else ""
+            raise BadDefinitions(f"{where} has no {name}{hint}")
+        value = default
+    try:
+        return None if value is None else read(value)
+    except ValueError as error:
+        raise BadDefinitions(f"{where}: {name} {error}") from None
+
+
+def _is_older_than_3_6(document: dict[str, Any]) -> bool:
+    """Whether the document comes from a time when all passwords were kept as MD5, and no entry said so."""
+    first, _, rest = str(document.get("rabbit_version", "")).partition(".")
+    second = rest.partition(".")[0]
+    return first.isdecimal() and second.isdecimal() and (int(first), int(second)) < (3, 6)
+
+
+# -- writing --------------------------------------------------------------------------------------------------------------
+
+
+def document_of(sections: Mapping[str, Iterable[Mapping[str, Any]]], vhost: str | None = None) -> dict[str, Any]:
+    """The document of a whole broker, or of one virtual host, from its entries by section.
+
+    Entries of queues, exchanges and bindings do not name the virtual host in a document of one, so that it can be imported
+    into another one.
+    """
+    if vhost is None:
+        versions = {
+            "rabbit_version": RABBIT_VERSION,
+            "rabbitmq_version": RABBIT_VERSION,
+            "product_name": PRODUCT,
+            "product_version": RABBIT_VERSION,
+        }
+        return {**versions, **{section: list(map(dict, sections.get(section, ()))) for section in WRITTEN}}
+    document: dict[str, Any] = {"rabbit_version": RABBIT_VERSION}
+    for section in OF_ONE_VIRTUAL_HOST:
+        entries = [dict(entry) for entry in sections.get(section, ()) if entry["vhost"] == vhost]
+        if section in ("queues", "exchanges", "bindings"):
+            for entry in entries:
+                del entry["vhost"]
+        document[section] = entries
+    return document
+
+
+WRITTEN = (
+    "users", "vhosts", "permissions", "topic_permissions", "parameters", "global_parameters", "policies", "queues",
+    "exchanges", "bindings",
+)  # fmt: skip
+"""The sections in the order in which RabbitMQ writes them."""

@@ -1,0 +1,32 @@
+"""Reads the definitions that `load_definitions` names at each start: one file, or all files of a folder.
+
+Source: https://www.rabbitmq.com/docs/definitions, "Definition Import at Node Boot Time".
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from typing import Any
+
+from durable.disk import Disk
+from minirabbit.definitions.document import BadDefinitions, DefinitionFiles
+from minirabbit.settings.environment import is_folder, matching_files
+
+
+def read_definitions(disk: Disk, settings: Any) -> DefinitionFiles | None:
+    """Return the documents that the settings name, or None if they name none.  Raises BadDefinitions."""
+    path = place = settings.load_definitions
+    if not place:
+        return None
+    documents, digest = {}, hashlib.sha256()
+    try:
+        for path in matching_files(disk, place, "*") if is_folder(disk, place) else [place]:
+            content = disk.read(path)
+            digest.update(content)
+            documents[path.removeprefix(place).removeprefix("/")] = json.loads(content)
+    except OSError as error:
+        raise BadDefinitions(f"cannot read {path!r}: {error.strerror}") from None
+    except (ValueError, RecursionError) as error:
+        raise BadDefinitions(f"{path!r} is not valid JSON: {error}") from None
+    return DefinitionFiles(documents, digest.hexdigest() if settings.definitions_skip_if_unchanged else "")

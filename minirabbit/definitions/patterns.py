@@ -1,0 +1,80 @@
+"""Regular expressions that operators write: in permissions and in policies.
+
+RabbitMQ hands them to Erlang's `re`, which is PCRE.  What people write there is nearly always understood by Python too.  The
+few things that differ and do occur are translated: `\\z` and `\\Z` for the end, classes such as `[[:alnum:]]`, and named
+groups such as `(?<tenant>...)`.  Letters are those of ASCII.
+
+A pattern may match anywhere in a name: `^` and `$` must be written if they are meant.
+
+PCRE gives up on a name if a pattern such as `^([a-z]+-?)+$` has too many ways to match it.  Python does not, and the broker
+would freeze because a client chose a long name.  So patterns with many choices are matched in another way
+(position_sets.py).
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from functools import lru_cache
+
+from minirabbit.definitions.position_sets import NotUnderstood, parse
+
+CHOICES_MAX = 3
+"""A pattern with at most this many choices is left to `re`: the worst name of 255 octets takes a few million steps."""
+
+POSIX_CLASSES = {
+    "alnum": "a-zA-Z0-9",
+    "alpha": "a-zA-Z",
+    "digit": "0-9",
+    "lower": "a-z",
+    "punct": r"!-/:-@\[-`{-~",
+    "space": r"\s",
+    "upper": "A-Z",
+    "word": r"\w",
+    "xdigit": "0-9a-fA-F",
+}
+
+DIALECT = re.compile(
+    r"\[:(?P<posix>\w+):\]|(?P<end>\\z)|(?P<last>\\Z)|\(\?[<'](?P<group>\w+)[>']|\\k<(?P<again>\w+)>|\\.", re.DOTALL
+)
+
+
+@lru_cache(maxsize=1_000)
+def compiled(pattern: str) -> re.Pattern[str]:
+    """Translate a PCRE pattern for Python and compile it.  Raises re.error."""
+
+    def translate(found: re.Match[str]) -> str:
+        if found["posix"] in POSIX_CLASSES:
+            return POSIX_CLASSES[found["posix"]]
+        if found["group"]:
+            return f"(?P<{found['group']}>"
+        if found["again"]:
+            return f"(?P={found['again']})"
+        return r"\Z" if found["end"] else r"(?=\n?\Z)" if found["last"] else found[0]
+
+    try:
+        return re.compile(DIALECT.sub(translate, pattern), re.ASCII)
+    except (OverflowError, RecursionError):
+        raise re.error("too many repetitions or brackets") from None
+
+
+@lru_cache(maxsize=1_000)
+def finder(pattern: str) -> Callable[[str], object]:
+    """Return a function whose result is truthy if the pattern matches a name.  Raises re.error."""
+    by_re = compiled(pattern)
+    try:
+        part = parse(by_re.pattern)
+    except NotUnderstood:
+        return by_re.search
+    return by_re.search if part.weight <= CHOICES_MAX else part.is_found
+
+
+def is_found(pattern: str, name: str) -> bool:
+    """Whether the pattern matches somewhere in the name.  Raises re.error."""
+    return bool(finder(pattern)(name))
+
+
+@lru_cache(maxsize=10_000)
+def matches(pattern: str, name: str) -> bool:
+    """Return `is_found`, cached: a user's permissions are checked against the same few names again and again."""
+    return is_found(pattern, name)

@@ -1,0 +1,116 @@
+"""Stored declarations: which ones can be stored, and how they become users, exchanges and queues again at a start.
+
+A declaration is stored as a field table (store/definitions.py).  JSON can express more than a field table can, for example
+an integer of more than 64 bits.  So the broker checks a record first, and changes its memory only afterwards.  Otherwise a
+queue could exist and confirm messages, and be gone after the next start.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
+from typing import TYPE_CHECKING, Any
+
+from minirabbit.definitions.access import Permission, TopicPermission
+from minirabbit.definitions.policies import OPERATOR_POLICY, BadPolicy, Policy, operator_policy_of
+from minirabbit.errors import PreconditionFailed, SyntaxFault
+from minirabbit.queues.rules import DROP_HEAD
+from minirabbit.virtual_host import VirtualHost
+from minirabbit.wire.types import check_table, encode_table
+
+if TYPE_CHECKING:
+    from minirabbit.broker import Broker
+    from minirabbit.queues.queue import Queue
+    from minirabbit.store.contract import Recovered
+
+logger = logging.getLogger("minirabbit")
+
+Key = tuple[str, ...]
+ByKind = Mapping[str, list[tuple[Key, dict[str, Any]]]]
+
+
+def check_storable(kind: str, key: Key, value: Mapping[str, Any]) -> None:
+    """Raise PreconditionFailed unless the record of this declaration can be written and read again."""
+    try:
+        check_table(encode_table({"k": [kind, *key], "v": dict(value)}))
+    except (SyntaxFault, RecursionError):
+        raise PreconditionFailed(f"cannot store this {kind}: its values are nested too deeply") from None
+    except ValueError as error:
+        raise PreconditionFailed(f"cannot store this {kind}: {error}") from None
+
+
+def restore(broker: Broker, declarations: Iterable[tuple[str, Key, dict[str, Any]]]) -> list[Queue]:
+    """Create everything that the stored declarations describe.  Return the queues, which have no messages yet."""
+    kept: ByKind = defaultdict(list)
+    for kind, key, value in declarations:
+        kept[kind].append((key, value))
+    # Policies come before queues: a queue follows the policies that exist when it is restored.
+    for (name,), value in kept["vhost"]:
+        broker.virtual_hosts[name] = VirtualHost(broker, name, value)
+    _restore_users(broker, kept)
+    _restore_policies_and_parameters(broker, kept)
+    # Exchanges and queues come before the bindings that refer to them.
+    for (vhost, name), value in kept["exchange"]:
+        _host(broker, vhost).restore_exchange(name, value)
+    queues = [_host(broker, vhost).restore_queue(name, value) for (vhost, name), value in kept["queue"]]
+    for (vhost, *binding), value in kept["binding"]:
+        try:
+            _host(broker, vhost).restore_binding(binding, value)
+        except KeyError as missing:
+            logger.warning("A binding in vhost '%s' is removed, because %s was never stored", vhost, missing)
+            broker.forget("binding", (vhost, *binding))  # or it would come back with a new queue of that name
+    return queues
+
+
+class WouldDrop(Exception):
+    """An operator policy that had no effect so far would drop stored messages."""
+
+
+def check_nothing_is_dropped(broker: Broker, held: Mapping[int, Recovered]) -> None:
+    """Raise WouldDrop if a queue holds more than its operator policy allows.  `held` is by the number of the queue."""
+    for queue in broker.all_queues():
+        policy = broker.operator_policies.for_queue(queue.host.name, queue.name, queue.kind)
+        messages, octets = sum(map(len, held[queue.number].numbers.values())), held[queue.number].bytes
+        if policy is not None and queue.rules.overflow == DROP_HEAD and queue.rules.exceeded_by(messages, octets):
+            raise WouldDrop(
+                f"the operator policy '{policy.name}' had no effect in the version that wrote this folder, and would now "
+                f"drop messages of queue '{queue.name}' in vhost '{policy.vhost}'.  Drain the queue with that version, or "
+                "let the policy drop them with `--accept-data-loss true`"
+            )
+
+
+def _host(broker: Broker, name: str) -> VirtualHost:
+    """Return the virtual host of a stored declaration.  If its own record is missing, create it, so that nothing is lost."""
+    if name not in broker.virtual_hosts:
+        logger.warning("The vhost '%s' was never stored; it is created again, without its metadata", name)
+        broker.virtual_hosts[name] = host = VirtualHost(broker, name)
+        broker.remember("vhost", (name,), host.metadata)
+    return broker.virtual_hosts[name]
+
+
+def _restore_users(broker: Broker, kept: ByKind) -> None:
+    users = broker.users
+    for (name,), value in kept["user"]:
+        user = users.put(name, tags=value["tags"], password_hash=value["password_hash"], hashing=value["hashing"])
+        user.limits.update(value["limits"])
+    for (name, vhost), value in kept["permission"]:
+        if name in users.by_name:
+            users.by_name[name].permissions[vhost] = Permission(**value)
+    for (name, vhost, exchange), value in kept["topic_permission"]:
+        if name in users.by_name:
+            users.by_name[name].topic_permissions[vhost, exchange] = TopicPermission(**value)
+
+
+def _restore_policies_and_parameters(broker: Broker, kept: ByKind) -> None:
+    for (vhost, name), value in kept["policy"]:
+        broker.policies.put(Policy(vhost, name, **value))
+    for (component, vhost, name), value in kept["parameter"]:
+        broker.parameters[component, vhost, name] = value["value"]
+        if component == OPERATOR_POLICY:
+            try:
+                broker.operator_policies.put(operator_policy_of(vhost, name, value["value"]))
+            except BadPolicy as error:
+                logger.warning("The operator policy '%s' in vhost '%s' has no effect: %s", name, vhost, error)
+    for (name,), value in kept["global_parameter"]:
+        broker.global_parameters[name] = value["value"]

@@ -1,0 +1,347 @@
+"""Import and export of a broker's definitions.  The document itself is described in document.py.
+
+An import adds and changes, and deletes nothing.  Queues and exchanges that exist stay as they are, even if the document
+declares them otherwise; users, permissions, policies and parameters are replaced.
+
+Errors in the document itself (a missing field, an unknown virtual host, invalid queue arguments) are found before
+anything changes.  If an entry fails because of the broker's state (a limit is reached), the entries before it stay
+applied.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from decimal import Decimal
+from typing import TYPE_CHECKING, Any
+
+from minirabbit.definitions.access import Permission, TopicPermission, check_hash, check_limits, check_patterns
+from minirabbit.definitions.document import BadDefinitions, DefinitionFiles, Item, document_of, items_of, items_of_files
+from minirabbit.definitions.parameters import COMPONENTS
+from minirabbit.definitions.policies import Policy
+from minirabbit.errors import TEXT_MAX, AmqpError, PreconditionFailed
+from minirabbit.queues.arguments import check_declaration, default_type_of
+from minirabbit.routing.exchanges import PREDECLARED, Exchange
+from minirabbit.routing.routes import KINDS
+
+if TYPE_CHECKING:
+    from minirabbit.broker import Broker
+    from minirabbit.definitions.access import User
+    from minirabbit.virtual_host import VirtualHost
+
+Value = dict[str, Any]
+
+DIGEST = "imported_definition_hash_value"
+"""The global parameter that remembers which files were loaded last.  It is never shown: the files may hold passwords."""
+NO_PLUGINS = ".  There are no plugins here: remove the entry, or choose another type"
+NO_DEFAULTS = ".  With load_definitions the default user and virtual host are not created: declare them in the file"
+
+
+# -- into the broker ------------------------------------------------------------------------------------------------------
+
+
+def import_definitions(broker: Broker, document: Any, vhost: str | None = None) -> list[str]:
+    """Apply a document, whole or into one virtual host.  Raises BadDefinitions.
+
+    document   parsed JSON, or the `DefinitionFiles` of a start
+
+    Returns one line for each entry that was left out or has no effect here, with the reason.
+    """
+    if not isinstance(document, DefinitionFiles):
+        return _import(broker, items_of(document, vhost))
+    if document.digest and broker.global_parameters.get(DIGEST) == document.digest:
+        return []
+    left_out = _import(broker, items_of_files(document), NO_DEFAULTS)
+    if document.digest:
+        broker.put_global_parameter(DIGEST, document.digest)
+    elif DIGEST in broker.global_parameters:
+        broker.delete_global_parameter(DIGEST)
+    return left_out
+
+
+def _import(broker: Broker, items: list[Item], hint: str = "") -> list[str]:
+    """Check all entries, and then apply them.  `hint` ends the error about a missing user or virtual host."""
+    _check(broker, items, hint)
+    left_out = []
+    for item in items:
+        try:
+            reason = APPLY[item.section](broker, item.value)
+        except (AmqpError, ValueError) as error:
+            raise BadDefinitions(f"{item.where}: {_explanation(error)}") from error
+        if reason:
+            left_out.append(f"{item.where}: {reason}")
+    return left_out
+
+
+def _check(broker: Broker, items: list[Item], hint: str) -> None:
+    """Raise BadDefinitions for an invalid entry, before anything is applied."""
+    vhosts = {*broker.virtual_hosts, *(item.value["name"] for item in items if item.section == "vhosts")}
+    users = {*broker.users.by_name, *(item.value["name"] for item in items if item.section == "users")}
+    for section, where, value in items:
+        if value.get("vhost", "") not in vhosts and "vhost" in value:
+            raise BadDefinitions(f"{where}: there is no virtual host '{value['vhost']}'{hint}")
+        if value.get("user", "") not in users and "user" in value:
+            raise BadDefinitions(f"{where}: there is no user '{value['user']}'{hint}")
+        try:
+            if section == "users":
+                check_hash(value["name"], value["password_hash"], value["hashing_algorithm"])
+                check_limits(value["limits"] or {})
+            elif section == "permissions":
+                check_patterns(_permission(value))
+            elif section == "topic_permissions":
+                check_patterns(TopicPermission(value["write"], value["read"]))
+            elif section == "policies":
+                _policy(value).check()
+            elif section == "parameters" and value["component"] in COMPONENTS:
+                COMPONENTS[value["component"]](value["vhost"], value["name"], value["value"] or {})
+            elif section == "exchanges" and value["type"] not in KINDS:
+                raise BadDefinitions(f"unknown exchange type '{value['type']}'{NO_PLUGINS}")
+            elif section == "queues":
+                lasting = {"durable": value["durable"], "auto_delete": value["auto_delete"]}
+                check_declaration(value["name"], value["vhost"], value["arguments"], **lasting)
+        except (AmqpError, ValueError) as error:
+            raise BadDefinitions(f"{where}: {_explanation(error)}") from error
+
+
+def _explanation(error: Exception) -> str:
+    return error.explanation if isinstance(error, AmqpError) else str(error)
+
+
+def _permission(value: Value) -> Permission:
+    return Permission(value["configure"], value["write"], value["read"])
+
+
+def _policy(value: Value) -> Policy:
+    return Policy(
+        value["vhost"], value["name"], value["pattern"], value["definition"], value["priority"], value["apply-to"]
+    )
+
+
+def _put_policy(broker: Broker, value: Value) -> None:
+    """Set a policy, if it is new: each change is applied to all queues and exchanges of the virtual host."""
+    policy = _policy(value)
+    if policy not in broker.policies.of(policy.vhost):
+        broker.put_policy(policy)
+
+
+def _put_user(broker: Broker, value: Value) -> None:
+    broker.put_user(
+        value["name"],
+        password=value["password"],
+        tags=value["tags"],
+        password_hash=value["password_hash"],
+        hashing=value["hashing_algorithm"],
+        limits=value["limits"],
+    )
+
+
+def _put_vhost(broker: Broker, value: Value) -> str:
+    given = {name: value[name] for name in ("description", "tags", "default_queue_type") if value[name]}
+    metadata, reason = {**value["metadata"], **given}, ""
+    try:
+        default_type_of(metadata)
+    except PreconditionFailed:
+        reason = f"default_queue_type '{metadata.pop('default_queue_type')}' is left out: it must be classic or quorum"
+    broker.add_virtual_host(value["name"], metadata)
+    return reason
+
+
+def _put_parameter(broker: Broker, value: Value) -> str:
+    component, vhost, name = value["component"], value["vhost"], value["name"]
+    has_effect = component in COMPONENTS
+    # `rabbitmqctl` writes an empty table as an empty list.
+    broker.put_parameter(component, vhost, name, (value["value"] or {}) if has_effect else value["value"])
+    return "" if has_effect else f"kept without effect: there is no plugin for '{component}' here"
+
+
+def _put_permission(broker: Broker, value: Value) -> None:
+    broker.put_permission(value["user"], value["vhost"], _permission(value))
+
+
+def _put_topic_permission(broker: Broker, value: Value) -> None:
+    permission = TopicPermission(value["write"], value["read"])
+    broker.put_topic_permission(value["user"], value["vhost"], value["exchange"], permission)
+
+
+def _fault_of_name(name: str) -> str:
+    """Return why no client could declare a queue or exchange of this name, or "" if one could."""
+    if not name or name.startswith("amq."):
+        return "the name is reserved"
+    return "" if fits_short_string(name) else f"AMQP allows no name of more than {TEXT_MAX} octets"
+
+
+def fits_short_string(text: str) -> bool:
+    """Return whether a method of AMQP can hold this name or routing key."""
+    return len(text.encode("utf-8", "surrogateescape")) <= TEXT_MAX
+
+
+def _declare_exchange(broker: Broker, value: Value) -> str:
+    host, name = broker.virtual_hosts[value["vhost"]], value["name"]
+    if reason := _fault_of_name(name):
+        return reason
+    if name not in host.routing.exchanges:
+        settings = {field: value[field] for field in ("durable", "auto_delete", "internal", "arguments")}
+        host.declare_exchange(name, value["type"], **settings)
+    return ""
+
+
+def _declare_queue(broker: Broker, value: Value) -> str:
+    host, name = broker.virtual_hosts[value["vhost"]], value["name"]
+    if reason := _fault_of_name(name):
+        return reason
+    if name not in host.queues:
+        settings = {field: value[field] for field in ("durable", "auto_delete", "arguments")}
+        host.declare_queue(None, name, **settings)
+    return ""
+
+
+def _bind(broker: Broker, value: Value) -> str:
+    host, source, destination = broker.virtual_hosts[value["vhost"]], value["source"], value["destination"]
+    to_queue = value["destination_type"] == "queue"
+    if not source:
+        return "the default exchange reaches each queue without a binding"
+    if not fits_short_string(value["routing_key"]):
+        return f"AMQP allows no routing key of more than {TEXT_MAX} octets"
+    if source not in host.routing.exchanges:
+        return f"there is no exchange '{source}'"
+    if destination not in (host.queues if to_queue else host.routing.exchanges):
+        return f"there is no {value['destination_type']} '{destination}'"
+    if to_queue:
+        host.bind_queue(None, destination, source, value["routing_key"], value["arguments"])
+    else:
+        host.bind_exchange(source, destination, value["routing_key"], value["arguments"])
+    return ""
+
+
+APPLY: dict[str, Callable[[Broker, Value], str | None]] = {
+    "users": _put_user,
+    "vhosts": _put_vhost,
+    "permissions": _put_permission,
+    "topic_permissions": _put_topic_permission,
+    "exchanges": _declare_exchange,
+    "global_parameters": lambda broker, value: broker.put_global_parameter(value["name"], value["value"]),
+    "policies": _put_policy,
+    "parameters": _put_parameter,
+    "queues": _declare_queue,
+    "bindings": _bind,
+}
+"""The function that applies an entry of each section.  If the entry has no full effect, it returns the reason."""
+
+
+# -- out of the broker ----------------------------------------------------------------------------------------------------
+
+
+def export_definitions(broker: Broker, vhost: str | None = None) -> dict[str, Any]:
+    """The document of the whole broker, or of one virtual host.
+
+    Predeclared exchanges are left out, because every broker has them.  Exclusive queues and their bindings are left
+    out, because they belong to one connection.
+    """
+    hosts = list(broker.virtual_hosts.values()) if vhost is None else [broker.virtual_hosts[vhost]]
+    users = broker.users.by_name.values()
+    return document_of(
+        {
+            "users": map(_user, users),
+            "vhosts": map(_vhost, hosts),
+            "permissions": (
+                {"user": user.name, "vhost": name, **permission._asdict()}
+                for user in users
+                for name, permission in user.permissions.items()
+            ),
+            "topic_permissions": (
+                {"user": user.name, "vhost": name, "exchange": exchange, **permission._asdict()}
+                for user in users
+                for (name, exchange), permission in user.topic_permissions.items()
+            ),
+            "parameters": (
+                {"value": value, "vhost": name, "component": component, "name": parameter}
+                for (component, name, parameter), value in broker.parameters.items()
+            ),
+            "global_parameters": global_parameter_entries(broker),
+            "policies": (_policy_entry(policy) for host in hosts for policy in broker.policies.of(host.name)),
+            "queues": (entry for host in hosts for entry in _queues(host)),
+            "exchanges": (entry for host in hosts for entry in _exchanges(host)),
+            "bindings": (entry for host in hosts for entry in _bindings(host)),
+        },
+        vhost,
+    )
+
+
+def global_parameter_entries(broker: Broker) -> list[Value]:
+    """Return the global parameters as documents and the API show them."""
+    return [{"name": name, "value": value} for name, value in broker.global_parameters.items() if name != DIGEST]
+
+
+def _user(user: User) -> Value:
+    return {
+        "name": user.name,
+        "password_hash": user.password_hash,
+        "hashing_algorithm": user.hashing,
+        "tags": list(user.tags),
+        "limits": dict(user.limits),
+    }
+
+
+def _vhost(host: VirtualHost) -> Value:
+    return {"name": host.name, **host.metadata, "metadata": dict(host.metadata)}
+
+
+def _policy_entry(policy: Policy) -> Value:
+    return {
+        "vhost": policy.vhost,
+        "name": policy.name,
+        "pattern": policy.pattern,
+        "apply-to": policy.apply_to,
+        "definition": dict(policy.definition),
+        "priority": policy.priority,
+    }
+
+
+def _queues(host: VirtualHost) -> Iterator[Value]:
+    for queue in host.queues.values():
+        if queue.owner is None:
+            yield {
+                "name": queue.name,
+                "vhost": host.name,
+                "durable": queue.durable,
+                "auto_delete": queue.auto_delete,
+                "arguments": as_json(queue.arguments),
+            }
+
+
+def _exchanges(host: VirtualHost) -> Iterator[Value]:
+    for exchange in host.routing.exchanges.values():
+        if exchange.name not in PREDECLARED:
+            yield {
+                "name": exchange.name,
+                "vhost": host.name,
+                "type": exchange.kind,
+                "durable": exchange.durable,
+                "auto_delete": exchange.auto_delete,
+                "internal": exchange.internal,
+                "arguments": as_json(exchange.arguments),
+            }
+
+
+def _bindings(host: VirtualHost) -> Iterator[Value]:
+    for binding in host.routing.bindings():
+        destination = binding.destination
+        if binding.source.name and (isinstance(destination, Exchange) or destination.owner is None):
+            yield {
+                "source": binding.source.name,
+                "vhost": host.name,
+                "destination": destination.name,
+                "destination_type": "queue" if binding.to_queue else "exchange",
+                "routing_key": binding.key,
+                "arguments": as_json(binding.arguments),
+            }
+
+
+def as_json(value: Any) -> Any:
+    """A value of a field table as JSON can hold it: octets become text, and a decimal a number."""
+    if isinstance(value, Mapping):
+        return {name: as_json(inner) for name, inner in value.items()}
+    if isinstance(value, list):
+        return [as_json(inner) for inner in value]
+    if isinstance(value, bytes):
+        return value.decode("utf-8", "replace")
+    return float(value) if isinstance(value, Decimal) else value

@@ -1,0 +1,1 @@
+"""The settings of rabbitmq.conf and of the environment."""

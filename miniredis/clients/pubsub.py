@@ -1,0 +1,65 @@
+"""Publish and subscribe: channels, patterns and shard channels, and their subscribers.
+
+No message is stored.  It goes to the current subscribers in the order in which they subscribed, first those of the
+channel and then those of patterns.  A subscriber that reads too slowly is disconnected at its output buffer limit, or
+its messages would fill the server's memory.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from miniredis.keyspace.glob import CompiledPatterns
+from miniredis.wire.replies import Push
+
+if TYPE_CHECKING:
+    from miniredis.engine import Engine
+    from miniredis.session import Session
+
+
+class PubSub:
+    """The subscribers of each channel and pattern, in the order in which they subscribed."""
+
+    def __init__(self, engine: Engine) -> None:
+        self.engine = engine
+        self.channels: dict[bytes, dict[Session, None]] = {}
+        self.patterns: dict[bytes, dict[Session, None]] = {}
+        self.shard_channels: dict[bytes, dict[Session, None]] = {}
+        self._compiled = CompiledPatterns()
+
+    def publish(self, channel: bytes, message: bytes) -> int:
+        """Send `message` to the listeners of `channel` and of patterns that match; returns how many."""
+        receivers = 0
+        for session in self.channels.get(channel, ()):
+            session.push(Push([b"message", channel, message]))
+            receivers += 1
+        for pattern, listeners in self.patterns.items():
+            if self._compiled[pattern].fullmatch(channel):
+                for session in listeners:
+                    session.push(Push([b"pmessage", pattern, channel, message]))
+                    receivers += 1
+        return receivers
+
+    def publish_shard(self, channel: bytes, message: bytes) -> int:
+        """Send `message` to the listeners of a shard channel, and return their number.  Patterns do not apply."""
+        listeners = self.shard_channels.get(channel, ())
+        for session in listeners:
+            session.push(Push([b"smessage", channel, message]))
+        return len(listeners)
+
+    def unsubscribe(self, table: dict[bytes, dict[Session, None]], name: bytes, session: Session) -> None:
+        """Remove a subscription from one of the three tables.  A pattern without subscribers is forgotten."""
+        self.remove(table, name, session)
+        if name not in self.patterns:
+            self._compiled.pop(name, None)
+
+    @staticmethod
+    def add(table: dict[bytes, dict[Session, None]], name: bytes, session: Session) -> None:
+        table.setdefault(name, {})[session] = None
+
+    @staticmethod
+    def remove(table: dict[bytes, dict[Session, None]], name: bytes, session: Session) -> None:
+        listeners = table[name]
+        del listeners[session]
+        if not listeners:
+            del table[name]

@@ -1,0 +1,1 @@
+"""What COMMAND and HELP say about the commands."""

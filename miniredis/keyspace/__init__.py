@@ -1,0 +1,1 @@
+"""What happens to keys of any type: scans, expiry, eviction and notifications."""

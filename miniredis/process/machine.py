@@ -1,0 +1,224 @@
+"""The real process and machine, for INFO, SHUTDOWN and CONFIG REWRITE.
+
+The one file of miniredis that asks the operating system about itself; simulation and tests use `host.NoHost`.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import glob
+import logging
+import os
+import platform
+import resource
+import sys
+from collections.abc import Callable, Collection, Sequence
+from pathlib import Path
+
+from durable.real_disk import RealDisk
+from miniredis.acl.files import PASSWORD_IGNORED, own_lines, users_of_file, with_user_lines
+from miniredis.process.host import ProcessFacts, ProcessUse, ShutdownWish
+from serving.config import Given, SettingError, Settings
+from serving.encodings import decode_bytes
+from serving.program import StartError, include_files
+from serving.readers import read_redis_conf
+
+PAGE = os.sysconf("SC_PAGE_SIZE")
+
+RESERVED_FILES = 32
+"""Open files that are not clients: data files, listening sockets, pipes to children."""
+NEXT_START_FAILS = "the next start would fail"
+logger = logging.getLogger("miniredis")
+
+
+class Machine:
+    """The Host of a real process.
+
+    It writes no file whose lines the next start would refuse.  To find that out, it must know how this process
+    was started:
+
+    start_folder   the folder from which a relative `include` is found
+    overrides      the settings from the environment and the command line
+    """
+
+    def __init__(
+        self,
+        settings: Settings,
+        config_file: str,
+        shut_down: Callable[[ShutdownWish], bool],
+        start_folder: str = "",
+        overrides: Sequence[Given] = (),
+    ) -> None:
+        self.settings = settings
+        self._start_folder, self._overrides = start_folder, overrides
+        self._shut_down = shut_down
+        self._written_users = settings.user  # the `user` lines stay as their owner wrote them until a user changes
+        self.facts = ProcessFacts(
+            system=f"{platform.system()} {platform.release()} {platform.machine()}",
+            process_id=os.getpid(),
+            executable=sys.executable,
+            config_file=config_file,
+            system_memory=os.sysconf("SC_PHYS_PAGES") * PAGE,
+        )
+
+    def use(self) -> ProcessUse:
+        """Return the memory and CPU time that the process uses."""
+        own = resource.getrusage(resource.RUSAGE_SELF)
+        children = resource.getrusage(resource.RUSAGE_CHILDREN)
+        thread = resource.getrusage(resource.RUSAGE_THREAD)
+        return ProcessUse(
+            resident_bytes=int(Path("/proc/self/statm").read_text().split()[1]) * PAGE,
+            system_seconds=own.ru_stime,
+            user_seconds=own.ru_utime,
+            children_system_seconds=children.ru_stime,
+            children_user_seconds=children.ru_utime,
+            thread_system_seconds=thread.ru_stime,
+            thread_user_seconds=thread.ru_utime,
+        )
+
+    def shut_down(self, wish: ShutdownWish) -> bool:
+        return self._shut_down(wish)
+
+    def stop_shutdown(self) -> bool:
+        """Return False: without replicas a shutdown never waits, so there is nothing to cancel."""
+        return False
+
+    def rewrite_config(self) -> None:
+        """Write the settings of this moment into the configuration file.
+
+        The file keeps its permissions, since it may hold a password, and its line ends.
+        Raises OSError, or ValueError if the next start would refuse the file.
+        """
+        path = Path(self.facts.config_file).resolve()
+        before = path.read_bytes()
+        ending = "\r\n" if b"\r\n" in before else "\n"
+        text = self.settings.rewrite(decode_bytes(before).replace("\r\n", "\n"))
+        if self.settings.user != self._written_users:
+            elsewhere = self._next_settings(with_user_lines(text, ()))
+            text = with_user_lines(text, own_lines(self.settings, elsewhere))
+        saved = self._next_settings(text)
+        if saved.aclfile:
+            self._check_acl_file(saved, self.read_acl_file(), "run ACL SAVE first")
+        self._replace(path, text.replace("\n", ending).encode(errors="surrogateescape"))
+        self._written_users = self.settings.user
+
+    def read_acl_file(self) -> bytes:
+        return Path(self.settings.aclfile).read_bytes()
+
+    def write_acl_file(self, content: bytes) -> None:
+        """Replace the ACL file.  Raises OSError, or ValueError if it contradicts the saved `requirepass`."""
+        try:
+            text = decode_bytes(Path(self.facts.config_file).read_bytes()) if self.facts.config_file else ""
+            saved = self._next_settings(text)
+        except (OSError, ValueError):  # a mistake in the other file is no reason to lose the users
+            saved = self.settings
+        if saved.requirepass and not self.settings.requirepass:
+            self._check_acl_file(saved, content, "run CONFIG REWRITE first")
+        self._replace(Path(self.settings.aclfile).resolve(), content)
+
+    def _next_settings(self, text: str) -> Settings:
+        """Return the settings of a start with the configuration `text`.  Raises ValueError if they would be refused."""
+
+        def include(pattern: str) -> list[tuple[str, str]]:
+            return include_files(os.path.join(glob.escape(self._start_folder), pattern))
+
+        lines = read_redis_conf(text, os.path.basename(self.facts.config_file), include)
+        try:
+            return self.settings.table.load(lines, self._overrides)
+        except SettingError as error:
+            raise ValueError(f"{NEXT_START_FAILS}: {error}") from None
+
+    def _check_acl_file(self, settings: Settings, content: bytes, remedy: str) -> None:
+        """Raise ValueError if a start with `settings` would refuse an ACL file with this `content`."""
+        try:
+            users_of_file(content, settings)
+        except ValueError as error:
+            reason = f"{PASSWORD_IGNORED}, or {remedy}" if PASSWORD_IGNORED in str(error) else error
+            raise ValueError(f"{NEXT_START_FAILS}: {reason}") from None
+
+    def _replace(self, path: Path, content: bytes) -> None:
+        """Give a file a new content, atomically and durably.  It keeps its permissions.  Raises OSError."""
+        aside = path.with_name(f"{path.name}.{self.facts.process_id}")
+        with open(os.open(aside, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
+            with contextlib.suppress(FileNotFoundError):
+                os.fchmod(file.fileno(), path.stat().st_mode & 0o777)
+            file.write(content)
+            file.flush()
+            os.fsync(file.fileno())
+        aside.replace(path)
+        RealDisk().fsync_dir(str(path.parent))
+
+
+# -- settings that are the process's own ---------------------------------------------------------------------------------
+
+
+def allow_clients(settings: Settings) -> None:
+    """Make sure that this process may open a file for each of `maxclients`.
+
+    If the system allows fewer files, `maxclients` is lowered and the log says so.
+    Raises StartError if there would be none for clients at all.  Source: Redis `server.c`, adjustOpenFilesLimit.
+    """
+    wanted = settings.maxclients
+    possible = descriptors(wanted + RESERVED_FILES) - RESERVED_FILES
+    if possible < 1:
+        raise StartError(
+            f"the system lets this process open {possible + RESERVED_FILES} files, which is not enough to serve a client: "
+            f"`ulimit -n {wanted + RESERVED_FILES}` allows maxclients {wanted}"
+        )
+    if possible < wanted:
+        logger.warning(
+            "maxclients is %d instead of %d, as the system lets this process open %d files: `ulimit -n %d` allows more",
+            *(possible, wanted, possible + RESERVED_FILES, wanted + RESERVED_FILES),
+        )
+        setattr(settings, "maxclients", possible)  # noqa: B010 — attributes of settings come from the table
+
+
+def refuse_too_many_clients(settings: Settings) -> None:
+    """Check the `maxclients` that CONFIG SET asks for.  Raises ValueError if the system does not allow so many files."""
+    possible = descriptors(settings.maxclients + RESERVED_FILES) - RESERVED_FILES
+    if possible < settings.maxclients:
+        raise ValueError(
+            f"The operating system is not able to handle the specified number of clients, try with {possible}"
+        )
+
+
+def descriptors(wanted: int) -> int:
+    """Ask the system to let this process open `wanted` files.  Returns how many it allows, at most `wanted`."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if soft == resource.RLIM_INFINITY or soft >= wanted:
+        return wanted
+    if hard == resource.RLIM_INFINITY or hard >= wanted:
+        tries = [(wanted, hard)]
+    else:
+        tries = [(wanted, wanted), (hard, hard)]  # only root may go past the hard limit
+    for limits in tries:
+        with contextlib.suppress(ValueError, OSError):
+            resource.setrlimit(resource.RLIMIT_NOFILE, limits)
+            return limits[0]
+    return soft
+
+
+def enter_folder(settings: Settings) -> None:
+    """Change to the folder `dir`, to which every other path in the settings is relative.  Raises OSError."""
+    os.chdir(settings.dir)
+    setattr(settings, "dir", os.getcwd())  # noqa: B010 — attributes of settings come from the table
+
+
+def change_folder(settings: Settings) -> None:
+    """Change to the folder that CONFIG SET dir names.  Raises ValueError with the reason if that fails."""
+    try:
+        enter_folder(settings)
+    except OSError as error:
+        raise ValueError(error.strerror) from None
+
+
+def wish_of(modes: Collection[str]) -> ShutdownWish | None:
+    """Return the shutdown that the words of `shutdown-on-sigterm` ask for, or None if they leave it at the default.
+
+    >>> wish_of(["nosave", "now"])
+    ShutdownWish(save=False, now=True, force=False)
+    """
+    if not set(modes) - {"default"}:
+        return None
+    save = True if "save" in modes else False if "nosave" in modes else None
+    return ShutdownWish(save=save, now="now" in modes, force="force" in modes)

@@ -1,0 +1,118 @@
+"""A file of rules that may change while it is used.
+
+When the file is saved or SIGHUP arrives, the new rules replace all old ones between two requests.  Keys contain the
+rule's name and its limit, so an unchanged rule goes on counting, and a changed one starts from zero.
+
+A file with a mistake is refused: the old rules stay, and the log says what is wrong and where.  A file without any rule
+is refused too.  An editor or a full disk can leave such a file, and it should not remove all limits.
+
+watched_file.py notices the changes.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+from collections.abc import Callable
+from typing import Any
+
+from ..clock import steady_ms
+from ..matching.rules import RuleSet
+from ..stores.memory import MemoryStore
+from .rules_file import RulesError, read_rules
+from .watched_file import LOOK_MS as LOOK_MS
+from .watched_file import SETTLE_MS as SETTLE_MS
+from .watched_file import WatchedFile, signature
+from .watched_file import read_text as read_text
+
+logger = logging.getLogger("ratelimit")
+
+EMPTY = "there are no [[rules]] in it, and nobody would be limited"
+ALL_MAY_PASS = 'to let everybody pass, keep them and add path = ["/**"] to [allow]'
+
+
+class RulesFile(WatchedFile):
+    """The rules of a file as they are now.
+
+    rules     the current rules, which are replaced as a whole
+    loaded    how often rules were loaded;  refused: how often a changed file was refused
+    trouble   what is wrong with the file as it is now, or None
+    """
+
+    def __init__(
+        self,
+        path: str | os.PathLike[str],
+        *,
+        now_ms: Callable[[], int] = steady_ms,
+        read: Callable[[str], str] = read_text,
+        sign: Callable[[str], Any] = signature,
+    ) -> None:
+        """Read the file.  Raises RulesError or OSError, since there are no older rules to fall back on."""
+        path = os.fspath(path)
+        super().__init__(path, now_ms, sign)
+        self._read = read
+        self.rules: RuleSet = self._read_rules()
+        self.loaded, self.refused = 1, 0
+        self.trouble: str | None = None
+        self._listeners: list[Callable[[RuleSet, RuleSet], None]] = []
+        if not self.rules.rules:
+            logger.warning("%s: %s", path, EMPTY)
+
+    def on_change(self, listener: Callable[[RuleSet, RuleSet], None]) -> None:
+        """Call `listener(before, now)` whenever new rules are loaded."""
+        self._listeners.append(listener)
+
+    def keep_small(self, store: MemoryStore) -> None:
+        """Let `store` forget unused limits at each reload.  The previous rules' limits stay, so an edit can be undone."""
+        self.on_change(
+            lambda before, now: store.keep_only({one.limit for rules in (before, now) for one in rules.policies()})
+        )
+
+    def current(self) -> RuleSet:
+        """Return the current rules.  About once a second, first check whether the file has changed."""
+        if self._now_ms() >= self._look_at_ms:
+            self.follow()
+        return self.rules
+
+    def reload(self) -> bool:
+        """Read the file now, and return whether its rules were accepted."""
+        changed = self.note_version()
+        try:
+            rules = self._read_rules()
+            if self.rules.rules and not rules.rules:
+                raise RulesError([f"{os.path.basename(self.path)}: {EMPTY}; {ALL_MAY_PASS}"])
+        except (RulesError, OSError) as error:
+            trouble = f"{self.path}: {error.strerror}" if isinstance(error, OSError) else str(error)
+            self._unread = isinstance(error, OSError)
+            if trouble != self.trouble or changed:  # a file that stays missing is reported only once
+                self.refused += 1
+                logger.error("The old rules stay, since the new ones cannot be used:\n%s", trouble)
+            self.trouble = trouble
+            return False
+        before, self.rules, self.trouble, self._unread = self.rules, rules, None, False
+        self.loaded += 1
+        for listener in self._listeners:
+            listener(before, rules)
+        logger.info("New rules from %s: %d", self.path, len(rules.rules))
+        return True
+
+    def _read_rules(self) -> RuleSet:
+        """Read and parse the file.  Raises RulesError, OSError."""
+        name = os.path.basename(self.path)
+        try:
+            return read_rules(self._read(self.path), name)
+        except ValueError as error:
+            raise RulesError([f"{name}: {error}"]) from None
+
+
+Source = str | os.PathLike[str] | RulesFile | RuleSet
+"""What a middleware accepts as its rules."""
+
+
+def rules_of(source: Source) -> RulesFile | RuleSet:
+    """Return a RulesFile for a path, or else `source` itself.  Raises RulesError, OSError, TypeError."""
+    if isinstance(source, str | os.PathLike):
+        return RulesFile(source)
+    if not isinstance(source, RulesFile | RuleSet):
+        raise TypeError(f"rules are the path of a file, a RulesFile or a RuleSet, not {source!r}")
+    return source

@@ -1,0 +1,310 @@
+"""Which rules apply to a request, and what they decide together.
+
+    Request ── RuleSet.asks ──> [Ask(limit, "{ip=203.0.113.9}:per-address", cost), ...] ── Store.hit ──> [Decision, ...]
+                                                                                                              │
+    Verdict(allowed, the strictest policy and its decision, all of them) <──────────── RuleSet.verdict ───────┘
+
+A rule says *who* is counted (an address, a user, an API key, a header, the path, the method, or several of them together),
+*where* it applies (paths, methods), and *how much*: one limit or several, each a policy with a name of its own.  All rules
+that match are asked at once, and the strictest decides: when one policy denies, none is consumed.  A route within a rule
+changes its limit or its cost for some paths.  A shadow rule counts and reports, and denies nobody.
+
+The same rules serve asgi.py, wsgi.py, server.py, and code that calls `check`.  paths.py compares the paths, callers.py
+names the caller, allow_list.py exempts requests, and verdicts.py holds the result.  Next: rules_file.py reads rules
+from TOML.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from ..decision import Ask, Decision
+from ..limit import Limit
+from ..limiter import AsyncStore, Store
+from ..responses.headers import HeaderWriter, Spoken, limit_prefix, policy_item
+from ..stores.failing import Blind, GuardedStore, OnFailure, SyncGuardedStore
+from ..stores.memory import MemoryStore, Table
+from .allow_list import AllowList
+from .callers import EVERYONE, VALUE_MOST, Absent, Request, WhoIsCounted, hashed, header_of, short
+from .paths import Where, normal_path, readings
+from .verdicts import PASS, Verdict, strictness
+from .who import Proxies
+
+__all__ = [
+    "EVERYONE", "MATCHES_MOST", "NOTHING", "PASS", "PATH_KNOWN_MOST", "VALUE_MOST", "Absent", "AllowList", "Asked", "Policy",
+    "Request", "Route", "Row", "Rule", "RuleSet", "Verdict", "Where", "WhoIsCounted", "hashed", "header_of", "key_of",
+    "normal_path", "short", "strictness",
+]  # fmt: skip
+
+MATCHES_MOST = 8192
+"""For how many pairs of method and path the matching rules are cached.  A full cache is cleared."""
+PATH_KNOWN_MOST = 256
+"""Longer paths are not cached, since callers choose them and could fill the memory."""
+
+
+class Policy:
+    """One limit of a rule under the name that clients see."""
+
+    __slots__ = ("_store", "_table", "item", "limit", "name", "prefix", "rule")
+
+    def __init__(self, name: str, limit: Limit, rule: Rule) -> None:
+        """Prepare the policy's header items.  Raises ValueError if a header field cannot carry the name."""
+        self.name, self.limit, self.rule = name, limit, rule
+        self.item, self.prefix = policy_item(name, limit), limit_prefix(name)
+        self._store: MemoryStore | None = None
+        self._table: Table
+
+    def table(self, store: MemoryStore) -> Table:
+        """Return this limit's table in `store`.  It is cached, which saves a lookup for every request."""
+        if store is not self._store:
+            self._store, self._table = store, store.table(self.limit)
+        return self._table
+
+    def __repr__(self) -> str:
+        return f"Policy({self.name!r}, {self.limit})"
+
+
+@dataclass(frozen=True)
+class Route:
+    """An exception within a rule, for some paths or methods.  The first route that matches counts.
+
+    policies    replace the rule's policies and are counted separately; if empty, the rule's own apply
+    cost        replaces the rule's cost;  exempt: the rule does not apply here
+    """
+
+    where: Where
+    name: str
+    policies: tuple[Policy, ...] = ()
+    cost: int | None = None
+    exempt: bool = False
+
+
+@dataclass(eq=False)
+class Rule:
+    """One rule as it was read.  `policies` are in the order they were written."""
+
+    name: str
+    who: WhoIsCounted
+    where: Where
+    cost: int = 1
+    shadow: bool = False
+    on_failure: OnFailure = "open"
+    allow: AllowList | None = None
+    policies: tuple[Policy, ...] = ()
+    routes: tuple[Route, ...] = ()
+
+
+class Row(NamedTuple):
+    """A rule as it applies to one method and path: worked out once, and remembered."""
+
+    rule: Rule
+    policies: tuple[Policy, ...]
+    key_end: str
+    cost: int
+
+
+class Asked(NamedTuple):
+    """What to ask the store: the enforced rules in one call, and each shadow rule in a call of its own.
+
+    silent    rules that match but cannot count the request, because it lacks what they count by
+    """
+
+    policies: list[Policy]
+    asks: list[Ask]
+    shadows: list[tuple[Sequence[Policy], list[Ask]]]
+    silent: Sequence[str] = ()
+
+    @property
+    def on_failure(self) -> list[OnFailure]:
+        """For each ask what its rule does when the store does not answer."""
+        return [policy.rule.on_failure for policy in self.policies]
+
+
+NOTHING = Asked([], [], [])
+
+
+def key_of(who: str, rule: str) -> str:
+    """Return the key of an ask.  The braces put all keys of one caller in one slot of a Redis Cluster."""
+    return f"{{{who}}}:{rule}"
+
+
+class RuleSet:
+    """All rules of a file, ready to be asked.  Immutable: a changed file makes a new one."""
+
+    def __init__(
+        self,
+        rules: Sequence[Rule],
+        *,
+        allow: AllowList | None = None,
+        proxies: Proxies | None = None,
+        headers: HeaderWriter | None = None,
+    ) -> None:
+        self.rules = tuple(rules)
+        self.allow, self.proxies = allow, proxies or Proxies()
+        self.headers = headers or HeaderWriter()
+        allows = [one for one in (allow, *(rule.allow for rule in rules)) if one is not None]
+        reads = frozenset[str]().union(*(rule.who.reads for rule in rules), *(one.reads for one in allows))
+        if self.proxies.trusted and self.proxies.field != "none":
+            reads |= {self.proxies.field}
+        self.reads = reads
+        """Headers that rules look at, in lower case."""
+        self.reads_raw = {name.encode("latin-1"): name for name in reads}
+        """Maps each name in `reads` from bytes, as ASGI has it, to text."""
+        self._rows: dict[tuple[str, str, str, str], tuple[Row, ...]] = {}
+
+    def policies(self) -> list[Policy]:
+        """Return every policy of every rule and route."""
+        return [
+            policy
+            for rule in self.rules
+            for policy in (*rule.policies, *(policy for route in rule.routes for policy in route.policies))
+        ]
+
+    # From a request to what is asked
+
+    def asks(self, request: Request, cost: int = 1) -> Asked:
+        """Return what to ask the store about `request`.  `cost` multiplies the rules' own cost."""
+        if self.allow is not None and self.allow.lets(request):
+            return NOTHING
+        # The key is (method, path, root, target).
+        rows = self._rows.get((request[0], request[1], request[5], request[6]))
+        if rows is None:
+            rows = self._rows_of(request.method, request.path, request.root, request.target)
+        policies: list[Policy] = []
+        asks: list[Ask] = []
+        shadows: list[tuple[Sequence[Policy], list[Ask]]] = []
+        silent: tuple[str, ...] = ()
+        for rule, its_policies, key_end, its_cost in rows:
+            if rule.allow is not None and rule.allow.lets(request):
+                continue
+            if (who := rule.who.of(request)) is None:
+                if rule.who.absent != "skip":
+                    silent = (*silent, rule.name)
+                continue
+            key = "{" + who + key_end
+            its_asks = [Ask(policy.limit, key, its_cost * cost) for policy in its_policies]
+            if rule.shadow:
+                shadows.append((its_policies, its_asks))
+                continue
+            policies += its_policies
+            asks += its_asks
+        return Asked(policies, asks, shadows, silent)
+
+    def _rows_of(self, method: str, path: str, root: str, target: str) -> tuple[Row, ...]:
+        """Return the rows of all readings of a path, and remember them.  If two rows share a key, the higher cost counts."""
+        if len(self._rows) >= MATCHES_MOST:
+            self._rows.clear()
+        found: dict[str, Row] = {}
+        for paths in readings(path, root, target):
+            for row in self._matching(method.upper(), paths):
+                if row.key_end not in found or row.cost > found[row.key_end].cost:
+                    found[row.key_end] = row
+        rows = tuple(found.values())
+        if len(path) <= PATH_KNOWN_MOST and len(target) <= PATH_KNOWN_MOST:
+            self._rows[method, path, root, target] = rows
+        return rows
+
+    def _matching(self, method: str, paths: Sequence[str]) -> list[Row]:
+        """Return a row for each rule that applies to a page with the spellings `paths`."""
+        found = []
+        for rule in self.rules:
+            if not rule.where.matches(method, *paths):
+                continue
+            route = next((route for route in rule.routes if route.where.matches(method, *paths)), None)
+            if route is None:
+                found.append(Row(rule, rule.policies, "}:" + rule.name, rule.cost))
+            elif not route.exempt:
+                name = route.name if route.policies else rule.name
+                cost = rule.cost if route.cost is None else route.cost
+                found.append(Row(rule, route.policies or rule.policies, "}:" + name, cost))
+        return found
+
+    def asks_about(self, who: str, rule_name: str = "") -> list[tuple[Policy, Ask]]:
+        """Return every policy that may have counted `who`, each with an ask of cost 1, for a peek or a reset."""
+        found = []
+        for rule in self.rules:
+            if not rule.who.could_be(who):
+                continue
+            for name, policies in (
+                (rule.name, rule.policies),
+                *((route.name, route.policies) for route in rule.routes),
+            ):
+                if rule_name in ("", name):
+                    found += [(policy, Ask(policy.limit, key_of(who, name), 1)) for policy in policies]
+        return found
+
+    # From decisions to a verdict
+
+    @staticmethod
+    def verdict(policies: Sequence[Policy], decisions: Sequence[Decision]) -> Verdict:
+        """Combine the policies' decisions into a verdict.  The strictest one decides."""
+        if len(policies) == 1:
+            decision = decisions[0]
+            return Verdict(decision.allowed, policies[0], decision, ((policies[0], decision),))
+        if not policies:
+            return PASS
+        parts = list(zip(policies, decisions, strict=True))
+        policy, decision = min(parts, key=lambda part: strictness(part[1]))
+        return Verdict(decision.allowed, policy, decision, parts)
+
+    def check(self, request: Request, store: Store, cost: int = 1) -> Verdict:
+        """Count `request` and return the verdict.  Raises CostTooHigh, and the store's errors unless it is guarded."""
+        return self.decide(self.asks(request, cost), store)
+
+    async def check_async(self, request: Request, store: AsyncStore, cost: int = 1) -> Verdict:
+        """Count `request` in an asynchronous store, and return the verdict."""
+        return await self.decide_async(self.asks(request, cost), store)
+
+    def decide(self, asked: Asked, store: Store) -> Verdict:
+        """Ask the store, and put its answers together."""
+        if not asked.asks:
+            verdict = PASS
+        elif isinstance(store, MemoryStore):
+            if len(asked.asks) == 1:
+                _, key, cost = asked.asks[0]
+                decisions = [asked.policies[0].table(store).hit(key, cost)]
+            else:
+                decisions = store.hit_in([policy.table(store) for policy in asked.policies], asked.asks)
+            verdict = self.verdict(asked.policies, decisions)
+        elif isinstance(store, SyncGuardedStore):
+            verdict = self.verdict(asked.policies, store.hit(asked.asks, None, asked.on_failure))
+        else:
+            verdict = self.verdict(asked.policies, store.hit(asked.asks))
+        if asked.shadows and verdict.allowed:
+            verdict = _with_shadows(verdict, asked, [store.hit(asks) for _, asks in asked.shadows])
+        return verdict
+
+    async def decide_async(self, asked: Asked, store: AsyncStore) -> Verdict:
+        """Ask an asynchronous store, and put its answers together."""
+        if not asked.asks:
+            verdict = PASS
+        elif isinstance(store, GuardedStore):
+            verdict = self.verdict(asked.policies, await store.hit(asked.asks, None, asked.on_failure))
+        else:
+            verdict = self.verdict(asked.policies, await store.hit(asked.asks))
+        if asked.shadows and verdict.allowed:
+            verdict = _with_shadows(verdict, asked, [await store.hit(asks) for _, asks in asked.shadows])
+        return verdict
+
+    def fields(self, verdict: Verdict, now_ms: Callable[[], int]) -> list[tuple[bytes, bytes]]:
+        """Return the header fields that report `verdict` to a client.  There are none if the remaining quota is unknown.
+
+        The wall clock is read only for legacy fields.
+        """
+        policy, decision = verdict.policy, verdict.decision
+        if policy is None or decision is None or isinstance(decision, Blind):
+            return []
+        epoch_ms = now_ms() if self.headers.legacy == "x-ratelimit" else 0
+        strictest = Spoken(policy.item, policy.prefix, policy.limit, decision)
+        if len(verdict.parts) == 1:
+            return self.headers.fields((strictest,), strictest, epoch_ms)
+        spoken = [Spoken(one.item, one.prefix, one.limit, its) for one, its in verdict.parts]
+        return self.headers.fields(spoken, strictest, epoch_ms)
+
+
+def _with_shadows(verdict: Verdict, asked: Asked, answers: Sequence[Sequence[Decision]]) -> Verdict:
+    pairs = [pair for (policies, _), answer in zip(asked.shadows, answers, strict=True)
+             for pair in zip(policies, answer, strict=True)]  # fmt: skip
+    return verdict._replace(shadows=pairs)

@@ -1,0 +1,1 @@
+"""What a limited client is told: header fields and a problem document."""

@@ -1,0 +1,1 @@
+"""The parts of the HTTP and gRPC service that server.py runs."""

@@ -1,0 +1,227 @@
+"""Envoy's global rate limiting: the gRPC service that its filter `envoy.filters.http.ratelimit` asks.
+
+    envoy ──ShouldRateLimit(domain, [descriptor, ...], hits)──> OK or OVER_LIMIT, per descriptor what is left
+
+A descriptor is a list of names and values that Envoy's `actions` took from a request.  Here it is turned back into a
+request and matched against the rules.  So one file of rules serves Envoy, nginx and an application alike:
+
+    remote_address, masked_remote_address   the client        path, method, user     as named
+    rule                                    this rule alone   any other name         a header of that name
+
+All descriptors of a question are decided together: when one is over its limit, none is consumed.  (Envoy's reference
+service counts them all; then a client that one limit denies drains its others.)  A denial carries the same header
+fields
+and problem document as in the middleware.  A descriptor's own `limit` is ignored, since the file of rules sets the
+limits.
+
+A descriptor may bring its own number of hits.  0 only peeks, and negative hits are given back.  Gateways use this when
+they learn the cost of a request from its response.
+
+grpclib speaks gRPC; the messages are tables of protobuf.py.
+Sources: envoy/service/ratelimit/v3/rls.proto, envoy/extensions/common/ratelimit/v3/ratelimit.proto.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from typing import Any, Protocol
+
+from grpclib.const import Cardinality, Handler, Status
+from grpclib.encoding.base import CodecBase
+from grpclib.exceptions import GRPCError
+from grpclib.server import Server, Stream
+
+from ..decision import Ask, CostTooHigh, Decision
+from ..limit import DAY_MS, HOUR_MS, MINUTE_MS, SECOND_MS, Limit
+from ..limiter import AsyncStore
+from ..matching.callers import Request
+from ..matching.paths import if_ambiguous, path_of
+from ..matching.rules import NOTHING, Asked, Policy, RuleSet
+from ..matching.verdicts import Verdict
+from ..responses import problem
+from .protobuf import Bytes, DecodeError, Integer, Message, Text
+from .questions import BadQuestion, asked_by_request
+
+METHOD = "/envoy.service.ratelimit.v3.RateLimitService/ShouldRateLimit"
+OK, OVER_LIMIT = 1, 2
+UNITS = {SECOND_MS: 1, MINUTE_MS: 2, HOUR_MS: 3, DAY_MS: 4}
+UINT32_MOST = 2**32 - 1
+DESCRIPTORS_MOST = 100
+
+ENTRY = Message({1: ("key", Text), 2: ("value", Text)})
+HITS = Message({1: ("value", Integer)})  # google.protobuf.UInt64Value: missing is not 0
+DESCRIPTOR = Message({1: ("entries", [ENTRY]), 3: ("hits_addend", HITS), 4: ("is_negative_hits", Integer)})
+REQUEST = Message({1: ("domain", Text), 2: ("descriptors", [DESCRIPTOR]), 3: ("hits_addend", Integer)})
+
+RATE_LIMIT = Message({1: ("requests_per_unit", Integer), 2: ("unit", Integer), 3: ("name", Text)})
+DURATION = Message({1: ("seconds", Integer), 2: ("nanos", Integer)})
+STATUS = Message(
+    {
+        1: ("code", Integer),
+        2: ("current_limit", RATE_LIMIT),
+        3: ("limit_remaining", Integer),
+        4: ("duration_until_reset", DURATION),
+    }
+)
+HEADER = Message({1: ("key", Text), 2: ("value", Text)})
+RESPONSE = Message(
+    {
+        1: ("overall_code", Integer),
+        2: ("statuses", [STATUS]),
+        3: ("response_headers_to_add", [HEADER]),
+        5: ("raw_body", Bytes),
+    }
+)
+
+Decide = Callable[[RuleSet, Asked], Awaitable[Verdict]]
+
+
+class Refunding(AsyncStore, Protocol):
+    """A store that can also give hits back."""
+
+    async def give_back(self, asks: Sequence[Ask]) -> None: ...
+
+
+class TableCodec(CodecBase):
+    """Messages as dicts, by the tables above."""
+
+    __content_subtype__ = "proto"
+
+    def encode(self, message: Any, message_type: Any) -> bytes:
+        return bytes(message_type.encode(message))
+
+    def decode(self, data: bytes, message_type: Any) -> Any:
+        try:
+            return message_type.decode(data)
+        except DecodeError as error:
+            raise GRPCError(Status.INVALID_ARGUMENT, str(error)) from None
+
+
+class RateLimitService:
+    """The gRPC service that Envoy calls.
+
+    decide    asks the store and updates the metrics, as for a question over HTTP
+    store     for descriptors that only peek or give back hits; without it they are refused
+    """
+
+    def __init__(
+        self, rules: Callable[[], RuleSet], decide: Decide, now_ms: Callable[[], int], store: Refunding | None = None
+    ) -> None:
+        self._rules, self._decide, self._now_ms, self._store = rules, decide, now_ms, store
+
+    def __mapping__(self) -> Mapping[str, Handler]:
+        return {METHOD: Handler(self.should_rate_limit, Cardinality.UNARY_UNARY, REQUEST, RESPONSE)}
+
+    async def should_rate_limit(self, stream: Stream[Any, Any]) -> None:
+        question = await stream.recv_message()
+        assert question is not None  # grpclib refuses a call without a message
+        try:
+            answer = await self.answer(question)
+        except (BadQuestion, CostTooHigh) as error:
+            raise GRPCError(Status.INVALID_ARGUMENT, str(error)) from None
+        except OSError as error:  # a peek failed: Envoy's `failure_mode_deny` decides
+            raise GRPCError(Status.UNAVAILABLE, str(error)) from None
+        await stream.send_message(answer)
+
+    async def answer(self, question: Mapping[str, Any]) -> dict[str, Any]:
+        """Return the RESPONSE to a REQUEST.  Raises BadQuestion, CostTooHigh."""
+        if len(question["descriptors"]) > DESCRIPTORS_MOST:
+            raise BadQuestion(f"more than {DESCRIPTORS_MOST} descriptors")
+        rules = self._rules()
+        cost = max(1, question["hits_addend"])
+
+        # Separate the descriptors that count from those that only peek.  Give negative hits back at once.
+        askeds: list[Asked] = []
+        counted: list[Asked] = []
+        looking: list[Asked] = []
+        for descriptor in question["descriptors"]:
+            own = descriptor["hits_addend"]
+            hits = cost if own is None else own["value"]
+            asked = asked_by_descriptor(rules, descriptor["entries"], hits or 1)
+            if descriptor["is_negative_hits"]:
+                await self._its_store().give_back(asked.asks if hits else [])
+                asked = NOTHING
+            askeds.append(asked)
+            (counted if hits else looking).append(asked)
+        # Decide all together, and report a status for each descriptor.
+        verdict, decided = await self._decided(rules, together(counted), together(looking))
+        statuses = [
+            status_of([(policy, decided[ask[:2]]) for policy, ask in zip(asked.policies, asked.asks, strict=True)])
+            for asked in askeds
+        ]
+        answer: dict[str, Any] = {"overall_code": OK if verdict.allowed else OVER_LIMIT, "statuses": statuses}
+        fields = rules.fields(verdict, self._now_ms)
+        if not verdict.allowed:
+            denial = problem.denial(rules, verdict, self._now_ms)
+            fields = [field for field in denial.fields if field[0] != b"content-length"]
+            answer["raw_body"] = denial.body
+        answer["response_headers_to_add"] = [{"key": name.decode(), "value": value.decode()} for name, value in fields]
+        return answer
+
+    def _its_store(self) -> Refunding:
+        """Return the store.  Raises BadQuestion if there is none."""
+        if self._store is None:
+            raise BadQuestion("hits can neither be looked at nor given back: the service has no store")
+        return self._store
+
+    async def _decided(
+        self, rules: RuleSet, counted: Asked, looking: Asked
+    ) -> tuple[Verdict, dict[tuple[Any, ...], Decision]]:
+        """Return one verdict, and the decision of each ask.  If a peek is denied, the other asks consume nothing."""
+        seen = await self._its_store().peek(looking.asks) if looking.asks else []
+        verdict = RuleSet.verdict(looking.policies, seen)
+        if not verdict.allowed:
+            decisions = await self._its_store().peek(counted.asks) if counted.asks else []
+        elif counted.asks or counted.shadows:
+            verdict = await self._decide(rules, counted)
+            decisions = [decision for _, decision in verdict.parts]
+        else:
+            decisions = []
+        asks = [ask[:2] for ask in (*looking.asks, *counted.asks)]
+        return verdict, dict(zip(asks, [*seen, *decisions], strict=True))
+
+
+def asked_by_descriptor(rules: RuleSet, entries: Sequence[Mapping[str, str]], cost: int) -> Asked:
+    """Return what to ask the store about one descriptor.  Raises BadQuestion for an unknown rule."""
+    said = {entry["key"]: entry["value"] for entry in entries}
+    client = said.pop("remote_address", "") or said.pop("masked_remote_address", "").partition("/")[0]
+    method, path = said.pop("method", "GET"), said.pop("path", "/")
+    user, rule = said.pop("user", None), said.pop("rule", "")
+    headers = {name.lower(): value for name, value in said.items()}
+    request = Request(method.upper(), path_of(path), client, headers, user, target=if_ambiguous(path))
+    return asked_by_request(rules, request, rule, cost)
+
+
+def together(askeds: Sequence[Asked]) -> Asked:
+    """Merge the asks of several descriptors.  If two have the same limit and key, the higher cost counts."""
+    asks: dict[tuple[Limit, str], tuple[Policy, Ask]] = {}
+    shadows: dict[str, tuple[Sequence[Policy], list[Ask]]] = {}
+    for asked in askeds:
+        for policy, ask in zip(asked.policies, asked.asks, strict=True):
+            known = asks.get(ask[:2])
+            if known is None or known[1].cost < ask.cost:
+                asks[ask[:2]] = policy, ask
+        for policies, its_asks in asked.shadows:
+            shadows.setdefault(its_asks[0].key, (policies, its_asks))
+    return Asked([policy for policy, _ in asks.values()], [ask for _, ask in asks.values()], list(shadows.values()))
+
+
+def status_of(parts: Sequence[tuple[Policy, Decision]]) -> dict[str, Any]:
+    """Return the STATUS of one descriptor, taken from its strictest policy.  Without a policy it is OK."""
+    verdict = RuleSet.verdict([policy for policy, _ in parts], [decision for _, decision in parts])
+    status: dict[str, Any] = {"code": OK if verdict.allowed else OVER_LIMIT}
+    if verdict.policy is None or verdict.decision is None:
+        return status
+    limit, decision = verdict.policy.limit, verdict.decision
+    if unit := UNITS.get(limit.per_ms):
+        rate = min(limit.rate, UINT32_MOST)
+        status["current_limit"] = {"requests_per_unit": rate, "unit": unit, "name": verdict.policy.name}
+    seconds, ms = divmod(decision.reset_ms if decision.allowed else decision.retry_after_ms, 1000)
+    status["limit_remaining"] = min(decision.remaining, UINT32_MOST)
+    status["duration_until_reset"] = {"seconds": seconds, "nanos": ms * 1_000_000}
+    return status
+
+
+def grpc_server(service: RateLimitService) -> Server:
+    """Return a grpclib server for `service` that does not listen yet."""
+    return Server([service], codec=TableCodec())

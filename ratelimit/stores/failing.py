@@ -1,0 +1,304 @@
+"""When the store does not answer: which hits pass then, and how long a decision may take.
+
+A limiter protects a service, so it must not be the reason why that service is down.  A guard around the store makes
+sure that no hit waits longer than `timeout_ms`.  Each rule says what happens to a hit then:
+
+    open     let it pass.  For limits on cost and fair use; the usual choice (Stripe and Envoy do this)
+    closed   deny it.  For limits that protect secrets: logins, one-time codes, payments
+    local    let a limiter in this process decide.  With n nodes each admits R/n (`nodes`), or R if nobody knows n
+
+      hit ──▶ breaker ──▶ store, at most timeout_ms ──▶ decision
+                 │ open            │ error, too late
+                 └────────┬────────┘
+                          ▼
+                    open / closed / local
+
+A slow store may still count a hit that timed out, so callers may spend more than they were told.  The store counts
+every hit that it admitted itself, but it never learns of the hits that `open` and `local` let through.  outage.py logs
+when hits are decided without the store.
+
+`connect` opens the first connection before the first hit.  The service and the middleware call it when they start.
+Otherwise the first hits wait up to a second for the connection, and their timeout begins after that.
+
+Next: circuit_breaker.py; redis.py is what usually fails.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from functools import lru_cache
+from typing import Any, Literal, get_args
+
+from ..clock import steady_ms
+from ..decision import Ask, CostTooHigh, Decision
+from ..limit import Limit, LimitError
+from ..limiter import AsyncStore, Store, check_for_loops, check_for_threads
+from .circuit_breaker import CircuitBreaker
+from .memory import MemoryStore
+from .outage import Outage
+
+logger = logging.getLogger("ratelimit")
+
+OnFailure = Literal["open", "closed", "local"]
+CONNECT_MS = 1000
+"""How long `connect` waits for a store at the start."""
+RETRY_MS = 1000
+"""The shortest wait that a closed rule reports, since nobody knows when the store will be back."""
+LOCAL_KEYS = 100_000
+"""How many keys `local` remembers for each limit."""
+
+
+@lru_cache(maxsize=10_000)
+def share(limit: Limit, nodes: int) -> Limit:
+    """Return one node's part of a limit, rounded down but at least 1.  All parts together are about the whole limit."""
+    if nodes == 1 or not limit.rate:
+        return limit
+    burst = None if limit.burst is None else max(1, limit.burst // nodes)
+    try:
+        return replace(limit, rate=max(1, limit.rate // nodes), burst=burst)
+    except LimitError:  # the part's numbers are too large to compute with exactly
+        return limit
+
+
+class Blind(Decision):
+    """An open or closed rule's decision, taken without any store.  Such a denial is answered with 503, not 429."""
+
+    __slots__ = ()
+
+
+class Substitute:
+    """Decides without the store.
+
+    on_failure  the default, for hits that do not bring their own
+    nodes       how many nodes share a limit, for `local`
+    memory      the small store in which `local` counts; it sees only the hits of outages
+    """
+
+    def __init__(self, on_failure: OnFailure, nodes: int, memory: MemoryStore) -> None:
+        self.on_failure, self.nodes, self.memory = on_failure, nodes, memory
+
+    def hit(
+        self, asks: Sequence[Ask], now_ms: int | None, policies: Sequence[OnFailure] | None, retry_after_ms: int
+    ) -> list[Decision]:
+        """Decide all `asks` together.  If a closed rule denies, nothing is consumed locally."""
+        policies = policies or [self.on_failure] * len(asks)
+        local = [self._local(ask) for ask, policy in zip(asks, policies, strict=True) if policy == "local"]
+        once: dict[tuple[Limit, str], Ask] = {}  # limits that differ may have equal shares
+        for ask in sorted(local, key=lambda ask: ask.cost):
+            once[ask.limit, ask.key] = ask
+        decide = self.memory.peek if "closed" in policies else self.memory.hit
+        decided = dict(zip(once, decide(list(once.values()), now_ms), strict=True)) if once else {}
+        shares = iter(local)
+        return [
+            decided[next(shares)[:2]] if policy == "local" else self._blind(ask, policy == "open", retry_after_ms)
+            for ask, policy in zip(asks, policies, strict=True)
+        ]
+
+    def _local(self, ask: Ask) -> Ask:
+        limit = share(ask.limit, self.nodes)
+        if ask.cost <= ask.limit.capacity:  # a cost that fits the whole limit must not raise CostTooHigh
+            return Ask(limit, ask.key, min(ask.cost, limit.capacity))
+        return Ask(limit, ask.key, ask.cost)
+
+    def _blind(self, ask: Ask, allowed: bool, retry_after_ms: int) -> Decision:
+        capacity = ask.limit.capacity
+        if capacity and not 0 < ask.cost <= capacity:
+            raise CostTooHigh(ask.cost, capacity)
+        if allowed and capacity:
+            return Blind(True, capacity - ask.cost, 0, 0)
+        return Blind(False, 0, max(RETRY_MS, retry_after_ms), max(RETRY_MS, retry_after_ms))
+
+
+class Guard:
+    """What both guards share: the breaker's tickets, and the substitute.
+
+    failures  hits so far that were decided without the store; `last_error` says why the last of them was
+    """
+
+    def __init__(
+        self,
+        on_failure: OnFailure,
+        nodes: int,
+        breaker: CircuitBreaker | None,
+        memory: MemoryStore | None,
+        now_ms: Callable[[], int],
+    ) -> None:
+        """Check the options.  Raises ValueError."""
+        if on_failure not in get_args(OnFailure):
+            raise ValueError(f"on_failure {on_failure!r}: expected one of {', '.join(get_args(OnFailure))}")
+        if nodes < 1:
+            raise ValueError(f"nodes {nodes}: expected 1 or more")
+        self.breaker, self.failures = breaker, 0
+        self.outage = Outage(logger, "on_failure decides, and the default lets everybody pass", now_ms)
+        self.last_error: OSError | None = None
+        self._now_ms = now_ms
+        self._substitute = Substitute(on_failure, nodes, memory or MemoryStore(LOCAL_KEYS, now_ms))
+
+    def _begin(self) -> int | None:
+        return self.breaker.begin(self._now_ms()) if self.breaker else 0
+
+    def _end(self, ticket: int, error: OSError | None = None) -> None:
+        if error is not None:
+            self.last_error = error
+            self.outage.failed(error)
+        elif self.outage.lasts:
+            self.outage.answered()
+        if self.breaker:
+            self.breaker.end(ticket, error is None, self._now_ms())
+
+    def _instead(
+        self, asks: Sequence[Ask], now_ms: int | None, on_failure: Sequence[OnFailure] | None
+    ) -> list[Decision]:
+        self.failures += 1
+        self.outage.decided += 1
+        retry_after_ms = self.breaker.retry_after_ms(self._now_ms()) if self.breaker else 0
+        return self._substitute.hit(asks, now_ms, on_failure, retry_after_ms)
+
+    def _forget(self, limit: Limit, key: str) -> None:
+        self._substitute.memory.reset(share(limit, self._substitute.nodes), key)
+
+
+class GuardedStore(Guard):
+    """A store that always answers, within `timeout_ms`.
+
+    timeout_ms  for a whole hit; None leaves it to the store.  A RedisLink's own timeout bounds one round trip, of which
+                a hit may need two
+    breaker     None asks the store every time
+    """
+
+    def __init__(
+        self,
+        store: AsyncStore,
+        *,
+        timeout_ms: int | None = 50,
+        on_failure: OnFailure = "open",
+        nodes: int = 1,
+        breaker: CircuitBreaker | None = None,
+        memory: MemoryStore | None = None,
+        now_ms: Callable[[], int] = steady_ms,
+    ) -> None:
+        """Wrap `store`.  Raises TypeError for a synchronous store, ValueError for invalid options."""
+        super().__init__(on_failure, nodes, breaker, memory, now_ms)
+        if timeout_ms is not None and timeout_ms < 1:
+            raise ValueError(f"timeout_ms {timeout_ms}: expected 1 or more, or None")
+        check_for_loops(store)
+        self.store = store
+        self._timeout_s = None if timeout_ms is None else timeout_ms / 1000
+        self._connected_on: asyncio.AbstractEventLoop | None = None  # the last loop that tried to connect
+
+    async def connect(self, timeout_ms: int = CONNECT_MS) -> bool:
+        """Connect before the first hit has to, and return whether the store answers.  Log a warning if it does not."""
+        self._connected_on = asyncio.get_running_loop()
+        connect: Any = getattr(self.store, "connect", None)
+        if connect is not None:
+            try:
+                await connect(timeout_ms)
+            except OSError as error:
+                self.last_error = error
+                self.outage.failed(error)
+                return False
+        return True
+
+    async def hit(
+        self, asks: Sequence[Ask], now_ms: int | None = None, on_failure: Sequence[OnFailure] | None = None
+    ) -> list[Decision]:
+        """Ask the store, or decide without it if it fails.  `on_failure` has one entry per ask.  Raises CostTooHigh."""
+        if (ticket := self._begin()) is not None:
+            try:
+                if self._connected_on is not asyncio.get_running_loop():
+                    await self._wait_for_the_first_connection()
+                async with asyncio.timeout(self._timeout_s):
+                    decisions = await self.store.hit(asks, now_ms)
+            except OSError as error:  # TimeoutError is one, and StoreUnavailable
+                self._end(ticket, error)
+            else:
+                self._end(ticket)
+                return decisions
+        return self._instead(asks, now_ms, on_failure)
+
+    async def close(self) -> None:
+        """Close the store's connection, if it has one."""
+        close: Any = getattr(self.store, "close", None)
+        if close is not None:
+            await close()
+
+    async def _wait_for_the_first_connection(self) -> None:
+        first: Any = getattr(self.store, "first_connection", None)
+        if first is not None:
+            await first()
+        self._connected_on = asyncio.get_running_loop()
+
+    async def peek(self, asks: Sequence[Ask], now_ms: int | None = None) -> list[Decision]:
+        """Peek in the store.  A peek has no fallback, so this raises StoreUnavailable or TimeoutError."""
+        async with asyncio.timeout(self._timeout_s):
+            return await self.store.peek(asks, now_ms)
+
+    async def reset(self, limit: Limit, key: str) -> bool:
+        """Reset a key in the store and in the local fallback.  Raises StoreUnavailable, TimeoutError."""
+        self._forget(limit, key)
+        async with asyncio.timeout(self._timeout_s):
+            return await self.store.reset(limit, key)
+
+    async def give_back(self, asks: Sequence[Ask]) -> None:
+        """Give hits back to the store.  If it does not answer, the outage is logged and there is no retry."""
+        store: Any = self.store
+        try:
+            async with asyncio.timeout(self._timeout_s):
+                await store.give_back(asks)
+        except OSError as error:
+            self.outage.failed(error)
+
+
+class SyncGuardedStore(Guard):
+    """A guard around a synchronous store.  The store must have its own timeout (redis-py's socket_timeout)."""
+
+    answers_at_once = True
+
+    def __init__(
+        self,
+        store: Store,
+        *,
+        on_failure: OnFailure = "open",
+        nodes: int = 1,
+        breaker: CircuitBreaker | None = None,
+        memory: MemoryStore | None = None,
+        now_ms: Callable[[], int] = steady_ms,
+    ) -> None:
+        """Wrap `store`.  Raises TypeError for an asynchronous store, ValueError for invalid options."""
+        super().__init__(on_failure, nodes, breaker, memory, now_ms)
+        check_for_threads(store)
+        self.store = store
+
+    def hit(
+        self, asks: Sequence[Ask], now_ms: int | None = None, on_failure: Sequence[OnFailure] | None = None
+    ) -> list[Decision]:
+        """Ask the store, or decide without it if it fails.  `on_failure` has one entry per ask.  Raises CostTooHigh."""
+        if (ticket := self._begin()) is not None:
+            try:
+                decisions = self.store.hit(asks, now_ms)
+            except OSError as error:
+                self._end(ticket, error)
+            else:
+                self._end(ticket)
+                return decisions
+        return self._instead(asks, now_ms, on_failure)
+
+    def peek(self, asks: Sequence[Ask], now_ms: int | None = None) -> list[Decision]:
+        """Peek in the store.  A peek has no fallback, so this raises StoreUnavailable."""
+        return self.store.peek(asks, now_ms)
+
+    def reset(self, limit: Limit, key: str) -> bool:
+        """Reset a key in the store and in the local fallback.  Raises StoreUnavailable."""
+        self._forget(limit, key)
+        return self.store.reset(limit, key)
+
+    def give_back(self, asks: Sequence[Ask]) -> None:
+        """Give hits back to the store.  If it does not answer, the outage is logged and there is no retry."""
+        store: Any = self.store
+        try:
+            store.give_back(asks)
+        except OSError as error:
+            self.outage.failed(error)

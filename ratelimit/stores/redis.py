@@ -1,0 +1,357 @@
+"""State in Redis, or miniredis: one atomic script for each decision, the same decisions as in memory.
+
+    store = RedisStore(RedisLink("redis://127.0.0.1:6379"))
+    [decision] = await store.hit([Ask(Limit.parse("3 per minute"), "user:7")])
+
+      ask ──> EVALSHA sha n key... now (algorithm cost R P B options)... ──> driver.lua + algorithms/*.lua
+                                                                               read, decide, write, set the TTL
+
+Reading, deciding and writing in three commands would let two nodes read the same state and both admit.  That is the
+textbook's race condition.  A script runs atomically.  It is sent as the SHA-1 of its text.  A server that does not know
+it (restarted, failed over, SCRIPT FLUSH) says NOSCRIPT before it has done anything, and then gets the text once.
+
+**Many hits, one script.**  Half of a script's cost in Redis is starting it.  So the unrelated hits of one turn of the
+loop share a call, which decides each of them by itself.  A full batch leaves at once, so that Redis works while the
+next is gathered.  A hit that finds the link idle is sent alone, without waiting.
+
+**The clock.**  The script reads the server's clock, so all nodes share one.  Tests and replays pass their own with
+`now_ms`.  Clocks that differ by d then admit up to R·d/P more, or lock a caller out for d.
+
+**Keys.**  `ratelimit:{user:7}:gcra:3/60000:3`.  The ask's key is put in braces, as Redis Cluster's hash tag, unless it
+has its own tag (`{user:7}:login`).  All limits of one tag are in one slot, so one script may use them all.
+
+**Several asks** are consumed all or none.  A cluster refuses a script with keys of different slots (CROSSSLOT), so
+there such asks take two steps: try all, and if all allow, hit all.  Another caller may use up a limit between the
+steps.  The hit is then denied, but has consumed once from the other limits.  So too little may be admitted, but never
+too much.
+
+**A cluster** is recognised by its first redirection or CROSSSLOT.  redis_cluster.py follows the redirections.
+
+Commands used, for an ACL: PING, EVALSHA, EVAL, DEL, ASKING; in scripts TIME, GET, SET, PTTL, and for the log LINDEX,
+LLEN, RPUSH, LTRIM, PEXPIRE.  Next: redis_script.py builds the calls, redis_link.py sends them, failing.py handles
+outages.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from ..decision import Ask, Decision
+from ..limit import Limit
+from .redis_cluster import REDIRECTIONS_MOST, Nodes, SlotsDiffer
+from .redis_link import RedisLink, ReplyError, StoreUnavailable, pack
+from .redis_script import (
+    PREFIX,
+    Command,
+    Mode,
+    algorithms_of,
+    by_tag,
+    closed,
+    command,
+    decision_of,
+    decisions_of,
+    giving_back,
+    in_order,
+    named,
+    script,
+    tag_of,
+    tagged,
+    with_closed,
+)
+from .sync_redis import SyncRedisStore as SyncRedisStore
+
+EACH_AT_ONCE = 32
+"""The most hits in one script.  Batching halves the work per hit, but other clients wait while the script runs."""
+
+Caller = asyncio.Future[list[Decision]]
+
+
+class RedisStore:
+    """Every limit's keys in one Redis or Redis Cluster, for callers on event loops.
+
+    link     a RedisLink, or the URL of the Redis
+    prefix   is put before every key
+    now_ms   the clock for calls that give no time; None is the server's clock
+    cluster  whether asks of different tags take two steps; it is set automatically when a cluster is recognised
+
+    Every call raises StoreUnavailable when Redis does not answer within the link's timeout, or refuses.
+    """
+
+    def __init__(
+        self,
+        link: RedisLink | str,
+        *,
+        prefix: str = PREFIX,
+        now_ms: Callable[[], int] | None = None,
+        cluster: bool = False,
+    ) -> None:
+        """Create the store, without connecting.  Raises AddressError for an invalid URL."""
+        link = RedisLink(link) if isinstance(link, str) else link
+        if not isinstance(link, RedisLink):
+            raise TypeError(
+                f"a RedisStore asks through a RedisLink or a URL, not {link!r}; SyncRedisStore through redis-py"
+            )
+        self.nodes = Nodes(link)
+        self.link, self.prefix, self.cluster = link, prefix, cluster
+        self.asking = 0  # callers whose script is under way
+        self._now_ms = now_ms
+        self._gathered: list[tuple[str, bytes, bytes, Caller]] = []  # algorithm, key, arguments, caller
+
+    async def hit(self, asks: Sequence[Ask], now_ms: int | None = None) -> list[Decision]:
+        """Consume from all asks if all allow it, or else from none.  No two asks may have the same limit and key."""
+        cluster = self.cluster
+        try:
+            if len(asks) == 1 and now_ms is None and not cluster and asks[0].limit.rate:
+                link = self.link.here()
+                if link.idle or link is not self.link:
+                    return await self._evaluate(asks, None, "hit")
+                return await self._gather(asks[0])
+            if closed(asks):
+                return with_closed(asks, await self.peek([ask for ask in asks if ask.limit.rate], now_ms))
+            if self.cluster and len(groups := by_tag(asks)) > 1:
+                return await self._hit_in_two_steps(asks, groups, now_ms)
+            return await self._evaluate(asks, now_ms, "hit")
+        except SlotsDiffer:
+            if cluster:  # the asks were already split by slot
+                raise
+            self.cluster = True
+            return await self.hit(asks, now_ms)
+
+    async def peek(self, asks: Sequence[Ask], now_ms: int | None = None) -> list[Decision]:
+        """Return what `hit` would decide for each ask alone, without changing anything."""
+        if closed(asks):
+            return with_closed(asks, await self.peek([ask for ask in asks if ask.limit.rate], now_ms))
+        if not asks:
+            return []
+        cluster = self.cluster
+        if cluster and len(groups := by_tag(asks)) > 1:
+            return in_order(asks, groups, await self._all(groups, now_ms, "peek"))
+        try:
+            return await self._evaluate(asks, now_ms, "peek")
+        except SlotsDiffer:
+            if cluster:  # the asks were already split by slot
+                raise
+            self.cluster = True
+            return await self.peek(asks, now_ms)
+
+    async def hit_each(self, batch: Sequence[Sequence[Ask]], now_ms: int | None = None) -> list[list[Decision]]:
+        """Decide many independent hits in one write.  Each is all or none by itself.  Raises if any of them fails."""
+        if any(map(closed, batch)):
+            return [await self.hit(asks, now_ms) for asks in batch]
+        if self.cluster or any(len(asks) != 1 for asks in batch):
+            return await self._all(batch, now_ms, "hit")
+        flat = [asks[0] for asks in batch]
+        pieces = [flat[first : first + EACH_AT_ONCE] for first in range(0, len(flat), EACH_AT_ONCE)]
+        decided = await self._all(pieces, now_ms, "each")
+        return [[decision] for piece in decided for decision in piece]
+
+    async def reset(self, limit: Limit, key: str) -> bool:
+        """Forget what `key` has spent of `limit`, and return whether it was known."""
+        if not limit.rate:
+            return False
+        return bool(await self._ask_the_node(key, "DEL", f"{self.prefix}{tagged(key)}:{limit.fingerprint}"))
+
+    async def give_back(self, asks: Sequence[Ask]) -> None:
+        """Undo hits that were admitted."""
+        for ask in asks:
+            if ask.limit.rate:
+                await self._ask_the_node(ask.key, "EVAL", *giving_back(self.prefix, ask))
+
+    async def _ask_the_node(self, key: str, *words: str | bytes | int) -> Any:
+        """Send one command to the node that holds `key`, and return its reply."""
+        link = self.nodes.link_of(tag_of(key))
+        for _ in range(REDIRECTIONS_MOST):
+            try:
+                return await link.call(*words)
+            except ReplyError as error:
+                if not str(error).startswith("MOVED "):
+                    raise self.refused(error, link) from error
+                link = self.nodes.redirected(str(error))
+        raise StoreUnavailable(f"Redis at {link.address}: too many redirections")
+
+    async def connect(self, timeout_ms: int | None = None) -> None:
+        """Connect before the first hit has to.  Raises StoreUnavailable."""
+        await self.link.connect(timeout_ms)
+
+    async def first_connection(self) -> None:
+        """Wait for the link's first attempt to connect.  See `RedisLink.first_connection`."""
+        await self.link.first_connection()
+
+    async def close(self) -> None:
+        """Close all connections."""
+        await self.nodes.close()
+
+    async def _hit_in_two_steps(
+        self, asks: Sequence[Ask], groups: list[list[Ask]], now_ms: int | None
+    ) -> list[Decision]:
+        """Try all groups, then hit them all.  A hit that is denied in the second step may have consumed from some."""
+        seen = in_order(asks, groups, await self._all(groups, now_ms, "try"))
+        if not all(decision.allowed for decision in seen):
+            return seen
+        return in_order(asks, groups, await self._all(groups, now_ms, "hit"))
+
+    async def _all(self, batch: Sequence[Sequence[Ask]], now_ms: int | None, mode: Mode) -> list[list[Decision]]:
+        commands = [self._command(asks, now_ms, mode) for asks in batch]  # build all before any is sent
+        sent = [self._send(command, asks) for command, asks in zip(commands, batch, strict=True)]
+        decided: list[list[Decision]] = []
+        failure = None
+        for asks, decisions in zip(batch, sent, strict=True):
+            try:
+                decided.append(await self._split_if_refused(decisions, asks, now_ms, mode))
+            except StoreUnavailable as error:  # await the rest too, or asyncio logs their unretrieved errors
+                failure = error
+        if failure is not None:
+            raise failure
+        return decided
+
+    async def _split_if_refused(
+        self, decisions: Caller, asks: Sequence[Ask], now_ms: int | None, mode: Mode
+    ) -> list[Decision]:
+        """Await one script of a batch.  After CROSSSLOT, repeat only its asks, because the other scripts have counted."""
+        try:
+            return await decisions
+        except SlotsDiffer:
+            if len(by_tag(asks)) == 1:
+                raise
+        self.cluster = True
+        if mode == "each":
+            return [decision for [decision] in await self._all([[ask] for ask in asks], now_ms, "hit")]
+        return await self.hit(asks, now_ms)
+
+    def _command(self, asks: Sequence[Ask], now_ms: int | None, mode: Mode) -> Command:
+        """Return the script call for `asks`.  Raises CostTooHigh."""
+        now_ms = self._at(now_ms)
+        keys, words = zip(*[named(self.prefix, ask) for ask in asks], strict=True)
+        return command(script(algorithms_of(asks), mode, now_ms is not None), keys, words, now_ms)
+
+    def _evaluate(self, asks: Sequence[Ask], now_ms: int | None, mode: Mode) -> Caller:
+        return self._send(self._command(asks, now_ms, mode), asks)
+
+    def _send(self, command: Command, asks: Sequence[Ask]) -> Caller:
+        caller: Caller = asyncio.get_running_loop().create_future()
+        link = self.nodes.link_of(tag_of(asks[0].key)) if self.cluster else self.link
+        Evaluation(self, command, (caller,), link)
+        return caller
+
+    def _gather(self, ask: Ask) -> Caller:
+        """Add `ask` to this turn's batch, and return the future of its decision.  Raises CostTooHigh."""
+        key, words = named(self.prefix, ask)
+        caller: Caller = asyncio.get_running_loop().create_future()
+        if self.asking + len(self._gathered) >= self.link.waiting_max:
+            caller.set_exception(StoreUnavailable(f"Redis at {self.link.address}: {self.asking} hits wait already"))
+            return caller
+        if not self._gathered:
+            self.link.before_next_write(self._send_gathered)
+        self._gathered.append((ask.limit.algorithm, key, words, caller))
+        if len(self._gathered) >= EACH_AT_ONCE:
+            self._send_gathered()
+            self.link.flush()
+        return caller
+
+    def _send_gathered(self) -> None:
+        gathered = [asked for asked in self._gathered if not asked[3].done()]  # the others have given up already
+        self._gathered = []
+        if not gathered:
+            return
+        now_ms = self._at(None)
+        algorithms, keys, words, callers = zip(*gathered, strict=True)
+        program = script(frozenset(algorithms), "each", now_ms is not None)
+        Evaluation(self, command(program, keys, words, now_ms), callers, self.link)
+
+    def _at(self, now_ms: int | None) -> int | None:
+        return self._now_ms() if now_ms is None and self._now_ms is not None else now_ms
+
+    def refused(self, error: ReplyError, link: RedisLink | None = None) -> StoreUnavailable:
+        """Return the exception for an error reply that came over `link`.  After READONLY, also reconnect."""
+        text, link = str(error), link or self.link
+        if text.startswith("READONLY"):  # a master that was demoted: the name may lead to its successor
+            link.here().redial(text)
+            self.nodes.forget(link)
+        kind = SlotsDiffer if text.startswith("CROSSSLOT") else StoreUnavailable
+        return kind(f"Redis at {link.address}: {text}")
+
+
+class Evaluation:
+    """A script call in flight, including its retries.  The link treats it like a future.
+
+    callers  one caller that gets all decisions, or one caller for each ask
+    """
+
+    __slots__ = ("_by_name", "_callers", "_command", "_link", "_over", "_redirections", "_store")
+
+    def __init__(
+        self, store: RedisStore, command: Command, callers: Sequence[Caller], link: RedisLink | None = None
+    ) -> None:
+        self._store, self._command, self._callers, self._link = store, command, callers, link or store.link
+        self._by_name, self._over, self._redirections = True, False, 0
+        store.asking += len(callers)
+        self._link.here().send_for(self, command.packed(whole=False))
+
+    def done(self) -> bool:
+        """Return whether the call was answered or every caller has given up."""
+        if not self._over:
+            for caller in self._callers:
+                if not caller.done():
+                    return False
+            self._end()
+        return True
+
+    def set_result(self, reply: Any) -> None:
+        if type(reply) is not list or len(reply) != 5 * self._command.asks:
+            self.set_exception(ReplyError(f"not a decision: {str(reply)[:100]}"))
+            return
+        self._end()
+        alone, first = len(self._callers) == 1, 0
+        for caller in self._callers:
+            if not caller.done():  # has not given up
+                try:
+                    caller.set_result(decisions_of(reply) if alone else [decision_of(reply, first)])
+                except ReplyError as error:
+                    caller.set_exception(self._store.refused(error, self._link))
+            first += 5
+
+    def set_exception(self, error: Exception) -> None:
+        if isinstance(error, ReplyError):
+            text = str(error)
+            if self._by_name and text.startswith("NOSCRIPT"):
+                self._by_name = False
+                self._link.here().send_for(self, self._command.packed(whole=True))
+                return
+            if text.startswith(("MOVED ", "ASK ")) and self._redirections < REDIRECTIONS_MOST:
+                self._follow(text)
+                return
+            error = self._store.refused(error, self._link)
+        else:
+            self._store.nodes.forget(self._link)
+        self._end()
+        for caller in self._callers:
+            if not caller.done():
+                kind = SlotsDiffer if isinstance(error, SlotsDiffer) else StoreUnavailable
+                caller.set_exception(kind(str(error), sent=getattr(error, "sent", False)))
+
+    def _follow(self, refusal: str) -> None:
+        """Ask the node that a cluster has named.  It may not know the script, so it gets the text."""
+        self._redirections += 1
+        self._store.cluster = True
+        self._link = self._store.nodes.redirected(refusal)
+        link = self._link.here()
+        if refusal.startswith("ASK "):
+            link.send_for(Unheard(), pack(("ASKING",)))
+        self._by_name = False
+        link.send_for(self, self._command.packed(whole=True))
+
+    def _end(self) -> None:
+        self._over = True
+        self._store.asking -= len(self._callers)
+
+
+class Unheard:
+    """Takes a reply that nobody waits for."""
+
+    def done(self) -> bool:
+        return False
+
+    def set_result(self, reply: Any) -> None: ...
+    def set_exception(self, error: Exception) -> None: ...

@@ -1,0 +1,448 @@
+"""One connection to Redis that pipelines by itself: whatever is asked in one turn of the loop leaves in one write.
+
+    call ─┐                                                      ┌─> its future
+    call ─┼─> unsent ──flush, once a turn──> in flight ──reply───┼─> its future         Redis answers in order, so the
+    call ─┘                                                      └─> its future         oldest future gets the next reply
+
+If nothing is in flight, a command leaves at once, since a lone caller gains nothing by waiting for the end of the turn.
+A hundred callers that each wait for their own reply share one system call and one packet; none of them knows of the
+others.  A pool of a hundred connections would cost a hundred of each.  With `before_next_write`, a caller can also
+combine the work of one turn into fewer commands.
+
+A hit must not be counted twice, so the caller needs to know what happened to a failed command:
+
+    never sent      the connection is down: it waits for the next one, and leaves within its deadline or not at all
+    sent, no reply  the connection was lost, or the deadline passed: StoreUnavailable with `sent` true.  It may have been
+                    carried out; it is never sent again
+    refused         an error reply, as ReplyError: redis.py knows what each means
+
+A connection belongs to the event loop that created it.  So `here` gives each loop its own: a second `asyncio.run`, a
+test client with a loop for each test, or a thread with its own loop.
+
+Deadlines pass in the order of the commands, so one timer for the oldest command is enough.  If a server answers nothing
+for `SILENCE_TIMES` the timeout, the link reconnects, since a connection to a machine without power looks healthy for
+many minutes.
+
+Source: Redis serialization protocol specification; redis.io/docs, "Redis pipelining".  redis-py keeps a pool and
+pipelines on request only.  Next: redis.py, the decisions that travel here.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from functools import partial
+from random import Random
+from typing import Any, Protocol, cast
+
+import hiredis
+
+from .redis_address import AddressError as AddressError
+from .redis_address import RedisAddress
+from .redis_address import without_password as without_password
+
+BACKOFF_S = 0.02, 1.0  # the wait before dialling again: first, and at most
+SILENCE_TIMES, SILENCE_S_MIN = 4, 1.0
+TICK_S = 0.001
+FIRST_S = 1.0
+"""How long hits wait for the first connection of a loop."""
+NOT_YET = object()
+pack: Callable[[Sequence[str | bytes | int]], bytes] = hiredis.pack_command  # type: ignore[assignment]  # needs a tuple
+ReplyError = hiredis.ReplyError
+
+
+class StoreUnavailable(ConnectionError):
+    """The store could not decide.  If `sent` is true, the hit was sent and may have been counted."""
+
+    def __init__(self, text: str, *, sent: bool = False) -> None:
+        super().__init__(text)
+        self.sent = sent
+
+
+class Waiter(Protocol):
+    """The receiver of a reply: a future, or something that behaves like one."""
+
+    def done(self) -> bool: ...
+    def set_result(self, reply: Any, /) -> None: ...
+    def set_exception(self, error: Exception, /) -> None: ...
+
+
+class RedisLink:
+    """A connection to Redis that reconnects by itself.  The first call opens it.
+
+    timeout_ms   from a call to its reply, including any wait for a connection
+    waiting_max  with this many unanswered calls, new ones fail at once; that bounds memory if the server is dead
+    random       adds jitter, so that many clients do not reconnect at the same moment
+    """
+
+    def __init__(
+        self,
+        address: RedisAddress | str,
+        *,
+        timeout_ms: int = 100,
+        waiting_max: int = 10_000,
+        random: Random | None = None,
+    ) -> None:
+        """Check the address and the options, without connecting.  Raises AddressError, ValueError."""
+        if timeout_ms < 1 or waiting_max < 1:
+            raise ValueError("a link needs 1 or more for timeout_ms and waiting_max")
+        self.address = RedisAddress.parse(address) if isinstance(address, str) else address
+        self.address.check()
+        self.timeout_ms, self.waiting_max = timeout_ms, waiting_max
+        self.dials = 0  # connections that were opened and greeted
+        self.last_error = "not dialled yet"
+        self._timeout_s = timeout_ms / 1000
+        self._silence_s = max(SILENCE_S_MIN, SILENCE_TIMES * self._timeout_s)
+        self._random = random or Random()
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self._connection: Connection | None = None
+        self._dialling: asyncio.Task[None] | None = None
+        self._first: asyncio.Future[None] | None = None  # done when this loop's first attempt to connect has ended
+        self._first_until = 0.0
+        self._timer: asyncio.TimerHandle | None = None
+        self._closed = False
+        self._elsewhere: dict[asyncio.AbstractEventLoop, RedisLink] = {}  # links of other loops that run now
+        # Oldest first; the last len(_unsent) of them have not left yet.
+        self._waiting: deque[tuple[Waiter, float]] = deque()
+        self._unsent: list[bytes] = []
+        self._before_write: list[Callable[[], None]] = []
+        self._write_is_due = False
+        self._heard_at, self._backoff_s = 0.0, BACKOFF_S[0]
+
+    def here(self) -> RedisLink:
+        """Return the link for the running loop: this one, or a copy while another loop uses this one."""
+        loop = asyncio.get_running_loop()
+        return self if loop is self._loop else self._of(loop)
+
+    def _of(self, loop: asyncio.AbstractEventLoop) -> RedisLink:
+        for ended in [one for one in self._elsewhere if not one.is_running()]:
+            self._elsewhere.pop(ended)._leave_the_loop()
+        if loop in self._elsewhere:
+            return self._elsewhere[loop]
+        if self._loop is None or not self._loop.is_running():
+            self._leave_the_loop()
+            self._loop = loop
+            return self
+        link = self.like(self.address)
+        link._loop, link._closed = loop, self._closed
+        self._elsewhere[loop] = link
+        return link
+
+    def like(self, address: RedisAddress) -> RedisLink:
+        """Return a link to another address with the same options."""
+        return RedisLink(address, timeout_ms=self.timeout_ms, waiting_max=self.waiting_max, random=self._random)
+
+    def _leave_the_loop(self) -> None:
+        """Forget all that belongs to a loop that has stopped.  Nobody waits there, and no clean close is possible."""
+        if self._connection is not None:
+            with suppress(RuntimeError, OSError):  # the loop is closed: the socket closes when it is collected
+                self._connection.transport.abort()
+        self._connection = self._dialling = self._timer = self._first = None
+        self._waiting.clear()
+        self._unsent.clear()
+        self._before_write.clear()
+        self._write_is_due = False
+
+    @property
+    def connected(self) -> bool:
+        return self._connection is not None
+
+    @property
+    def idle(self) -> bool:
+        """Whether the link is connected and has nothing in flight, so that a command would leave at once."""
+        return not self._waiting and self._connection is not None
+
+    def call(self, *words: str | bytes | int) -> asyncio.Future[Any]:
+        """Send a command and return a future of its reply.  Errors, such as ReplyError, are set on the future."""
+        return self.send(pack(words))
+
+    def send(self, packed: bytes) -> asyncio.Future[Any]:
+        """Send a command that is already packed, and return a future of its reply."""
+        future: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
+        self.here().send_for(future, packed)
+        return future
+
+    def send_for(self, waiter: Waiter, packed: bytes) -> None:
+        """Send a packed command whose reply goes to `waiter`.  Call this on the link that `here` has returned."""
+        loop = self._the_loop()
+        if self._closed or len(self._waiting) >= self.waiting_max:
+            reason = "the link is closed" if self._closed else f"{self.waiting_max} calls wait already"
+            waiter.set_exception(StoreUnavailable(f"Redis at {self.address}: {reason}"))
+            return
+        deadline = loop.time() + self._timeout_s
+        idle = not self._waiting
+        self._waiting.append((waiter, deadline))
+        if self._timer is None:
+            self._heard_at = deadline - self._timeout_s
+            self._timer = loop.call_at(deadline, self._look_at_the_oldest)
+        if self._connection is not None and idle:
+            self._connection.transport.write(packed)
+            return
+        self._unsent.append(packed)
+        if self._connection is None:
+            self._begin_dialling()
+        elif not self._write_is_due:
+            self._write_is_due = True
+            loop.call_soon(self._write)
+
+    def before_next_write(self, callback: Callable[[], None]) -> None:
+        """Call `callback` at the end of this turn of the loop, before the queued commands are sent."""
+        self._before_write.append(callback)
+        if not self._write_is_due:
+            self._write_is_due = True
+            self._the_loop().call_soon(self._write)
+
+    def _the_loop(self) -> asyncio.AbstractEventLoop:
+        if self._loop is None:
+            self._loop = asyncio.get_running_loop()
+        return self._loop
+
+    async def connect(self, timeout_ms: int | None = None) -> None:
+        """Connect now rather than at the first call.
+
+        `timeout_ms` replaces the link's own timeout for the first attempt.  Raises StoreUnavailable with the reason.
+        """
+        link = self.here()
+        if timeout_ms is not None and link._connection is None:
+            link._begin_dialling()
+            if link._first is not None:
+                await asyncio.wait([link._first], timeout=timeout_ms / 1000)
+            if not link.connected:
+                raise StoreUnavailable(f"Redis at {link.address}: no connection: {link.last_error}")
+        await link.call("PING")
+
+    async def first_connection(self) -> None:
+        """Wait until this loop's first attempt to connect has succeeded or failed, for FIRST_S at most.
+
+        Connecting and greeting take two round trips, which should not count against the timeout of a hit.
+        """
+        link = self.here()
+        if link._connection is None:
+            link._begin_dialling()
+        if link._first is not None and not link._first.done():
+            await asyncio.wait([link._first], timeout=max(0.0, link._first_until - link._the_loop().time()))
+
+    async def close(self) -> None:
+        """Close the link.  All waiting calls fail."""
+        self._closed = True
+        for link in self._elsewhere.values():
+            link._closed = True
+        if self._loop is not None and self._loop is not asyncio.get_running_loop():
+            if not self._loop.is_running():
+                self._leave_the_loop()
+            return
+        if self._dialling is not None:
+            self._dialling.cancel()
+            await asyncio.gather(self._dialling, return_exceptions=True)
+        if self._connection is not None:
+            self._connection.transport.abort()
+        self.lost(self._connection, "the link was closed")
+        self._fail(len(self._waiting), "the link was closed", sent=False)
+        self._unsent.clear()
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+
+    def redial(self, reason: str) -> None:
+        """Hang up and dial again: the name may lead to another server by now."""
+        if self._connection is not None:
+            self._connection.transport.abort()
+            self.lost(self._connection, reason)
+
+    # Sending
+
+    def _write(self) -> None:
+        if self._before_write:
+            called, self._before_write = self._before_write, []
+            for callback in called:
+                callback()
+        self._write_is_due = False
+        self.flush()
+
+    def flush(self) -> None:
+        """Send the queued commands now, and not at the end of the turn."""
+        if self._connection is not None and self._unsent:
+            unsent, self._unsent = self._unsent, []
+            self._connection.transport.write(unsent[0] if len(unsent) == 1 else b"".join(unsent))
+
+    def _flush_those_that_still_wait(self) -> None:
+        """Send the commands that waited for a connection, except those whose callers have given up."""
+        count = len(self._unsent)
+        tail = [self._waiting.pop() for _ in range(count)][::-1]
+        kept = [(slot, packed) for slot, packed in zip(tail, self._unsent, strict=True) if not slot[0].done()]
+        self._waiting += [slot for slot, _ in kept]
+        self._unsent = [packed for _, packed in kept]
+        self.flush()
+
+    # Replies
+
+    def answered(self, replies: list[Any]) -> bool:
+        """Hand `replies` to the oldest waiters.  Return False if there are more replies than commands in flight."""
+        assert self._loop is not None
+        self._heard_at, self._backoff_s = self._loop.time(), BACKOFF_S[0]
+        waiting = self._waiting
+        if len(replies) > len(waiting) - len(self._unsent):
+            return False
+        # Remove all waiters first, because a waiter may send or redial when it gets its reply.
+        answered = [waiting.popleft()[0] for _ in replies]
+        for waiter, reply in zip(answered, replies, strict=True):
+            if waiter.done():  # its caller has given up
+                continue
+            if isinstance(reply, ReplyError):
+                waiter.set_exception(reply)
+            else:
+                waiter.set_result(reply)
+        return True
+
+    def _look_at_the_oldest(self) -> None:
+        """Fail the overdue calls, and set the timer for the next deadline."""
+        assert self._loop is not None
+        now, self._timer = self._loop.time(), None
+        in_flight = len(self._waiting) - len(self._unsent)
+        if in_flight and self._connection is not None and now - self._heard_at >= self._silence_s:
+            self.redial(f"no reply for {self._silence_s:g} s")
+            in_flight = 0
+        overdue, wake_at = 0, now + self._timeout_s
+        for future, deadline in self._waiting:
+            if deadline > now:
+                wake_at = deadline
+                break
+            if not future.done():
+                future.set_exception(self._unavailable(f"no reply within {self.timeout_ms} ms", overdue < in_flight))
+            overdue += 1
+        if not in_flight:  # a sent command keeps its place, as its reply may still come; an unsent one does not
+            del self._unsent[:overdue]
+            for _ in range(overdue):
+                self._waiting.popleft()
+        if self._waiting:
+            self._timer = self._loop.call_at(max(wake_at, now + TICK_S), self._look_at_the_oldest)
+
+    def _fail(self, count: int, reason: str, *, sent: bool) -> None:
+        for _ in range(count):
+            future, _ = self._waiting.popleft()
+            if not future.done():
+                future.set_exception(self._unavailable(reason, sent))
+
+    def _unavailable(self, reason: str, sent: bool) -> StoreUnavailable:
+        if not sent and not self.connected:
+            reason = f"{reason}; not connected: {self.last_error}"
+        return StoreUnavailable(f"Redis at {self.address}: {reason}", sent=sent)
+
+    # Connecting
+
+    def _begin_dialling(self) -> None:
+        if self._dialling is None and not self._closed:
+            loop = self._the_loop()
+            if self._first is None:
+                self._first, self._first_until = loop.create_future(), loop.time() + FIRST_S
+                self.last_error = "no answer to the greeting yet"
+            self._dialling = loop.create_task(self._dial())
+
+    def _first_is_over(self) -> None:
+        if self._first is not None and not self._first.done():
+            self._first.set_result(None)
+
+    async def _dial(self) -> None:
+        try:
+            while not self._closed:
+                try:
+                    async with asyncio.timeout(self._silence_s):
+                        connection = await self._connected()
+                except (OSError, ReplyError, UnicodeError) as error:  # UnicodeError: an invalid host name
+                    self.last_error = str(error) or type(error).__name__
+                else:
+                    self._connection, self._heard_at = connection, asyncio.get_running_loop().time()
+                    self.dials += 1
+                    self._flush_those_that_still_wait()
+                    self._first_is_over()
+                    return
+                self._first_is_over()
+                await asyncio.sleep(self._backoff_s * self._random.uniform(0.5, 1.0))
+                self._backoff_s = min(2 * self._backoff_s, BACKOFF_S[1])
+        finally:
+            if self._loop is asyncio.get_running_loop():  # else the link has left this loop
+                self._dialling = None
+
+    async def _connected(self) -> Connection:
+        """Open a connection, greet the server, and return the connection.  Raises OSError, TimeoutError, ReplyError."""
+        loop, address = asyncio.get_running_loop(), self.address
+        made = partial(Connection, self)
+        opening: Awaitable[tuple[asyncio.Transport, Connection]]
+        if address.path is not None:
+            opening = loop.create_unix_connection(made, address.path)
+        else:
+            opening = loop.create_connection(made, address.host, address.port, ssl=address.context())
+        _, connection = await opening
+        try:
+            await connection.greet(address.greeting())
+        except BaseException:
+            connection.transport.abort()
+            raise
+        return connection
+
+    def lost(self, connection: Connection | None, reason: str) -> None:
+        """Handle the loss of `connection`.  Commands in flight fail, and unsent ones wait for the next connection."""
+        if connection is None or connection is not self._connection:
+            return
+        self._connection, self.last_error = None, reason
+        self._fail(len(self._waiting) - len(self._unsent), f"the connection was lost: {reason}", sent=True)
+        self._begin_dialling()
+
+
+class Connection(asyncio.Protocol):
+    """One socket to Redis.  It parses the incoming bytes and hands whole replies to the link."""
+
+    def __init__(self, link: RedisLink) -> None:
+        self._link = link
+        self._reader = hiredis.Reader(notEnoughData=NOT_YET)
+        self._greeting: asyncio.Future[None] | None = None
+        self._unanswered = 0  # commands of the greeting
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self.transport = cast(asyncio.Transport, transport)
+
+    async def greet(self, commands: list[tuple[str, ...]]) -> None:
+        """Send the greeting and wait for its replies.  Raises ReplyError for a wrong password or an unknown database."""
+        self._unanswered = len(commands)
+        self._greeting = asyncio.get_running_loop().create_future()
+        self.transport.write(b"".join(map(pack, commands)))
+        await self._greeting
+        self._greeting = None
+
+    def data_received(self, data: bytes) -> None:
+        reader = self._reader
+        reader.feed(data)
+        replies = []
+        try:
+            while (reply := reader.gets()) is not NOT_YET:
+                replies.append(reply)
+        except hiredis.ProtocolError as error:
+            self._end(f"not a reply of Redis: {error}")
+            return
+        if self._greeting is not None:
+            self._greeted(replies)
+        elif not self._link.answered(replies):
+            self._end("more replies than commands")
+
+    def _greeted(self, replies: list[Any]) -> None:
+        assert self._greeting is not None
+        self._unanswered -= len(replies)
+        refused = next((reply for reply in replies if isinstance(reply, ReplyError)), None)
+        if self._greeting.done():
+            return
+        if refused is not None:
+            self._greeting.set_exception(refused)
+        elif not self._unanswered:
+            self._greeting.set_result(None)
+
+    def _end(self, reason: str) -> None:
+        self.transport.abort()
+        self.connection_lost(ConnectionError(reason))
+
+    def connection_lost(self, error: Exception | None) -> None:
+        reason = str(error or "the server hung up")
+        if self._greeting is not None and not self._greeting.done():
+            self._greeting.set_exception(ConnectionError(reason))
+        self._link.lost(self, reason)

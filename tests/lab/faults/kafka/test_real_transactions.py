@@ -1,0 +1,19 @@
+"""The drill kafka-exactly-once: its verdict, and a short run on real processes."""
+
+from collections import Counter
+
+from lab.faults.kafka.transactions.real import DRILL, Report, report_lines, run
+
+
+def test_a_lost_and_a_doubled_output_are_violations():
+    report = Report(inputs=2, outputs=Counter({b"RECORD 0": 2}))
+    report.judge()
+    assert report_lines(report)[-2:] == [
+        "VIOLATION  1 outputs are missing, such as b'RECORD 1'",
+        "VIOLATION  1 outputs are too many, such as b'RECORD 0'",
+    ]
+
+
+def test_every_input_is_in_the_output_once_after_worker_and_coordinator_were_killed():
+    report = run(DRILL, seconds=1)
+    assert (report.violations, set(report.kills)) == ([], {"worker", "transaction coordinator"})

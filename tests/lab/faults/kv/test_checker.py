@@ -1,0 +1,47 @@
+"""The checker of the key-value store accepts what Dynamo allows, and nothing else."""
+
+import pytest
+
+from lab.faults.kv.checker import (
+    ACKNOWLEDGED,
+    OPEN,
+    REFUSED,
+    SLOPPY,
+    STRICT,
+    WEAK,
+    History,
+    Read,
+    Timeline,
+    Write,
+    violations_of,
+)
+
+
+def write(value, knew=(), outcome=ACKNOWLEDGED, quorum=SLOPPY):
+    return Write(value, knew, quorum, 1, 2, outcome)
+
+
+@pytest.mark.parametrize(
+    ("writes", "values", "told"),
+    [
+        ([write(b"a"), write(b"b", [b"a"], OPEN), write(b"c", [b"b"])], [b"c"], None),
+        ([write(b"a"), write(None, [b"a"], OPEN)], [], None),
+        ([write(b"a"), write(None, [b"a"], OPEN)], [b"a"], None),
+        ([write(b"a", quorum=WEAK)], [], None),
+        ([write(b"a"), write(b"b")], [b"b"], "lost"),
+        ([write(b"a"), write(b"b", [b"a"], OPEN)], [], "lost"),
+        ([write(b"a"), write(None, [b"a"])], [b"a"], "revived"),
+        ([write(b"a", outcome=REFUSED)], [b"a"], "refused"),
+        ([write(b"a")], [b"a", b"a"], "two siblings"),
+    ],
+)
+def test_the_last_read_after_a_wiped_disk(writes, values, told):
+    found = list(violations_of(History(writes, [Read(values, STRICT, 9, 9)]), Timeline([0, 8], destroyed=[3])))
+    assert [told in text for text in found] == [True] if told else found == []
+
+
+@pytest.mark.parametrize(("written", "read", "count"), [(STRICT, STRICT, 1), (SLOPPY, STRICT, 0), (STRICT, SLOPPY, 0)])
+def test_before_the_trees_are_equal_only_strict_quorums_must_meet(written, read, count):
+    assert (
+        len(list(violations_of(History([write(b"a", quorum=written)], [Read([], read, 3, 4)]), Timeline([0])))) == count
+    )

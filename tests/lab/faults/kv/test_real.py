@@ -1,0 +1,54 @@
+"""The key-value store's drills, its benchmark and its lessons, each at its smallest size."""
+
+import asyncio
+from dataclasses import replace
+
+import pytest
+from click.testing import CliRunner
+
+from cli.main import main
+from lab.faults.kv import real as kv_chaos
+from lab.faults.kv.checker import ACKNOWLEDGED
+from lab.processes.child import ROOT
+from lab.processes.kv import http
+from lab.up.servers import kv_server
+from tests.lab.up.test_supervisor import eventually, lab
+
+
+@pytest.mark.parametrize("name", kv_chaos.DRILLS)
+def test_real_nodes_keep_their_promises(name):
+    drill = kv_chaos.DRILLS[name]
+    short = replace(drill.plan, seconds=(1.5, 2.0), pause_s=0.03, request_timeout=1.5)
+    report = kv_chaos.run(replace(drill, plan=short), 1, print, rounds=1)
+    assert report.violations == []
+    assert sum(write.outcome == ACKNOWLEDGED for history in report.histories for write in history.writes) > 60
+    assert kv_chaos.report_lines(report)[0].split() == ["faults", "1"]
+
+
+async def test_a_node_that_has_left_joins_the_next_mini_up_as_a_new_one(tmp_path):
+    async def ask(supervisor, name, *request):
+        return await asyncio.to_thread(http, ("127.0.0.1", supervisor.members[name].port), *request)
+
+    async with lab(tmp_path, kv_server(2, 0, 0, 0)) as (supervisor, _):
+        await ask(supervisor, "kv-1", "PUT", "/buckets/b/keys/k", b"v", {"Content-Type": "text/plain"})
+        await ask(supervisor, "kv-1", "POST", "/admin/leave")
+        await eventually(lambda: not supervisor.members["kv-1"].child.running)
+    async with lab(tmp_path, kv_server(2, 0, 0, 0)) as (supervisor, said):
+        assert (await ask(supervisor, "kv-1", "GET", "/buckets/b/keys/k?local=true")).body == b"v"
+    assert [text for text in said if "as a new node" in text] == [
+        f"kv-1: is no longer a member, and joins as a new node; its old folder is {tmp_path / 'kv-1.left-1'}"
+    ]
+    assert (tmp_path / "kv-1.left-1" / "node.state").exists()
+
+
+def test_the_benchmark_prints_all_its_rows():
+    result = CliRunner().invoke(
+        main, ["bench", "kv", "--rounds=1", "--seconds=0.1", "--keys=1"], catch_exceptions=False
+    )
+    assert [result.stdout.count(words) for words in ("miniredis", "floor", "p99.9", "starts in")] == [2, 4, 1, 1]
+
+
+@pytest.mark.parametrize(("lesson", "tour"), [("hashing", "hashring"), ("quorums", "kvstore"), ("siblings", "kvstore")])
+def test_the_tours_show_what_the_lessons_print(lesson, tour):
+    printed = CliRunner().invoke(main, ["learn", lesson], catch_exceptions=False).stdout
+    assert f"$ mini learn {lesson}\n{printed}```" in (ROOT / tour / "README.md").read_text()

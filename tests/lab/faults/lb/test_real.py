@@ -1,0 +1,51 @@
+"""The balancer in `mini up`, in its drills and in its benchmark.  No figure of speed is judged here."""
+
+from dataclasses import replace
+
+import httpx
+import pytest
+
+from lab.bench.lb import crowd as lb_crowd
+from lab.bench.lb import rows as lb
+from lab.faults.lb import real as lb_chaos
+from lab.up.servers import SERVERS, lb_command
+from tests.lab.up.test_supervisor import asked, lab
+
+
+async def test_mini_up_balances_over_three_backends_and_hides_a_kill(tmp_path):
+    servers = [server for server in SERVERS if server.name in ("demo", "lb")]
+    async with (
+        lab(tmp_path, *servers, ports={"demo": 0, "lb": 0}) as (supervisor, _),
+        httpx.AsyncClient(trust_env=False) as http,
+    ):
+
+        async def who():
+            return {(await http.get(f"http://127.0.0.1:{supervisor.members['lb'].port}")).text[-2] for _ in range(6)}
+
+        assert await who() == set("123")
+        await asked(tmp_path, "kill", "demo-2")
+        assert await who() == set("13")
+
+
+def test_mini_up_changes_only_the_port_in_a_file_that_was_edited(tmp_path):
+    (tmp_path / "lb.toml").write_text('# mine\nlisten = "127.0.0.2:80"\nlisten = 81\n')
+    lb_command(8081, tmp_path, 1, admin=2)
+    assert (tmp_path / "lb.toml").read_text() == '# mine\nlisten = "127.0.0.2:8081"\nlisten = 81\n'
+
+
+@pytest.mark.parametrize("name", ["lb-kill-backend", "lb-freeze-backend"])
+def test_a_drill_keeps_every_promise(name):
+    """The promises about time are checked exactly in the simulation; here the machine may lag."""
+    drill = lb_chaos.DRILLS[name]
+    report = lb_chaos.run(replace(drill, plan=replace(drill.plan, rate=100, lag_s=10)), 1, print, rounds=1)
+    assert report.violations == [] and len(report.calls) > 100, lb_chaos.report_lines(report)
+
+
+def test_a_crowd_loses_nothing_and_an_upload_takes_no_memory(tmp_path):
+    outcome = lb_crowd.run(tmp_path, idle=500, upload_mb=200)
+    assert outcome.lost == 0 and outcome.visits > 0 and outcome.peak_mb - outcome.start_mb < 30
+
+
+def test_every_contestant_of_the_benchmark_answers():
+    *_, row = lb.run(["tls"], rounds=1, seconds=1, note=print)
+    assert len([float(cell) for cell in row.removeprefix(lb.ROWS["tls"].title).split()]) == len(lb.CONTESTANTS) + 2

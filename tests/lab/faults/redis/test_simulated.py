@@ -1,0 +1,72 @@
+"""Seeds of `mini simulate redis`: our server passes them, and with a bug planted in it does not."""
+
+import io
+import os
+import subprocess
+import sys
+from functools import partial
+
+import pytest
+
+from lab.faults.redis.simulated import UNTIL_S, judge_miniredis
+from simulation.runner import run_seed, run_seeds
+from tests.lab.faults.failed_seeds import FAILED
+from tests.lab.faults.redis.planted_bugs import BUGS, judge_planted
+
+
+@pytest.mark.parametrize(
+    ("appendfsync", "stress", "seeds"),
+    [("always", "crashes", 60), ("everysec", "crashes", 60), ("always", "scripts", 40), ("always", "memory", 40)],
+)
+def test_miniredis_keeps_its_promises(appendfsync, stress, seeds):
+    output = io.StringIO()
+    command = f"mini simulate redis --appendfsync {appendfsync} --stress {stress}"
+    summary = run_seeds(
+        partial(judge_miniredis, appendfsync=appendfsync, stress=stress),
+        range(1, seeds + 1),
+        replay_command=lambda seed: f"{command} --replay {seed}",
+        until=UNTIL_S,
+        workers=2,
+        output=output,
+    )
+    assert (summary.seeds, [result.seed for result in summary.failures]) == (seeds, []), output.getvalue()
+
+
+@pytest.mark.parametrize("appendfsync", ["always", "everysec"])
+def test_the_same_seed_takes_the_same_course(appendfsync):
+    assert run_seed(partial(judge_miniredis, appendfsync=appendfsync), 7, until=UNTIL_S, twice=True).failure is None
+
+
+@pytest.mark.parametrize("appendfsync", ["always", "everysec"])
+def test_the_course_does_not_hang_on_the_order_of_hashes(appendfsync):
+    last_lines = set()
+    for hash_seed in ("1", "2"):
+        mini = [sys.executable, "-m", "cli.main", "simulate", "redis", "--appendfsync", appendfsync, "--replay", "5"]
+        environment = os.environ | {"PYTHONHASHSEED": hash_seed}
+        replayed = subprocess.run(mini, env=environment, capture_output=True, text=True, check=True, timeout=60)
+        last_lines.add(replayed.stdout.splitlines()[-1])
+    assert len(last_lines) == 1
+    assert last_lines.pop().startswith("seed 5 is fine; trace hash ")
+
+
+@pytest.mark.parametrize("name", BUGS)
+def test_a_planted_bug_is_caught(name):
+    bug = BUGS[name]
+    failures = []
+    for seed in range(1, bug.seeds + 1):
+        failure = run_seed(partial(judge_planted, name=name, appendfsync=bug.appendfsync), seed, until=UNTIL_S).failure
+        failures += [] if failure is None else [failure]
+        if failure is not None and bug.told in failure:
+            return
+    pytest.fail(f"{bug.seeds} seeds did not tell of {bug.told!r}: {failures[:3]}")
+
+
+def test_planted_bugs_are_sought_in_seeds_that_the_honest_server_passes():
+    for bug in BUGS.values():
+        assert bug.seeds <= (60 if bug.stress == "crashes" else 40)
+
+
+@pytest.mark.parametrize(("seed", "appendfsync"), FAILED)
+def test_a_seed_that_once_failed_passes(seed, appendfsync):
+    result = run_seed(partial(judge_miniredis, appendfsync=appendfsync, stress="crashes"), seed, until=UNTIL_S)
+    assert result.failure is None, result.failure

@@ -1,0 +1,38 @@
+"""Patterns of operators, in Erlang's dialect."""
+
+import re
+
+import pytest
+
+from minirabbit.definitions.patterns import compiled, matches
+
+
+@pytest.mark.parametrize(
+    ("pattern", "found", "not_found"),
+    [
+        ("^a", "abc", "ba"),
+        (r"a\z", "ba", "a\n"),
+        (r"a\Z", "a\n", "ab"),
+        ("^[[:alpha:]_]+$", "a_b", "a1"),
+        ("^[^[:digit:]]+$", "ab", "a1"),
+        (r"^a\[:digit:]$", "a[:digit:]", "a1"),
+        ("^(?!amq\\.).*", "jobs", "amq.direct"),
+        ("(?i)^jobs$", "JOBS", "job"),
+        (r"^(?<tenant>\w+)\.(?'again'\k<tenant>)$", "a.a", "a.b"),
+        ("(?<=a)b>(?<!c)", "ab>", "cb>"),
+    ],
+)
+def test_patterns_mean_what_they_mean_to_rabbitmq(pattern, found, not_found):
+    assert (matches(pattern, found), matches(pattern, not_found)) == (True, False)
+
+
+@pytest.mark.parametrize("pattern", ["^(a+)+$", "^([a-z]+[-.]?)+$", "^.*a.*a.*a.*a.*a.*b", "^(a|a|b)*$"])
+def test_no_name_takes_long(pattern):
+    """Python's `re` would need years for some of these."""
+    assert (matches(pattern, "a" * 254 + "!"), matches(pattern, "a" * 254 + "b")) == (False, pattern != "^(a+)+$")
+
+
+@pytest.mark.parametrize("pattern", ["(" * 5_000 + ")" * 5_000, "a{99999999999}"])
+def test_a_pattern_beyond_all_measure_is_refused_as_a_wrong_one(pattern):
+    with pytest.raises(re.error):
+        compiled(pattern)

@@ -1,0 +1,66 @@
+"""A declaration that cannot be stored changes nothing, and incomplete records do not stop a start."""
+
+import pytest
+
+from minirabbit.definitions.access import Permission
+from minirabbit.definitions.policies import Policy
+from minirabbit.definitions.transfer import export_definitions
+from minirabbit.errors import PreconditionFailed
+from tests.minirabbit.brokers import MemoryDefinitions, make_broker
+
+
+def nested(depth):
+    return {"a": nested(depth - 1)} if depth else 1
+
+
+CHANGES = {
+    "queue": lambda broker, host, bad: host.declare_queue(None, "new", durable=True, arguments={"x": bad}),
+    "exchange": lambda broker, host, bad: host.declare_exchange("new", durable=True, arguments={"x": bad}),
+    "binding": lambda broker, host, bad: host.bind_queue(None, "q", "amq.direct", "", {"x": bad}),
+    "new vhost": lambda broker, host, bad: broker.add_virtual_host("new", {"description": bad}),
+    "old vhost": lambda broker, host, bad: broker.add_virtual_host("/", {"description": bad}),
+    "user": lambda broker, host, bad: broker.put_user("guest", "new", limits={"max-channels": bad}),
+    "policy": lambda broker, host, bad: broker.put_policy(Policy("/", "p", "", {"ha-mode": "all", "ha-params": bad})),
+    "parameter": lambda broker, host, bad: broker.put_parameter("shovel", "/", "s", bad),
+    "global parameter": lambda broker, host, bad: broker.put_global_parameter("g", bad),
+}
+
+
+@pytest.mark.parametrize("bad", [2**64 - 1, "\ud800", nested(64)], ids=["large", "no UTF-8", "deep"])
+@pytest.mark.parametrize("change", CHANGES)
+def test_what_cannot_be_stored_changes_nothing(change, bad):
+    definitions = MemoryDefinitions()
+    broker = make_broker(definitions)
+    host = broker.virtual_hosts["/"]
+    host.declare_queue(None, "q", durable=True)
+    before = export_definitions(broker), dict(definitions.kept)
+    with pytest.raises(PreconditionFailed, match="cannot store this"):
+        CHANGES[change](broker, host, bad)
+    assert (export_definitions(broker), definitions.kept) == before
+
+
+def test_a_permission_that_cannot_be_stored_is_not_given():
+    broker = make_broker(MemoryDefinitions())
+    with pytest.raises(PreconditionFailed):
+        broker.put_permission("guest", "/", Permission("\ud800", "", ""))
+    assert broker.users.by_name["guest"].may("read", "/", "q")
+
+
+@pytest.mark.parametrize("missing", [("queue", ("/", "q")), ("exchange", ("/", "x"))])
+def test_a_binding_whose_end_was_never_stored_is_removed_at_the_start(missing, caplog):
+    definitions = MemoryDefinitions()
+    host = make_broker(definitions).virtual_hosts["/"]
+    host.declare_queue(None, "q", durable=True)
+    host.declare_exchange("x", durable=True)
+    host.bind_queue(None, "q", "x", "key")
+    definitions.drop(*missing)
+    make_broker(definitions)
+    assert "A binding in vhost '/' is removed" in caplog.text
+    assert "binding" not in [kind for kind, _ in definitions.kept]
+
+
+def test_the_queues_of_a_virtual_host_that_was_never_stored_come_back():
+    definitions = MemoryDefinitions()
+    make_broker(definitions).add_virtual_host("shop").declare_queue(None, "q", durable=True)
+    definitions.drop("vhost", ("shop",))
+    assert list(make_broker(definitions).virtual_hosts["shop"].queues) == ["q"]

@@ -1,0 +1,114 @@
+"""Stores over two masters of a real Redis Cluster, each of which holds half of the slots."""
+
+import asyncio
+import time
+from contextlib import ExitStack
+
+import pytest
+
+from ratelimit import Ask, Limit
+from ratelimit.idempotency import RedisStore as IdempotencyStore
+from ratelimit.idempotency.record import Claim, Verdict
+from ratelimit.stores.failing import GuardedStore
+from ratelimit.stores.redis import EACH_AT_ONCE, RedisStore, SyncRedisStore
+from ratelimit.stores.redis_cluster import slot_of
+from ratelimit.stores.redis_link import RedisLink, StoreUnavailable
+from tests.oracles.real_redis import free_port, real_redis
+
+TWO, HOUR = Limit(2, 3_600_000), Limit(5, 3_600_000)
+CALLERS = [f"user:{number}" for number in range(20)]
+DEADLINE_S = 30
+
+
+@pytest.fixture(scope="module")
+def masters():
+    """Start two masters that form a cluster."""
+    with ExitStack() as stack:
+        nodes, buses = [], [free_port(), free_port()]
+        for bus in buses:
+            nodes.append(stack.enter_context(real_redis("--cluster-enabled", "yes", "--cluster-port", str(bus))))
+        for node, (first, last) in zip(nodes, ((b"0", b"8191"), (b"8192", b"16383")), strict=True):
+            node.call(b"CLUSTER", b"ADDSLOTSRANGE", first, last)
+        nodes[1].call(b"CLUSTER", b"SET-CONFIG-EPOCH", b"2")
+        nodes[0].call(b"CLUSTER", b"MEET", b"127.0.0.1", b"%d" % nodes[1].port, b"%d" % buses[1])
+        until = time.monotonic() + DEADLINE_S
+        while any(b"cluster_state:ok" not in node.call(b"CLUSTER", b"INFO") for node in nodes):
+            assert time.monotonic() < until, "the cluster does not come up"
+        yield nodes
+
+
+@pytest.fixture
+async def link(masters):
+    link = RedisLink(f"redis://127.0.0.1:{masters[0].port}", timeout_ms=10_000)
+    yield link
+    await link.close()
+
+
+def test_slots_are_those_of_the_specification():
+    """Redis Cluster specification, appendix A."""
+    assert slot_of("123456789") == 0x31C3 % 16384
+
+
+@pytest.mark.parametrize("cluster", [False, True])
+async def test_every_caller_is_limited_whichever_master_holds_the_key(link, cluster):
+    store = RedisStore(link, cluster=cluster, prefix=f"{cluster}:")
+    try:
+        for caller in CALLERS:
+            decisions = [(await store.hit([Ask(TWO, caller)]))[0].allowed for _ in range(3)]
+            assert decisions == [True, True, False]
+        assert await store.reset(TWO, CALLERS[0]) and await store.reset(TWO, CALLERS[1])
+    finally:
+        await store.close()
+
+
+async def test_hits_that_would_share_a_script_find_their_masters(link):
+    guard = GuardedStore(RedisStore(link, prefix="crowd:"), timeout_ms=10_000, on_failure="open")
+    decided = await asyncio.gather(*[guard.hit([Ask(TWO, caller)]) for caller in CALLERS * 3])
+    assert (sum(decision.allowed for [decision] in decided), guard.failures) == (2 * len(CALLERS), 0)
+    await guard.store.close()
+
+
+async def test_limits_of_two_callers_are_decided_all_or_none(link):
+    store = RedisStore(link, prefix="both:")
+    asks = [Ask(TWO, "user:7"), Ask(HOUR, "group:1")]
+    decided = [[decision.remaining for decision in await store.hit(asks)] for _ in range(3)]
+    assert decided == [[1, 4], [0, 3], [0, 3]]
+    assert [decision.remaining for decision in await store.peek(asks)] == [0, 3]
+    await store.close()
+
+
+async def test_idempotency_keys_find_their_master_too(link):
+    store = IdempotencyStore(link)
+    claim = Claim(holder=b"0" * 16, fingerprint=b"f" * 16, lease_ms=1000)
+    names = [f"{number:064x}" for number in range(20)]
+    assert {(await store.begin(name, claim, True)).verdict for name in names} == {Verdict.ACQUIRED}
+    assert all([await store.forget(name) for name in names])
+
+
+def test_redis_py_follows_by_itself_and_a_plain_client_is_told_what_is_missing(masters):
+    url = f"redis://127.0.0.1:{masters[0].port}"
+    store = SyncRedisStore.from_url(url, cluster=True, timeout_ms=10_000, prefix="sync:")
+    for caller in CALLERS:
+        assert [store.hit([Ask(TWO, caller)])[0].allowed for _ in range(3)] == [True, True, False]
+    assert [decision.allowed for decision in store.hit([Ask(HOUR, "user:7"), Ask(HOUR, "group:1")])] == [True, True]
+    store.client.close()
+    plain = SyncRedisStore.from_url(url, timeout_ms=10_000)
+    with pytest.raises(StoreUnavailable, match="is a cluster, and needs a"):
+        for caller in CALLERS:
+            plain.hit([Ask(TWO, caller)])
+    plain.client.close()
+
+
+async def test_a_batch_that_discovers_the_cluster_counts_each_hit_once(link):
+    store = RedisStore(link, prefix="batch:")
+    batch = [[Ask(HOUR, f"user:{number}")] for number in range(EACH_AT_ONCE + 1)]  # the last script has a single slot
+    assert [decision.remaining for [decision] in await store.hit_each(batch)] == [4] * len(batch)
+    await store.close()
+
+
+@pytest.mark.parametrize("cluster", [False, True])
+async def test_a_hit_in_a_batch_may_span_several_slots(link, cluster):
+    store = RedisStore(link, cluster=cluster, prefix=f"span-{cluster}:")
+    decided = await store.hit_each([[Ask(TWO, "user:7"), Ask(HOUR, "group:1")], [Ask(HOUR, "user:8")]])
+    assert [[decision.remaining for decision in decisions] for decisions in decided] == [[1, 4], [4]]
+    await store.close()
