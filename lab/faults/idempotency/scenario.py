@@ -32,6 +32,9 @@ from dataclasses import dataclass, field
 from random import Random
 from typing import NamedTuple, Protocol
 
+from lab.faults import frame
+from lab.faults.frame import Violated as Violated  # programs import it from here too
+
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 LOST = (OSError, EOFError, TimeoutError, asyncio.TimeoutError)
 WORKER_FAULTS = ("kill", "pause", "cut")
@@ -130,7 +133,7 @@ class Answer(NamedTuple):
 
 
 @dataclass
-class Report:
+class Report(frame.Report):
     """What happened, in numbers; `violations` is empty when the promises were kept."""
 
     keys: int = 0
@@ -141,16 +144,6 @@ class Report:
     answers: Counter[str] = field(default_factory=Counter)
     faults: Counter[str] = field(default_factory=Counter)
     violations: list[str] = field(default_factory=list)
-
-    def verify(self) -> "Report":
-        """Return the report itself.  Raises Violated if a promise was broken."""
-        if self.violations:
-            raise Violated("\n".join(self.violations))
-        return self
-
-
-class Violated(AssertionError):
-    """A promise was broken; the text names each."""
 
 
 class Arena:

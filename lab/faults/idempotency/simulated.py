@@ -118,7 +118,7 @@ async def worker(number: int, host: Host, plan: scenario.Plan, ledger: Ledger, d
 
 
 async def idempotency_run(world: World, store: Software, plan: scenario.Plan, verify: bool = True) -> scenario.Report:
-    """Run one seed.  If `verify`, raises lab.faults.idempotency.scenario.Violated for a broken promise."""
+    """Run one seed.  If `verify`, raises Violated for a broken promise."""
     world.note(f"plan {plan}")
     ledger = Ledger(plan.fenced, lambda: world.loop.now)
     shop_seed = world.random("shop").getrandbits(64)

@@ -19,11 +19,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from itertools import pairwise
 
+from lab.faults.frame import Violated
 from lab.faults.kafka.wire import Stored, records_of
-
-
-class Violated(AssertionError):
-    """A promise was broken; the text names it."""
 
 
 @dataclass

@@ -21,8 +21,9 @@ from dataclasses import dataclass
 from random import Random
 from typing import Protocol
 
+from lab.faults.frame import Violated
 from lab.faults.kafka import wire
-from lab.faults.kafka.checker import Commits, History, Sent, Violated
+from lab.faults.kafka.checker import Commits, History, Sent
 from lab.faults.kafka.wire import LOST, Connection, Led
 
 TOPIC = "chaos"

@@ -21,7 +21,9 @@ from itertools import pairwise
 from pathlib import Path
 from random import Random
 
-from lab.faults.kafka.checker import History, Violated
+from lab.faults import frame
+from lab.faults.frame import Violated
+from lab.faults.kafka.checker import History
 from lab.faults.kafka.nemesis import Nemesis, Weather
 from lab.faults.kafka.real_clients import Load, create_topic
 from lab.faults.kafka.real_cluster import NODES, RealCluster
@@ -145,7 +147,7 @@ class Striker(Nemesis):
 
 
 @dataclass
-class Report:
+class Report(frame.Report):
     """What happened, in numbers, and what was broken, in words."""
 
     seconds: float = 0.0

@@ -29,7 +29,8 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
-from lab.faults.kafka.checker import History, Sent, Violated
+from lab.faults.frame import Violated
+from lab.faults.kafka.checker import History, Sent
 from lab.faults.kafka.wire import Stored
 from lab.processes.redis import PeerMissing
 

@@ -22,8 +22,10 @@ from dataclasses import dataclass, field
 from random import Random
 from typing import Protocol
 
+from lab.faults import frame
+from lab.faults.frame import Violated
 from lab.faults.kafka import wire
-from lab.faults.kafka.checker import History, Violated
+from lab.faults.kafka.checker import History
 from lab.faults.kafka.clients import TOPIC, Client, Consumer, Pace, Producer
 from lab.faults.kafka.groups.checker import GroupHistory
 from lab.faults.kafka.groups.clients import Crew, Ways
@@ -62,7 +64,7 @@ class Plan:
 
 
 @dataclass
-class Report:
+class Report(frame.Report):
     """What happened, in numbers."""
 
     acknowledged: int = 0

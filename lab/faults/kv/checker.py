@@ -13,13 +13,11 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from math import inf
 
+from lab.faults.frame import Violated as Violated  # programs import it from here too
+
 ACKNOWLEDGED, REFUSED, OPEN = "acknowledged", "refused", "open"
 STRICT, SLOPPY, WEAK = "strict", "sloppy", "weak"
 """How many replicas a request waits for: two owners, any two, or one."""
-
-
-class Violated(AssertionError):
-    """The store has broken a promise."""
 
 
 @dataclass

@@ -14,7 +14,9 @@ from itertools import pairwise
 from random import Random
 from typing import Any
 
-from lab.faults.kv.checker import ACKNOWLEDGED, SLOPPY, STRICT, History, Read, Violated, violations_of
+from lab.faults import frame
+from lab.faults.frame import Violated
+from lab.faults.kv.checker import ACKNOWLEDGED, SLOPPY, STRICT, History, Read, violations_of
 from lab.faults.kv.clients import Workload
 from lab.faults.kv.nemesis import Nemesis, Stage
 
@@ -54,7 +56,7 @@ class Plan:
 
 
 @dataclass
-class Report:
+class Report(frame.Report):
     """What has happened.  `stall_s` is the longest time in which no read, or no write, was answered."""
 
     violations: list[str] = field(default_factory=list)

@@ -12,7 +12,8 @@ from typing import Any
 import click
 
 from lab.faults import campaign
-from lab.faults.kv.checker import ACKNOWLEDGED, SLOPPY, STRICT, WEAK, Violated
+from lab.faults.frame import Violated
+from lab.faults.kv.checker import ACKNOWLEDGED, SLOPPY, STRICT, WEAK
 from lab.faults.kv.invariants import Watcher
 from lab.faults.kv.nemesis import FAULTS
 from lab.faults.kv.scenario import NODES, Plan, Run

@@ -15,13 +15,10 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from math import inf
 
+from lab.faults.frame import Violated as Violated  # programs import it from here too
 from lab.faults.lb.clients import Call
 
 PRIMARIES, STANDBY = ("a", "b", "c"), "d"
-
-
-class Violated(AssertionError):
-    """A promise was broken; the text names it."""
 
 
 @dataclass

@@ -13,8 +13,10 @@ from dataclasses import dataclass, field
 from random import Random
 from typing import Any, Protocol
 
+from lab.faults import frame
+from lab.faults.frame import Violated
 from lab.faults.lb.backend import MISBEHAVIOURS
-from lab.faults.lb.checker import PRIMARIES, STANDBY, Fault, Violated, violations
+from lab.faults.lb.checker import PRIMARIES, STANDBY, Fault, violations
 from lab.faults.lb.clients import Call, Clients
 from lab.faults.lb.visitors import VISITS, Visitors
 
@@ -60,7 +62,7 @@ class Stage(Protocol):
 
 
 @dataclass
-class Report:
+class Report(frame.Report):
     """What has happened in one run."""
 
     calls: list[Call]

@@ -15,9 +15,10 @@ from typing import Any, NoReturn
 import click
 
 from lab.faults import campaign
+from lab.faults.frame import Violated
 from lab.faults.lb import backend as lb_backend
 from lab.faults.lb import scenario
-from lab.faults.lb.checker import PRIMARIES, STANDBY, Violated
+from lab.faults.lb.checker import PRIMARIES, STANDBY
 from lab.faults.lb.clients import HABITS
 from lab.faults.lb.invariants import Watcher
 from lb.admin.status import status_of

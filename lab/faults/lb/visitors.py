@@ -12,7 +12,8 @@ from collections.abc import Awaitable, Callable
 from contextlib import closing, suppress
 from typing import Any
 
-from lab.faults.lb.checker import PRIMARIES, Violated
+from lab.faults.frame import Violated
+from lab.faults.lb.checker import PRIMARIES
 from lab.faults.lb.wire import BROKEN, content_of, message, read_head
 
 VISITS = ("bad_request", "departure", "slow_receiver")

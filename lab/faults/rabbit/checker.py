@@ -25,13 +25,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
+from lab.faults.frame import Violated
 from lab.faults.rabbit.queues import QUEUES, Queue, Route
 
 CLOCKS_DIFFER_S = 0.05  # the difference between the client's and the server's clock, plus rounding to milliseconds
-
-
-class Violated(AssertionError):
-    """A promise was broken; the text names it."""
 
 
 @dataclass(frozen=True)

@@ -20,7 +20,8 @@ from dataclasses import dataclass
 from random import Random
 from typing import Protocol
 
-from lab.faults.rabbit.checker import Delivery, History, Message, Reader, Violated
+from lab.faults.frame import Violated
+from lab.faults.rabbit.checker import Delivery, History, Message, Reader
 from lab.faults.rabbit.queues import MAX_PRIORITY, NEWS, ROUTES, Queue, count_ready
 from lab.faults.rabbit.wire import Client, Received, Refused
 

@@ -16,7 +16,8 @@ import asyncio
 from dataclasses import dataclass, field
 from random import Random
 
-from lab.faults.rabbit.checker import History, Violated
+from lab.faults.frame import Violated
+from lab.faults.rabbit.checker import History
 from lab.faults.rabbit.clients import Place, sessions
 from lab.faults.rabbit.queues import count_ready
 from lab.faults.rabbit.wire import Client, Refused

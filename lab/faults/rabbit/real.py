@@ -18,8 +18,9 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from random import Random
 
+from lab.faults.frame import Violated
 from lab.faults.rabbit import scenario as rabbit
-from lab.faults.rabbit.checker import Violated, Windows
+from lab.faults.rabbit.checker import Windows
 from lab.faults.rabbit.clients import Pace
 from lab.faults.rabbit.queues import ROUTES
 from lab.faults.rabbit.wire import Streams

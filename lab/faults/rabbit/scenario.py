@@ -23,7 +23,9 @@ from functools import partial
 from random import Random
 from typing import Protocol, cast
 
-from lab.faults.rabbit.checker import History, Strike, Violated, Windows
+from lab.faults import frame
+from lab.faults.frame import Violated
+from lab.faults.rabbit.checker import History, Strike, Windows
 from lab.faults.rabbit.clients import LOST, RECONNECT_S, Consumer, Desk, Pace, Publisher
 from lab.faults.rabbit.owners import Owned, Owner, read_all
 from lab.faults.rabbit.queues import ROUTES, Queue, count_ready, declare, reachable
@@ -85,7 +87,7 @@ class Plan:
 
 
 @dataclass
-class Report:
+class Report(frame.Report):
     """What happened, in numbers; `violations` is empty when the server kept its promises."""
 
     published: int = 0
@@ -99,12 +101,6 @@ class Report:
     longest_unavailability_s: float = 0.0
     faults: dict[str, int] = field(default_factory=dict)
     violations: list[str] = field(default_factory=list)
-
-    def verify(self) -> Report:
-        """Return the report itself.  Raises Violated when a promise was broken."""
-        if self.violations:
-            raise Violated("\n".join(self.violations))
-        return self
 
 
 class Arena:

@@ -19,8 +19,8 @@ import click
 
 from lab.faults import campaign
 from lab.faults.campaign import seed_options
+from lab.faults.frame import Violated
 from lab.faults.rabbit import scenario
-from lab.faults.rabbit.checker import Violated
 from lab.faults.rabbit.clients import Pace, routes_of
 from lab.faults.rabbit.host import PORT, minirabbit
 from lab.faults.rabbit.wire import Streams

@@ -28,16 +28,15 @@ from typing import Any, Protocol, cast
 
 import msgpack
 
+from lab.faults import frame
+from lab.faults.frame import Violated
+
 LOST = (OSError, EOFError, TimeoutError)  # IncompleteReadError is an EOFError
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 FAULTS = (
     "kill", "strike", "power_loss", "power_loss_of_all", "restart_storm", "pause", "cut_off", "cut_one_way", "split",
     "slow_disk", "clock_rate", "transfer", "members", "fsync_error",
 )  # fmt: skip
-
-
-class Violated(AssertionError):
-    """A promise was broken; the text names it."""
 
 
 class Cluster(Protocol):
@@ -96,7 +95,7 @@ class Plan:
 
 
 @dataclass
-class Report:
+class Report(frame.Report):
     """What happened, in numbers."""
 
     acknowledged: int = 0

@@ -43,6 +43,9 @@ from math import floor
 from random import Random
 from typing import NamedTuple, Protocol
 
+from lab.faults import frame
+from lab.faults.frame import Violated as Violated  # programs import it from here too
+
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 LOST = (OSError, EOFError, TimeoutError, asyncio.TimeoutError)
 LIMITER_FAULTS = ("kill", "pause", "cut")
@@ -153,23 +156,13 @@ class Plan:
 
 
 @dataclass
-class Report:
+class Report(frame.Report):
     """What happened, in numbers; `violations` is empty when the promises were kept."""
 
     hits: Counter[str] = field(default_factory=Counter)  # by what decided, and by the decision
     lost: int = 0
     faults: Counter[str] = field(default_factory=Counter)
     violations: list[str] = field(default_factory=list)
-
-    def verify(self) -> "Report":
-        """Return the report itself.  Raises Violated if a promise was broken."""
-        if self.violations:
-            raise Violated("\n".join(self.violations))
-        return self
-
-
-class Violated(AssertionError):
-    """A promise was broken; the text names each."""
 
 
 class Arena:

@@ -204,7 +204,7 @@ def drawn_plan(random: Random, appendfsync: str) -> scenario.Plan:
 
 
 async def ratelimit_run(world: World, store: Software, plan: scenario.Plan) -> scenario.Report:
-    """Run one seed.  Raises lab.faults.ratelimit.scenario.Violated if a promise was broken."""
+    """Run one seed.  Raises Violated if a promise was broken."""
     world.note(f"plan {plan}")
     random = world.random("clocks")
     rules = Rules(plan)

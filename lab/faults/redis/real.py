@@ -15,6 +15,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from random import Random
 
+from lab.faults.frame import Violated
 from lab.faults.redis import scenario as redis
 from lab.faults.redis.wire import Streams
 from lab.processes.child import Child, ChildError, free_port
@@ -83,9 +84,7 @@ class RealServer:
 
     async def kill(self) -> None:
         if not self.child.running:
-            raise redis.Violated(
-                f"the server ended by itself, exit code {self.child.exit_code}\n{self.child.last_lines()}"
-            )
+            raise Violated(f"the server ended by itself, exit code {self.child.exit_code}\n{self.child.last_lines()}")
         self.child.kill()
 
     async def pause(self) -> None:

@@ -27,6 +27,8 @@ from dataclasses import dataclass, field
 from random import Random
 from typing import Protocol, cast
 
+from lab.faults import frame
+from lab.faults.frame import Violated
 from lab.faults.redis.cache import CacheWriter
 from lab.faults.redis.checker import DATABASES, Claim, History, Session, Unit
 from lab.faults.redis.errands import Errands
@@ -110,7 +112,7 @@ class Plan:
 
 
 @dataclass
-class Report:
+class Report(frame.Report):
     """What happened, in numbers; `violations` is empty when the server kept its promises."""
 
     acknowledged: int = 0
@@ -123,16 +125,6 @@ class Report:
     longest_unavailability_s: float = 0.0
     faults: dict[str, int] = field(default_factory=dict)
     violations: list[str] = field(default_factory=list)
-
-    def verify(self) -> "Report":
-        """Return the report itself.  Raises Violated if a promise was broken."""
-        if self.violations:
-            raise Violated("\n".join(self.violations))
-        return self
-
-
-class Violated(AssertionError):
-    """A promise was broken; the text names each."""
 
 
 class Arena:

@@ -19,6 +19,7 @@ import click
 
 from lab.faults import campaign
 from lab.faults.campaign import seed_options
+from lab.faults.frame import Violated
 from lab.faults.redis import scenario
 from lab.faults.redis.errands import LEASES
 from lab.faults.redis.host import PORT, Interruption, miniredis, streaming_plan
@@ -111,7 +112,7 @@ class SimulatedServer:
     def _still_there(self) -> None:
         host = self._world.host(HOST)
         if not host.running:
-            raise scenario.Violated(f"the server ended by itself, exit code {host.exit_code}")
+            raise Violated(f"the server ended by itself, exit code {host.exit_code}")
 
     async def break_disk(self, fault: str) -> None:
         disk = self._world.host(HOST).disk
@@ -168,7 +169,7 @@ def drawn_plan(random: Random, appendfsync: str) -> scenario.Plan:
 async def redis_run(
     world: World, software: Software, plan: scenario.Plan, interruption: Interruption | None = None
 ) -> scenario.Report:
-    """Run one seed.  Raises lab.faults.redis.scenario.Violated if the server has broken a promise."""
+    """Run one seed.  Raises Violated if the server has broken a promise."""
     world.note(f"plan {plan}")
     server = SimulatedServer(world, software, interruption or Interruption())
     await server.start()

@@ -29,8 +29,9 @@ from dataclasses import dataclass, field
 from random import Random
 from typing import Any, Protocol
 
+from lab.faults import frame
+from lab.faults.frame import Violated
 from lab.faults.kafka import wire
-from lab.faults.kafka.checker import Violated
 from lab.faults.kafka.nemesis import Cluster as Breakable
 
 INCIDENTS = ("without_folder", "made_again", "compacted", "outgrown", "damaged")
@@ -84,7 +85,7 @@ class Life:
 
 
 @dataclass
-class Report:
+class Report(frame.Report):
     """What happened, in numbers."""
 
     incidents: dict[str, int] = field(default_factory=dict)

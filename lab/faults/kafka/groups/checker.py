@@ -20,7 +20,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from lab.faults.kafka.checker import Violated
+from lab.faults.frame import Violated
 from lab.faults.kafka.wire import Stored
 
 

@@ -19,9 +19,9 @@ from itertools import count
 from random import Random
 from typing import Any
 
+from lab.faults.frame import Violated
 from lab.faults.kafka import clients as kafka_clients
 from lab.faults.kafka import wire
-from lab.faults.kafka.checker import Violated
 from lab.faults.kafka.clients import MAY_BE_REPEATED, OUT_OF_ORDER_SEQUENCE, OUT_OF_RANGE, Client, Pace
 from lab.faults.kafka.transactions.wire import (
     Pair,

@@ -18,8 +18,9 @@ from itertools import cycle
 from pathlib import Path
 from random import Random
 
+from lab.faults import frame
+from lab.faults.frame import Violated
 from lab.faults.kafka import wire
-from lab.faults.kafka.checker import Violated
 from lab.faults.kafka.real import PARTITIONS, Drill
 from lab.faults.kafka.real_clients import CLIENT, PRODUCER, confluent, create_topic
 from lab.faults.kafka.real_cluster import RealCluster
@@ -47,7 +48,7 @@ EVERY_S = 0.02
 
 
 @dataclass
-class Report:
+class Report(frame.Report):
     """What happened.  `outputs` counts how often each value was seen."""
 
     kills: Counter[str] = field(default_factory=Counter)

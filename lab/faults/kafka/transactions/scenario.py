@@ -22,9 +22,9 @@ from dataclasses import dataclass
 from random import Random
 from typing import Any, Protocol, TypeVar
 
+from lab.faults.frame import Violated
 from lab.faults.kafka import scenario as kafka
 from lab.faults.kafka import wire
-from lab.faults.kafka.checker import Violated
 from lab.faults.kafka.clients import OUT_OF_RANGE, Pace
 from lab.faults.kafka.nemesis import Nemesis, Weather
 from lab.faults.kafka.transactions.clients import (

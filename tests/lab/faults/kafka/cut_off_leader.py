@@ -13,8 +13,9 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from lab.faults.frame import Violated
 from lab.faults.kafka import wire
-from lab.faults.kafka.checker import History, Sent, Violated
+from lab.faults.kafka.checker import History, Sent
 from lab.faults.kafka.scenario import TOPIC_EXISTS
 from lab.faults.kafka.simulated_cluster import NODES, Shape, SimulatedCluster
 from simulation.world import World

@@ -2,7 +2,7 @@
 
 import pytest
 
-from lab.faults.kafka.checker import Violated
+from lab.faults.frame import Violated
 from lab.faults.kafka.groups.checker import GroupHistory
 from lab.faults.kafka.wire import Stored
 

@@ -6,7 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from lab.faults.kafka.checker import History, Violated
+from lab.faults.frame import Violated
+from lab.faults.kafka.checker import History
 from lab.faults.kafka.real import DRILLS, Report, Striker, count, report_lines
 from lab.faults.kafka.real_clients import Outages
 from lab.faults.kafka.wire import Stored, batch_of

@@ -2,7 +2,8 @@
 
 import pytest
 
-from lab.faults.rabbit.checker import Delivery, History, Message, Reader, Strike, Violated, Windows
+from lab.faults.frame import Violated
+from lab.faults.rabbit.checker import Delivery, History, Message, Reader, Strike, Windows
 from lab.faults.rabbit.queues import QUEUES, ROUTES
 
 

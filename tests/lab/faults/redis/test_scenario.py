@@ -7,9 +7,10 @@ from random import Random
 
 import pytest
 
+from lab.faults.frame import Violated
 from lab.faults.redis import scenario as redis
 from lab.faults.redis.real import RealServer
-from lab.faults.redis.scenario import Plan, Violated
+from lab.faults.redis.scenario import Plan
 from lab.processes import redis as peers
 from lab.processes.child import free_port
 

@@ -5,7 +5,8 @@ from dataclasses import replace
 
 import pytest
 
-from lab.faults.redis.scenario import DISK_FAULTS, Plan, Violated
+from lab.faults.frame import Violated
+from lab.faults.redis.scenario import DISK_FAULTS, Plan
 from lab.faults.redis.simulated import drawn_plan, redis_run
 from simulation.world import World
 from tests.lab.faults.redis.sketch import Sketch
