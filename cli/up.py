@@ -2,20 +2,17 @@
 
 import asyncio
 import json
-import os
 import shlex
-import subprocess
 import sys
 import time
 from collections.abc import Sequence
-from contextlib import suppress
 from pathlib import Path
 
 import click
 
 from cli.words import suggestion
-from lab.processes.child import POLL_S, our_program, python_path
-from lab.up import control
+from lab.processes.child import POLL_S
+from lab.up import control, detached
 from lab.up.overview import mini, table
 from lab.up.servers import SERVERS, with_dependencies
 from lab.up.supervisor import Supervisor
@@ -92,32 +89,10 @@ def up(
 
 def start_detached(data: Path, arguments: list[str]) -> control.Answer:
     """Run `mini up` in the background, and copy its progress to stderr until it is ready.  Raises AlreadyRunning."""
-    os.close(control.hold(data))  # so that the log of a running `mini up` is not overwritten
-    log = data / "logs" / "up.log"
-    log.parent.mkdir(exist_ok=True)
-    with log.open("w") as output, log.open(errors="replace") as progress:
-        supervisor = subprocess.Popen(
-            our_program("cli.main", "up", f"--data={data}", *arguments),
-            stdin=subprocess.DEVNULL,
-            stdout=output,
-            stderr=output,
-            env=os.environ | {"PYTHONPATH": python_path()},
-            start_new_session=True,
-        )
-        try:
-            while supervisor.poll() is None:
-                news = progress.read()
-                with suppress(control.NotRunning):
-                    if (answer := control.ask(data, "ps"))["started"] and answer["pid"] == supervisor.pid:
-                        click.echo((news + progress.read()).partition("\nserver ")[0], err=True)  # up to its table
-                        return answer
-                click.echo(news, nl=False, err=True)
-                time.sleep(POLL_S)
-        except BaseException:
-            supervisor.terminate()
-            raise
-        click.echo(progress.read(), nl=False, err=True)
-    raise click.ClickException("the servers did not start")
+    answer = detached.start(data, arguments, lambda news: click.echo(news, nl=False, err=True))
+    if answer is None:
+        raise click.ClickException("the servers did not start")
+    return answer
 
 
 def say(text: str) -> None:

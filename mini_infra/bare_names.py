@@ -11,7 +11,7 @@ package if they have found no Python code.  `parts` stays on the path, because t
 The same finder offers the packages that have only former names (moved.py), in an editable installation too.
 
 An installation has this file as `mini_infra_bare_names.py`.  zz_mini_infra.pth runs it at every start of Python, so it
-imports as little as it can.
+imports as little as it can.  PYTEST_DONT_REWRITE keeps pytest from warning that it was imported so early.
 """
 
 import os

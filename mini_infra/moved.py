@@ -59,10 +59,14 @@ class SplitModule(ModuleType):
     def __init__(self, name: str, parts: list[ModuleType]) -> None:
         super().__init__(name, parts[0].__doc__)
         public = sorted({each for part in parts for each in vars(part) if not each.startswith("_")})
-        vars(self).update(_parts=parts, __all__=public, __file__=parts[0].__file__, __spec__=ModuleSpec(name, None))
+        vars(self).update(_parts=parts, _last_holders={})  # not through __setattr__
+        vars(self).update(__all__=public, __file__=parts[0].__file__, __spec__=ModuleSpec(name, None))
 
     def _holders(self, name: str) -> list[ModuleType]:
-        return [part for part in self._parts if hasattr(part, name)] or self._parts[:1]
+        """Return the modules that have `name`, or had it last: `unittest.mock` deletes a name before it restores it."""
+        if holders := [part for part in self._parts if hasattr(part, name)]:
+            self._last_holders[name] = holders
+        return holders or self._last_holders.get(name, self._parts[:1])
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._holders(name)[0], name)

@@ -250,7 +250,9 @@ MOVED = {
 }
 """The present name of each former module."""
 
-SPLIT: dict[str, tuple[str, ...]] = {}
+SPLIT: dict[str, tuple[str, ...]] = {
+    "lab.servers": tuple(f"lab.processes.{name}" for name in ("demo", "kafka", "lb", "rabbit", "ratelimit", "redis")),
+}
 """For a former module that was also split: the further modules that have some of its names."""
 
 FORMER_PACKAGES = {"lab.benchmarks", "scenarios", "testbeds", "testbeds.lessons"}

@@ -53,7 +53,16 @@ def environment_with(folder, *packages):
 @pytest.fixture(scope="module")
 def environment(wheel, tmp_path_factory):
     """A new virtual environment with the wheel, PyPI's `ratelimit`, another Redis plugin, and some clients."""
-    others = ("ratelimit==2.2.1", "pytest-redis", "pytest-xdist", "redis", "pika", "starlette", "confluent-kafka")
+    others = (
+        "ratelimit==2.2.1",
+        "pytest-redis",
+        "pytest-xdist",
+        "redis",
+        "pika",
+        "starlette",
+        "confluent-kafka",
+        "grpclib",
+    )
     return environment_with(tmp_path_factory.mktemp("environment"), wheel, *others)
 
 
@@ -130,6 +139,36 @@ def test_a_folder_of_data_does_not_hide_our_package(from_git, tmp_path):
     (tmp_path / "ratelimit/old/rules.toml").touch()
     ran = run(from_git, tmp_path, "import importlib; importlib.invalidate_caches(); from ratelimit import Limiter")
     assert (ran.returncode, ran.stderr) == (0, "")
+
+
+def test_all_that_4cbee93_offered_is_in_the_wheel(environment, tmp_path):
+    """PyPI's `ratelimit` is installed here, so ours is put first, as the command `mini` does."""
+    released = ROOT / "tests/released"
+    program = f"""
+import runpy, sys, mini_infra
+sys.path.insert(0, str(mini_infra.PARTS))
+sys.argv = ["", "check", "{released / "names_4cbee93"}"]
+runpy.run_path("{released / "names.py"}", run_name="__main__")
+"""
+    assert succeed(environment / "bin/python", "-c", program, cwd=tmp_path) == ""
+
+
+def test_former_names_work_beside_the_projects_own_lab(from_git, project):
+    (project / "serving.py").unlink()
+    program = "import lab, scenarios.kafka, testbeds.lessons.hashing_stage; import lab as after; print(after is lab)"
+    ran = run(from_git, project, f"{program}; import lab.peers")
+    assert ran.stdout == "the lab of the project\nTrue\n" and "No module named 'lab.peers'" in ran.stderr, ran.stderr
+    assert succeed(from_git / "bin/python", "-m", "scenarios.resp", cwd=project) == ""
+
+
+def test_a_former_name_runs_as_a_program(from_git, tmp_path):
+    assert "RabbitMQ" in succeed(from_git / "bin/python", "-m", "lab.rabbit_peers", "--help", cwd=tmp_path)
+
+
+def test_the_lessons_take_no_bare_name(from_git, tmp_path):
+    ran = run(from_git, tmp_path, "import cli.learn, mini_infra.learn.hashing; import learn")
+    assert ran.stderr.endswith("No module named 'learn'\n")
+    assert "a new node moves" in succeed(from_git / "bin/mini", "learn", "hashing", cwd=tmp_path)
 
 
 def test_a_type_checker_knows_our_bare_names(from_git, tmp_path):

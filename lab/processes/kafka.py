@@ -26,8 +26,10 @@ from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 
+from lab.processes import kafka_nodes
 from lab.processes.child import PORT_TAKEN, ROOT, Child, ChildError, free_port, our_program
 from lab.processes.redis import ATTEMPTS, PeerMissing, how_to_get
+from mini_infra.servers import KAFKA_NODES
 
 CLUSTER_ID = "bWluaS1nb2xkZW4tZmlsZQ"  # any 16 bytes in url-safe base64
 RECORDING = ("-Xms128m", "-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xshare:auto")
@@ -280,3 +282,8 @@ def _stop(kafka: Kafka) -> None:
         node.child.terminate()
     for node in kafka.nodes:
         node.child.stop(10.0)
+
+
+def kafka_command(port: int, directory: Path, number: int) -> list[str]:
+    """Return the command of one of the three nodes of `mini up`.  `port` is the first node's."""
+    return kafka_nodes.command_of(kafka_nodes.properties_of(port, number, KAFKA_NODES, directory))

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from lab.processes.child import POLL_S, Child, ChildError, our_program
+from mini_infra.servers import KV_NODES
 
 START_S = 60.0
 
@@ -72,9 +73,27 @@ class Ports(NamedTuple):
 
 def node_command(name: str, folder: Path, ports: Ports, seeds: Iterable[int], options: Sequence[str] = ()) -> list[str]:
     """Return the command of one node.  `seeds` are peer ports."""
-    places = [f"--{option}={port}" for option, port in ports._asdict().items()]
+    listeners = [f"--{option}={port}" for option, port in ports._asdict().items()]
     joins = [f"--join={port}" for port in seeds]
-    return our_program("cli.main", "kv", "start", f"--name={name}", f"--dir={folder}", *places, *joins, *options)
+    return our_program("cli.main", "kv", "start", f"--name={name}", f"--dir={folder}", *listeners, *joins, *options)
+
+
+def kv_command(
+    port: int,
+    directory: Path,
+    number: int = 1,
+    *,
+    resp: int,
+    peer: int,
+    nodes: int = KV_NODES,
+    options: Sequence[str] = (),
+) -> list[str]:
+    """Return the command of node `number` in a cluster of `nodes` on neighbouring ports.  The ports are the first node's."""
+    ports = Ports(*(first + number - 1 for first in (port, resp, peer)))
+    return node_command(directory.name, directory, ports, range(peer, peer + nodes), options)
+
+
+kv_answers = is_member
 
 
 def _reserved_port() -> socket.socket:

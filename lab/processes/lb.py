@@ -3,6 +3,7 @@
 import http.client
 import json
 import os
+import re
 import shutil
 import socket
 import subprocess
@@ -110,3 +111,31 @@ def self_signed(folder: Path, name: str) -> Path:
     made = subprocess.run([program("openssl"), "req", "-x509", *key, *names], check=True, capture_output=True)
     (folder / f"{name}.pem").write_bytes(made.stdout)
     return folder / f"{name}.pem"
+
+
+LB_TOML = """# Change this file, and then type `mini lb reload`.  `mini lb settings` lists all keys.
+# At each start, `mini up` sets the port of the first listener and writes backends.txt.
+
+[[listeners]]
+listen = 8080
+pool = "demo"
+
+[pools.demo]
+backends_file = "backends.txt"
+algorithm = "round_robin"
+check = { path = "/health", interval = "1s", timeout = "500ms", fall = 2 }
+"""
+
+
+def lb_command(port: int, directory: Path, *demo_ports: int, admin: int) -> list[str]:
+    """Return the command of the balancer before the demo service.  The reader's changes to its file are kept."""
+    file = directory / "lb.toml"
+    content = file.read_bytes() if file.exists() else LB_TOML.encode()
+    file.write_bytes(re.sub(rb"(?m)^(\s*listen\s*=\s*(?:[\"']\S*:)?)\d+", rb"\g<1>%d" % port, content, count=1))
+    (directory / "backends.txt").write_text("".join(f"127.0.0.1:{each}\n" for each in demo_ports))
+    return our_program("cli.main", "lb", "start", str(file), "--admin-port", str(admin))
+
+
+def lb_answers(port: int) -> bool:
+    """Return whether the balancer accepts clients.  A request would be passed on to a backend."""
+    return accepts(port)

@@ -205,6 +205,12 @@ def mini_rabbit(*words: str) -> Iterator[Peer]:
         yield peer
 
 
+def rabbit_command(port: int, directory: Path, management: int, prometheus: int) -> list[str]:
+    """Return the command of minirabbit in `mini up`, with its management site and its metrics."""
+    ports = ("--port", str(port), "--management-port", str(management), "--prometheus.tcp.port", str(prometheus))
+    return our_program("cli.main", "rabbit", "start", "--dir", str(directory), *ports)
+
+
 def main() -> None:
     """Run a broker until Ctrl-C or SIGTERM, and print where it listens."""
     parser = argparse.ArgumentParser(

@@ -166,3 +166,9 @@ def floor_server() -> Iterator[Peer]:
     """Run the floor of the Redis benchmark."""
     with running("floor", lambda port, _: our_program("lab.bench.redis.floor", str(port))) as peer:
         yield peer
+
+
+def redis_command(port: int, directory: Path) -> list[str]:
+    """Return the command of miniredis in `mini up`, with an append-only file that is synced every second."""
+    durability = ("--appendonly", "yes", "--appendfsync", "everysec")
+    return mini_redis_command("--port", str(port), "--dir", str(directory), *durability)

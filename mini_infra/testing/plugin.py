@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from mini_infra.servers import FIXTURES
 from mini_infra.testing.server import Server, Settings
 from mini_infra.testing.servers import Kafka, KeyValueStore, LoadBalancer, Rabbit, RateLimiter, Redis
 
@@ -30,16 +31,8 @@ def ratelimit_rules() -> str | None:
 
 @pytest.fixture(scope="session")
 def _mini_servers() -> Iterator[dict[str, Server]]:
-    kinds: dict[str, Callable[[], Server]] = {
-        "redis": Redis,
-        "kafka": Kafka,
-        "rabbit": Rabbit,
-        "kv": KeyValueStore,
-        "ratelimit": RateLimiter,
-        "lb": LoadBalancer,
-    }
     with ExitStack() as stack:
-        yield {name: stack.enter_context(closing(kind())) for name, kind in kinds.items()}
+        yield {name: stack.enter_context(closing(kind())) for name, kind in FIXTURES.items()}
 
 
 @pytest.fixture

@@ -5,21 +5,17 @@ from contextlib import closing
 from http.client import HTTPConnection
 from urllib.parse import urlsplit
 
-import pytest
-
-from lab.processes.lb import distinct_ports
-from mini_infra.testing import Kafka, KeyValueStore, LoadBalancer, Rabbit, RateLimiter, Redis
+from lab.processes.child import free_port
+from mini_infra.testing import Rabbit, RateLimiter
+from tests.contracts.each_server import each_server, started
 
 BROWSER = {"User-Agent": "Mozilla/5.0"}
-SERVERS = {
-    # kind: the setting of its admin port, other settings, and the port and a path of its API
-    Redis: ("admin-port", {}, None),
-    Kafka: ("admin-port", {}, None),
-    Rabbit: ("prometheus.tcp.port", {}, lambda server: (urlsplit(server.management_url).port, "/api/overview")),
-    KeyValueStore: ("admin-port", {}, lambda server: (server.port, "/buckets?buckets=true")),
-    RateLimiter: ("admin-port", {}, lambda server: (server.port, "/rules")),
-    LoadBalancer: ("admin-port", {"backend": "127.0.0.1:1"}, None),
+APIS = {
+    "rabbit": lambda server: (urlsplit(server.management_url).port, "/api/overview"),
+    "kv": lambda server: (server.port, "/buckets?buckets=true"),
+    "ratelimit": lambda server: (server.port, "/rules"),
 }
+"""The port and a path of the servers that have an API beside their admin port."""
 
 
 def ask(port, method, path, headers, login="guest:guest"):
@@ -30,11 +26,10 @@ def ask(port, method, path, headers, login="guest:guest"):
         return answer.status, answer.read().decode()
 
 
-@pytest.mark.parametrize("kind", SERVERS, ids=lambda kind: kind.package)
-def test_a_foreign_page_is_refused_and_an_allowed_name_is_served(kind):
-    setting, settings, api = SERVERS[kind]
-    (admin,) = distinct_ports(1)
-    with kind({setting: admin, "allowed-hosts": "laptop.example", **settings}) as server:
+@each_server
+def test_a_foreign_page_is_refused_and_an_allowed_name_is_served(row):
+    admin, api = free_port(), APIS.get(row.name)
+    with started(row, {row.metrics_setting: admin, "allowed-hosts": "laptop.example"}) as server:
         for port, path in [(admin, "/metrics"), *([api(server)] if api else [])]:
             assert ask(port, "GET", path, BROWSER)[0] == 200
             assert ask(port, "GET", path, {**BROWSER, "Host": "laptop.example"})[0] == 200

@@ -8,7 +8,8 @@ import pytest
 from lab.bench.lb import crowd as lb_crowd
 from lab.bench.lb import rows as lb
 from lab.faults.lb import real as lb_chaos
-from lab.up.servers import SERVERS, lb_command
+from lab.processes.lb import lb_command
+from lab.up.servers import SERVERS
 from tests.lab.up.test_supervisor import asked, lab
 
 

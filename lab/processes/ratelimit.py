@@ -1,0 +1,21 @@
+"""The limiter service as a child process of `mini up`."""
+
+from importlib import resources
+from pathlib import Path
+
+from lab.processes.child import our_program
+from lab.processes.lb import http_status
+
+
+def ratelimit_command(port: int, directory: Path, redis_port: int) -> list[str]:
+    """Return the command of the limiter, which counts in miniredis.  Example rules are written if there are none."""
+    rules = directory / "rules.toml"
+    if not rules.exists():
+        rules.write_text(resources.files("ratelimit").joinpath("example.toml").read_text())
+    options = ("--port", str(port), "--store", f"redis://127.0.0.1:{redis_port}")
+    return our_program("cli.main", "ratelimit", "start", str(rules), *options)
+
+
+def ratelimit_answers(port: int, patience_s: float = 0.5) -> bool:
+    """Return whether a limiter shows its rules on that port."""
+    return http_status(port, "/rules", patience_s) == 200

@@ -1,0 +1,44 @@
+"""`mini up -d`: the supervisor as a process in the background."""
+
+import os
+import subprocess
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+
+from lab.processes.child import POLL_S, our_program, python_path
+from lab.up import control
+
+
+def start(data: Path, arguments: list[str], show: Callable[[str], None]) -> control.Answer | None:
+    """Run `mini up` in the background, and `show` its progress until it is ready.
+
+    Returns its list of servers, or None if they did not start.  Raises AlreadyRunning.
+    """
+    os.close(control.hold(data))  # so that the log of a running `mini up` is not overwritten
+    log = data / "logs" / "up.log"
+    log.parent.mkdir(exist_ok=True)
+    with log.open("w") as output, log.open(errors="replace") as progress:
+        supervisor = subprocess.Popen(
+            our_program("cli.main", "up", f"--data={data}", *arguments),
+            stdin=subprocess.DEVNULL,
+            stdout=output,
+            stderr=output,
+            env=os.environ | {"PYTHONPATH": python_path()},
+            start_new_session=True,
+        )
+        try:
+            while supervisor.poll() is None:
+                news = progress.read()
+                with suppress(control.NotRunning):
+                    if (answer := control.ask(data, "ps"))["started"] and answer["pid"] == supervisor.pid:
+                        show((news + progress.read()).partition("\nserver ")[0] + "\n")  # up to its table
+                        return answer
+                show(news)
+                time.sleep(POLL_S)
+        except BaseException:
+            supervisor.terminate()
+            raise
+        show(progress.read())
+    return None

@@ -1,0 +1,97 @@
+"""The table of servers.  `mini up`, the fixtures and the tests in tests/contracts learn of a server from its row.
+
+The table is here and not in the lab, because the fixtures must work in a project that has a `lab` of its own.
+"""
+
+from dataclasses import dataclass
+
+from mini_infra.testing.server import Server
+from mini_infra.testing.servers import Kafka, KeyValueStore, LoadBalancer, Rabbit, RateLimiter, Redis
+
+KAFKA_NODES = 3
+KV_NODES = 5
+
+
+@dataclass(frozen=True)
+class Row:
+    """One server.  `mini up` runs it with `NAME_command` and `NAME_answers` of lab/processes/NAME.py."""
+
+    name: str
+    doc: str
+    fixture: type[Server] | None  # runs one node for a test, and names the server's package
+    port: int  # if it is taken, `mini up` uses the next free one
+    connect: str  # what a newcomer types to try it; {port} and the further ports are filled in
+    further: tuple[tuple[str, int], ...] = ()  # the names and preferred numbers of its other ports
+    nodes: int = 1  # the number of processes in `mini up`
+    ports_each: int = 1  # neighbouring ports of each node; clients connect to the first
+    beside: tuple[str, ...] = ()  # the servers that it needs, which are above it in the table
+    folder_is_spent: str = ""  # the words in its log with which a node refuses its own folder for good
+    metrics_setting: str = "admin-port"  # the setting for the port of /metrics
+
+
+TABLE = (
+    Row(
+        "redis",
+        "data structures in memory, an append-only file on disk",
+        Redis,
+        port=6379,
+        connect="redis-cli -p {port}",
+    ),
+    Row(
+        "kafka",
+        "a log of records in partitions, each on three brokers",
+        Kafka,
+        port=9092,
+        connect="mini kafka topics list --bootstrap-server 127.0.0.1:{port}",
+        nodes=KAFKA_NODES,
+        ports_each=2,
+    ),
+    Row(
+        "rabbit",
+        "queues, exchanges, acknowledgements; durable ones survive",
+        Rabbit,
+        port=5672,
+        connect="mini rabbit publish --declare --key greetings hello --url amqp://127.0.0.1:{port}"
+        "   page for guest, guest: http://127.0.0.1:{management}",
+        further=(("management", 15672), ("prometheus", 15692)),
+        metrics_setting="prometheus.tcp.port",
+    ),
+    Row(
+        "kv",
+        "keys on a ring, each on three nodes; Dynamo",
+        KeyValueStore,
+        port=8098,
+        connect="mini kv ring --node {port}   or: redis-cli -p {resp}",
+        further=(("resp", 7001), ("peer", 7101)),
+        nodes=KV_NODES,
+        folder_is_spent="has left its cluster or was removed",
+    ),
+    Row(
+        "ratelimit",
+        "200 or 429: limits by rules, counted in redis",
+        RateLimiter,
+        port=8429,
+        connect="curl -i localhost:{port}/auth",
+        beside=("redis",),
+    ),
+    Row(
+        "demo",
+        "three HTTP backends that say who answered",
+        None,
+        port=8001,
+        connect="curl localhost:{port}",
+        nodes=3,
+    ),
+    Row(
+        "lb",
+        "a load balancer in front of the demo backends",
+        LoadBalancer,
+        port=8080,
+        connect="curl localhost:{port}   page: http://127.0.0.1:{admin}",
+        further=(("admin", 8404),),
+        beside=("demo",),
+    ),
+)
+
+FIXTURES = {row.name: row.fixture for row in TABLE if row.fixture}
+"""The class that runs each of our servers for a test."""

@@ -1,0 +1,16 @@
+"""A server that has a row in the table of servers has all that belongs to a server."""
+
+from cli.main import WORDS
+from mini_infra import PARTS
+from mini_infra.our_packages import NAMES
+from mini_infra.testing import plugin
+from tests.contracts.each_server import each_server
+
+
+@each_server
+def test_a_server_has_a_command_a_fixture_a_scenario_and_a_benchmark(row):
+    assert row.name in WORDS
+    assert row.fixture.package in NAMES
+    assert hasattr(plugin, f"mini_{row.name}")
+    assert (PARTS / "lab/faults" / row.name / "scenario.py").exists()
+    assert (PARTS / "lab/bench" / row.name / "rows.py").exists()
