@@ -97,7 +97,7 @@ class Listener:
         self.keepalive_seconds = 0
         self.addresses: list[tuple[str, int] | str] = []
         self.skipped: list[str] = []
-        self._places: list[Place] = []
+        self._bindings: list[Place] = []
         self._opening: set[asyncio.Task[None]] = set()  # keeps running tasks from being garbage-collected
 
     async def start(self, endpoints: Sequence[Endpoint]) -> None:
@@ -126,14 +126,14 @@ class Listener:
     @property
     def sockets(self) -> list[socket.socket]:
         """The listening sockets that do not use TLS.  A server may accept on them by itself while the loop is blocked."""
-        plain = [place for place in self._places if getattr(place.endpoint, "tls", None) is None]
-        return [sock for place in plain for sock in place.sockets]
+        plain = [binding for binding in self._bindings if getattr(binding.endpoint, "tls", None) is None]
+        return [sock for binding in plain for sock in binding.sockets]
 
     def stop_accepting(self) -> None:
         """Accept no new connections.  The open ones stay open."""
-        for place in self._places:
-            place.close()
-        self._places.clear()
+        for binding in self._bindings:
+            binding.close()
+        self._bindings.clear()
 
     # -- while it runs ---------------------------------------------------------------------------------------------
 
@@ -146,28 +146,30 @@ class Listener:
 
         Raises AddressInUse or ListenError if an address cannot be bound.  The listener then keeps its old addresses.
         """
-        kept = [place for place in self._places if place.endpoint in endpoints]
-        given_up = [place for place in self._places if place.endpoint not in endpoints]
-        standing = [place.endpoint for place in kept]
+        kept = [binding for binding in self._bindings if binding.endpoint in endpoints]
+        given_up = [binding for binding in self._bindings if binding.endpoint not in endpoints]
+        standing = [binding.endpoint for binding in kept]
         wanted = [endpoint for endpoint in endpoints if endpoint not in standing]
         ports = {endpoint.port for endpoint in wanted if isinstance(endpoint, Tcp)}
-        in_the_way = [place for place in given_up if isinstance(place.endpoint, Tcp) and place.endpoint.port in ports]
-        for place in in_the_way:
-            place.close()
+        in_the_way = [
+            binding for binding in given_up if isinstance(binding.endpoint, Tcp) and binding.endpoint.port in ports
+        ]
+        for binding in in_the_way:
+            binding.close()
         # Bind the new addresses.  If one fails, close the others and bind the old ones again.
         new: list[Place] = []
         try:
             for endpoint in wanted:
                 new.append(self._bind(endpoint))
         except ListenError:
-            for place in new:
-                place.close()
-            back = [self._bind(place.endpoint) for place in in_the_way]
-            self._take_places([place for place in self._places if place not in in_the_way] + back, back)
+            for binding in new:
+                binding.close()
+            back = [self._bind(binding.endpoint) for binding in in_the_way]
+            self._take_bindings([binding for binding in self._bindings if binding not in in_the_way] + back, back)
             raise
-        for place in given_up:
-            place.close()
-        self._take_places(kept + new, new)
+        for binding in given_up:
+            binding.close()
+        self._take_bindings(kept + new, new)
 
     def use_keepalive(self, seconds: int) -> None:
         """Make TCP ask a peer that has been silent for `seconds` whether it is still there.  0 switches that off.
@@ -176,7 +178,7 @@ class Listener:
         since on Linux every connection that they accept begins with their options.
         """
         self.keepalive_seconds = seconds
-        for listening in [sock for place in self._places for sock in place.sockets]:
+        for listening in [sock for binding in self._bindings for sock in binding.sockets]:
             if listening.family == socket.AF_UNIX:
                 continue
             with contextlib.suppress(OSError), socket.socket(fileno=os.dup(listening.fileno())) as sock:
@@ -186,13 +188,13 @@ class Listener:
                     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, min(max(seconds // 3, 1), KEEPALIVE_MAX))
                     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, 3)
 
-    def _take_places(self, places: list[Place], new: list[Place]) -> None:
-        """Listen on `places`, of which `new` are bound and not yet in the loop."""
-        self._places = places
-        self.addresses[:] = [place.address for place in places if place.address is not None]
+    def _take_bindings(self, bindings: list[Place], new: list[Place]) -> None:
+        """Listen on `bindings`, of which `new` are bound and not yet in the loop."""
+        self._bindings = bindings
+        self.addresses[:] = [binding.address for binding in bindings if binding.address is not None]
         self.use_keepalive(self.keepalive_seconds)
-        for place in new:
-            opening = self._loop.create_task(self._open(place))
+        for binding in new:
+            opening = self._loop.create_task(self._open(binding))
             self._opening.add(opening)
             opening.add_done_callback(self._opening.discard)
 
@@ -202,7 +204,7 @@ class Listener:
         Raises ListenError.
         """
         assert isinstance(endpoint, Tcp), "only TCP addresses move"
-        place = Place(endpoint)
+        binding = Place(endpoint)
         host = endpoint.host.removeprefix("-")
         name = EVERYWHERE.get(host, host)
         try:
@@ -210,31 +212,31 @@ class Listener:
                 name, endpoint.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
             ):
                 sock = socket.socket(family, kind, protocol)
-                place.bound.append(sock)
+                binding.bound.append(sock)
                 sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
                 if family == socket.AF_INET6:
                     sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
                 sock.bind(address)
                 sock.listen(self.backlog)
         except OSError as error:
-            place.close()
+            binding.close()
             if endpoint.host.startswith("-") and error.errno in OPTIONAL_ERRORS:
-                return place
+                return binding
             raise listen_error(error, f"{host}:{endpoint.port}") from None
-        place.address = (name, endpoint.port)
-        return place
+        binding.address = (name, endpoint.port)
+        return binding
 
-    async def _open(self, place: Place) -> None:
-        """Hand the bound sockets of `place` to the loop."""
-        assert isinstance(place.endpoint, Tcp)
-        while place.bound:
-            sock = place.bound[0]
+    async def _open(self, binding: Place) -> None:
+        """Hand the bound sockets of `binding` to the loop."""
+        assert isinstance(binding.endpoint, Tcp)
+        while binding.bound:
+            sock = binding.bound[0]
             server = await self._loop.create_server(
-                self.make_connection, sock=sock, backlog=self.backlog, **_tls(place.endpoint.tls)
+                self.make_connection, sock=sock, backlog=self.backlog, **_tls(binding.endpoint.tls)
             )
-            if place.bound:
-                place.bound.remove(sock)
-                place.servers.append(server)
+            if binding.bound:
+                binding.bound.remove(sock)
+                binding.servers.append(server)
             else:  # the address was given up before the loop had it
                 server.close()
 
@@ -282,7 +284,7 @@ class Listener:
         self._add(endpoint, server, address)
 
     def _add(self, endpoint: Endpoint, server: asyncio.AbstractServer, address: tuple[str, int] | str) -> None:
-        self._places.append(Place(endpoint, address, [server]))
+        self._bindings.append(Place(endpoint, address, [server]))
         self.addresses.append(address)
 
     @property

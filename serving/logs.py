@@ -6,7 +6,7 @@
 The levels have Redis's names, which cover those of the other servers: debug, verbose, notice, warning, and error.  Code
 logs in Python's usual way, `logging.getLogger("miniredis").info(...)`.  Python's info is Redis's notice.
 
-No client can fill the log: after LINES_BURST lines, one place in the code logs only one line a second.
+No client can fill the log: after LINES_BURST lines, one call in the code logs only one line a second.
 """
 
 import json
@@ -28,7 +28,7 @@ LEVELS = {
 }
 NAMES = {number: name for name, number in LEVELS.items()} | {logging.CRITICAL: "critical"}
 LINES_BURST = 1000
-"""How many lines one place in the code may log at once.  It is enough for a line about each partition of a broker."""
+"""How many lines one call in the code may log at once.  It is enough for a line about each partition of a broker."""
 
 
 class HumanFormatter(logging.Formatter):
@@ -61,25 +61,27 @@ def _level(record: logging.LogRecord) -> str:
 
 
 class RepeatedLines(logging.Filter):
-    """A token bucket for each place in the code.  The next line that passes says how many were left out.
+    """A token bucket for each call in the code.  The next line that passes says how many were left out.
 
     Debug and verbose lines always pass, since somebody has asked for them.
     """
 
     def __init__(self) -> None:
         super().__init__()
-        self._buckets: dict[tuple[str, int], tuple[float, float, int]] = {}  # place -> tokens, time, lines left out
+        self._buckets: dict[
+            tuple[str, int], tuple[float, float, int]
+        ] = {}  # file and line -> tokens, time, lines left out
 
     def filter(self, record: logging.LogRecord) -> bool:
         if record.levelno < logging.INFO:
             return True
-        place, now = (record.pathname, record.lineno), record.created
-        tokens, then, left_out = self._buckets.get(place, (LINES_BURST, now, 0))
+        call_site, now = (record.pathname, record.lineno), record.created
+        tokens, then, left_out = self._buckets.get(call_site, (LINES_BURST, now, 0))
         tokens = min(LINES_BURST, tokens + max(now - then, 0))
         if tokens < 1:
-            self._buckets[place] = tokens, now, left_out + 1
+            self._buckets[call_site] = tokens, now, left_out + 1
             return False
-        self._buckets[place] = tokens - 1, now, 0
+        self._buckets[call_site] = tokens - 1, now, 0
         if left_out:
             record.msg, record.args = f"{record.getMessage()} ({left_out:,} lines like this were left out)", ()
         return True

@@ -187,7 +187,7 @@ def read_environment(environment: Mapping[str, str], prefix: str, table: Table) 
 def read_arguments(arguments: Sequence[str]) -> Arguments:
     """Parse a command line as redis-server does.  `arguments` does not include the program's name.
 
-    A first word without a dash is the configuration file.  A `-` in the first or last place means standard input.  The
+    A first word without a dash is the configuration file.  A `-` as the first or last word means standard input.  The
     words after `--name` are its value, up to the next `--`.  The first of them may itself begin with dashes, as a
     password might.  `--save` alone means `--save ""`, and "--port 6380" may be one argument.
     """

@@ -1,11 +1,11 @@
-"""Answers that are ready in any order, sent in the order of their requests.
+"""Responses that are ready in any order, sent in the order of their requests.
 
     requests     1   2   3   4        a fetch that waits (1) holds back 2 and 3, which are ready;
     ready            x   x            when it is filled, all three leave in one write
     sent         -   -   -   -
 
 Kafka promises this order on each connection.  Redis has it anyway, since it runs one command at a time.  An AMQP
-delivery or a RESP push is not an answer and needs no slot.  Waiting answers use memory, so a server can hold its
+delivery or a RESP push is not a response and needs no slot.  Waiting responses use memory, so a server can hold its
 connection when `len` or `waiting_bytes` grows too large.
 
 Source: Kafka protocol guide, "Network": one connection's requests are answered in the order they were sent.
@@ -16,11 +16,11 @@ from collections.abc import Callable
 
 Piece = bytes | bytearray | memoryview
 Answer = Piece | list[Piece]
-"""An answer in one piece, or in several that need not be joined: a head of ours, and a buffer from a file."""
+"""A response in one piece, or in several that need not be joined: a head of ours, and a buffer from a file."""
 
 
 class Slot:
-    """The place of one answer.  Fill it once; b"" where no answer is to be sent (Kafka's acks=0)."""
+    """The position of one response in the order.  Fill it once; b"" where no response is to be sent (Kafka's acks=0)."""
 
     __slots__ = ("_order", "data")
 
@@ -43,7 +43,7 @@ class ReplyOrder:
         self._slots: deque[Slot] = deque()
 
     def __len__(self) -> int:
-        """Return the number of requests whose answers have not been sent yet."""
+        """Return the number of requests whose responses have not been sent yet."""
         return len(self._slots)
 
     def reserve(self) -> Slot:
@@ -53,7 +53,7 @@ class ReplyOrder:
         return slot
 
     def discard(self) -> None:
-        """Drop all slots, because the client is gone.  Answers that are filled in later are not sent."""
+        """Drop all slots, because the client is gone.  Responses that are filled in later are not sent."""
         self._slots.clear()
         self.waiting_bytes = 0
 
@@ -66,7 +66,7 @@ class ReplyOrder:
             return
         slots.popleft()
         self._send(slot.data)
-        while slots and (data := slots[0].data) is not None:  # the answers that waited for this one
+        while slots and (data := slots[0].data) is not None:  # the responses that waited for this one
             slots.popleft()
             self.waiting_bytes -= size_of(data)
             self._send(data)
@@ -80,5 +80,5 @@ class ReplyOrder:
 
 
 def size_of(answer: Answer) -> int:
-    """Return the bytes in all pieces of an answer."""
+    """Return the bytes in all pieces of a response."""
     return sum(map(len, answer)) if isinstance(answer, list) else len(answer)

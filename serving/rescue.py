@@ -2,7 +2,7 @@
 
 A script runs in the middle of the loop's turn, and while it runs nobody reads a socket.  When it takes too long, it
 calls `Rescue.look` from time to time, through Lua's instruction hook.  `look` reads the sockets, hands the bytes to the
-connections as the loop would, and sends their answers.  The connections do not notice the difference.  It is the server
+connections as the loop would, and sends their replies.  The connections do not notice the difference.  It is the server
 that decides to answer most commands with an error during this time.
 
 A second thread could do this too, but it would have to share every connection with the loop's thread.  Here nothing
@@ -66,7 +66,7 @@ class Rescue:
 
     @staticmethod
     def _feed(connection: Connection, data: bytes) -> None:
-        """Pass `data` to the connection and send its answer at once.  With a high-water mark of 0, uvloop does not wait."""
+        """Pass `data` to the connection and send its reply at once.  With a high-water mark of 0, uvloop does not wait."""
         connection.transport.set_write_buffer_limits(high=0)
         connection.data_received(data)
         if not connection.closing:

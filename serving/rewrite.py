@@ -26,12 +26,12 @@ UNREADABLE = "# ??? "
 
 def rewrite(settings: Settings, old_text: str) -> str:
     """Return the new text of the file.  `old_text` may be empty; `include` lines are kept and not followed."""
-    lines, places = _find_options(settings, old_text)
+    lines, line_numbers = _find_options(settings, old_text)
     added = []
     for option in settings.table.options:
         value = getattr(settings, option.attribute)
         wanted = [f"{option.name} {line}" for line in option.kind.lines(value)]
-        standing = places.get(option.name)
+        standing = line_numbers.get(option.name)
         if option.hidden:
             if value == option.default:  # another option holds the value now
                 _replace(lines, standing or [], [])
@@ -51,7 +51,7 @@ def rewrite(settings: Settings, old_text: str) -> str:
 def _find_options(settings: Settings, text: str) -> tuple[list[str | None], dict[str, list[int]]]:
     """Return the lines of `text`, and for each option's name the numbers of the lines that set it."""
     lines: list[str | None] = []
-    places: dict[str, list[int]] = {}
+    line_numbers: dict[str, list[int]] = {}
     written = text.removesuffix("\n").split("\n") if text else []  # as in the readers, a form feed ends no line
     for line in written:
         stripped = line.strip()
@@ -62,11 +62,11 @@ def _find_options(settings: Settings, text: str) -> tuple[list[str | None], dict
                 words = []
             option = settings.table.find(words[0]) if words else None
             if option is not None:
-                places.setdefault(option.name, []).append(len(lines))
+                line_numbers.setdefault(option.name, []).append(len(lines))
             elif not words or words[0].lower() != "include":
                 line = UNREADABLE + line
         lines.append(line)
-    return lines, places
+    return lines, line_numbers
 
 
 def _read_back(option: Option, lines: Sequence[str]) -> Any:
@@ -82,7 +82,7 @@ def _read_back(option: Option, lines: Sequence[str]) -> Any:
 
 
 def _replace(lines: list[str | None], standing: list[int], wanted: list[str]) -> None:
-    for number, place in enumerate(standing):
+    for number, line_number in enumerate(standing):
         last = number == len(standing) - 1
         block = wanted[number:] if last else wanted[number : number + 1]
-        lines[place] = "\n".join(block) if block else None
+        lines[line_number] = "\n".join(block) if block else None

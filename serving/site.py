@@ -3,7 +3,7 @@
 Any web page can make its reader's browser send requests to this machine.  The site refuses the two ways to abuse that:
 
     cross-site request   A page sends a change to 127.0.0.1.  The browser names the page in `Origin`, which is not `Host`.
-    DNS rebinding        A page points its own name to 127.0.0.1, and may then read the answers too.  `Origin` and `Host`
+    DNS rebinding        A page points its own name to 127.0.0.1, and may then read the responses too.  `Origin` and `Host`
                          agree, but `Host` is a name that this machine does not have.
 
 The second rule holds only on loopback, and only for browsers.  Other clients may use any name, as they do behind a proxy

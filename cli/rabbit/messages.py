@@ -173,8 +173,8 @@ def publish(
     if headers:
         given["headers"] = dict(headers)
 
-    def send(channel: Channel, octets: bytes) -> asyncio.Future[None]:
-        return channel.send(octets, exchange=exchange, routing_key=key, mandatory=mandatory, **given)
+    def send(channel: Channel, body: bytes) -> asyncio.Future[None]:
+        return channel.send(body, exchange=exchange, routing_key=key, mandatory=mandatory, **given)
 
     async def one(channel: Channel) -> None:
         await send(channel, sys.stdin.buffer.read() if body is None else body.encode("utf-8", "surrogateescape"))

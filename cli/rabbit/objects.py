@@ -39,9 +39,9 @@ def ask(api: str, path: str, vhost: str | None = None, body: bytes | None = None
     parts = urlsplit(api)
     if parts.scheme not in ("http", "https") or not parts.hostname:
         raise click.BadParameter(f"{api!r} is no URL such as http://guest:guest@127.0.0.1:15672", param_hint="--api")
-    place = parts.netloc.rpartition("@")[2]
+    address = parts.netloc.rpartition("@")[2]
     below = "" if vhost is None else f"/{quote(vhost, safe='')}"
-    url = urlunsplit((parts.scheme, place, f"{parts.path.rstrip('/')}/api/{path}{below}", "", ""))
+    url = urlunsplit((parts.scheme, address, f"{parts.path.rstrip('/')}/api/{path}{below}", "", ""))
     login = f"{unquote(parts.username or 'guest')}:{unquote(parts.password or 'guest')}".encode()
     headers = {"Authorization": f"Basic {base64.b64encode(login).decode()}", "Content-Type": "application/json"}
     try:
@@ -51,7 +51,7 @@ def ask(api: str, path: str, vhost: str | None = None, body: bytes | None = None
         raise click.ClickException(reason_of(error)) from None
     except OSError as error:
         reason = getattr(error, "reason", error)
-        raise click.ClickException(f"cannot reach {place}: {getattr(reason, 'strerror', None) or reason}") from None
+        raise click.ClickException(f"cannot reach {address}: {getattr(reason, 'strerror', None) or reason}") from None
     return json.loads(content) if content else None
 
 

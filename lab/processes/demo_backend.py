@@ -49,16 +49,16 @@ class DemoConnection(asyncio.Protocol):
     def on_message_complete(self) -> None:
         body = b"hello from %b%b\n" % (self._name, b", who read %d bytes" % self._received if self._received else b"")
         last = not self._parser.should_keep_alive()
-        answer = HEAD % (len(body), b"Connection: close\r\n" * last) + body * (self._parser.get_method() != b"HEAD")
+        response = HEAD % (len(body), b"Connection: close\r\n" * last) + body * (self._parser.get_method() != b"HEAD")
         if self._delay and self._target != b"/health":
-            asyncio.get_running_loop().call_later(self._delay, self._send, answer, last)
+            asyncio.get_running_loop().call_later(self._delay, self._send, response, last)
         else:
-            self._send(answer, last)
+            self._send(response, last)
         self._target, self._received = b"", 0
 
-    def _send(self, answer: bytes, last: bool) -> None:
+    def _send(self, response: bytes, last: bool) -> None:
         if not self._transport.is_closing():
-            self._transport.write(answer)
+            self._transport.write(response)
             if last:
                 self._transport.close()
 

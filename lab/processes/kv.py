@@ -41,12 +41,12 @@ def http(
     headers: Mapping[str, str] | None = None,
     patience_s: float | None = 30.0,
 ) -> Response:
-    """Send one request on a connection of its own, and return the answer.  Raises OSError."""
+    """Send one request on a connection of its own, and return the response.  Raises OSError."""
     with closing(HTTPConnection(*address, timeout=patience_s)) as connection:
         try:
             connection.request(method, path, body or None, dict(headers or {}))
-            answer = connection.getresponse()
-            return Response(answer.status, answer.headers, answer.read())
+            response = connection.getresponse()
+            return Response(response.status, response.headers, response.read())
         except HTTPException:
             raise OSError("the answer is not HTTP") from None
 

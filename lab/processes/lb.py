@@ -49,7 +49,7 @@ def accepts(port: int) -> bool:
 
 
 def http_status(port: int, path: str, patience_s: float = 0.5) -> int | None:
-    """Return the status of a GET for `path`, or None if there is no answer."""
+    """Return the status of a GET for `path`, or None if there is no response."""
     try:
         return _call(port, "GET", path, patience_s)[0]
     except (OSError, http.client.HTTPException):
@@ -67,8 +67,8 @@ def admin_call(port: int, method: str, path: str) -> dict[str, Any]:
 def _call(port: int, method: str, path: str, patience_s: float) -> tuple[int, bytes]:
     with closing(http.client.HTTPConnection("127.0.0.1", port, timeout=patience_s)) as connection:
         connection.request(method, path)
-        answer = connection.getresponse()
-        return answer.status, answer.read()
+        response = connection.getresponse()
+        return response.status, response.read()
 
 
 @contextmanager
