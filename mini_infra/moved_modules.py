@@ -251,6 +251,7 @@ MOVED = {
 """The present name of each former module."""
 
 SPLIT: dict[str, tuple[str, ...]] = {
+    "cli.kafka_groups": ("minikafka.client.reset_offsets",),
     "lab.servers": tuple(f"lab.processes.{name}" for name in ("demo", "kafka", "lb", "rabbit", "ratelimit", "redis")),
 }
 """For a former module that was also split: the further modules that have some of its names."""

@@ -8,9 +8,6 @@ A request that must wait (a fetch without records, a produce with acks=all) keep
 connection are worked on in the meantime, unless they look at what it changes (request_order.py).  Their answers wait for
 it, because the protocol promises the order.  When too many requests wait, the connection is read no further.
 
-When `max.connections` clients are connected, the next client can connect, but its requests wait until another client has
-closed its connection.
-
 As in Kafka, a connection is closed without an answer if a frame is not a request, is larger than
 `socket.request.max.bytes`, or has an API key or version that is not served.  The exception is ApiVersions, which
 answers with its own versions.
@@ -24,6 +21,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
+from minikafka.connection_limit import NO_PLACE as NO_PLACE
+from minikafka.connection_limit import Places
 from minikafka.controller_door import ControllerDoor
 from minikafka.handlers import HANDLERS, quick_produce
 from minikafka.request_memory import RequestMemory
@@ -49,7 +48,6 @@ logger = logging.getLogger("minikafka")
 IN_ORDER = "requests waiting for answers"
 EARLIER_FIRST = "a request waits for an earlier one"
 VERIFYING = "a transactional produce is being verified"
-NO_PLACE = "max.connections are being served"
 STARTING = "the broker is starting"
 CONTEXTS_MAX = 100
 WAITING_MAX = 1000  # requests of one connection without an answer
@@ -155,7 +153,7 @@ class Client(FrameConnection):
             logger.info("Closing the connection of %s: %s", self.host, error)
             self.abort(f"malformed request: {error}")
             return
-        # Reserve the answer's place in the order of the connection.
+        # Reserve a slot for the response in the order of the connection.
         slot = self.replies.reserve()
         correlation_id = header.correlation_id
         tagged = served.tagged[version]
@@ -250,39 +248,6 @@ class Client(FrameConnection):
         self.server.memory.release(self)
 
 
-class Places:
-    """The places of the clients that are served at the same time.  A client that finds no free place waits for one.
-
-    maximum       the number of places (max.connections)
-    waiting_max   the number of clients that may wait; further connections are closed
-    """
-
-    def __init__(self, maximum: int, waiting_max: int) -> None:
-        self.maximum, self.waiting_max = maximum, waiting_max
-        self._taken: dict[Client, None] = {}
-        self._waiting: dict[Client, None] = {}
-
-    def take(self, client: Client) -> None:
-        """Give `client` a place, or hold its requests until one is free."""
-        if len(self._taken) < self.maximum:
-            self._taken[client] = None
-        elif len(self._waiting) < self.waiting_max:
-            self._waiting[client] = None
-            client.hold(NO_PLACE)
-        else:
-            client.abort("max.connections are served, and too many wait")
-
-    def give_back(self, client: Client) -> None:
-        """Free the place of `client`, whose connection has ended, for the client that has waited longest."""
-        self._waiting.pop(client, None)
-        self._taken.pop(client, None)
-        while self._waiting and len(self._taken) < self.maximum:
-            first = next(iter(self._waiting))
-            del self._waiting[first]
-            self._taken[first] = None
-            first.loop.call_soon(first.resume, NO_PLACE)
-
-
 class Served:
     """One API on one listener: its handler, and its codecs, compiled when a version is first used."""
 
@@ -310,7 +275,7 @@ class ListenerName:
 
     serves   the broker or the controller, which its requests are for
     held     its requests wait until the broker is ready
-    counted  each of its connections needs a place (max.connections)
+    counted  its connections count for max.connections
     """
 
     name: str
@@ -370,7 +335,7 @@ class Server:
     def _is_for_brokers(self, name: str, broker: Broker) -> bool:
         """Return whether the listener `name` is for replication, and clients have another one.
 
-        Its connections need no place: replication must go on when there are too many clients.
+        Its connections do not count for max.connections: replication must go on when there are too many clients.
         """
         several = sum(listener.role == "broker" for listener in self.node.listeners) > 1
         return several and name == broker.inter_broker

@@ -15,7 +15,8 @@ from cli.words import Group
 from minikafka.client import admin
 from minikafka.client.cluster import Address, Cluster
 from minikafka.client.group_member import decode_share
-from minikafka.client.offsets import EARLIEST, LATEST, Place, find_offsets
+from minikafka.client.offsets import LATEST, Place, offsets_at
+from minikafka.client.reset_offsets import Target, check_inactive, new_offsets
 from minikafka.wire.errors import ErrorCode, KafkaError
 from serving.clock import SystemClock
 
@@ -31,8 +32,6 @@ Examples:
       --execute
   mini kafka groups delete readers
 """
-
-INACTIVE = ("Empty", "Dead")
 
 
 @click.group(cls=Group, epilog=EPILOG)
@@ -177,36 +176,15 @@ def reset_offsets(
         raise click.UsageError("say where to: exactly one of the --to-..., --shift-by and --by-duration")
     if execute and dry_run:
         raise click.UsageError("either --execute or --dry-run")
-    since_ms = moment_of(to_datetime) if to_datetime else ago(by_duration) if by_duration else None
+    time_ms = moment_of(to_datetime) if to_datetime else ago(by_duration) if by_duration else None
+    target = Target(to_earliest, to_latest, to_offset, time_ms, shift_by or 0)
 
     async def work(cluster: Cluster) -> None:
-        # A member would overwrite the new offsets, so the group must be empty.
-        described = await admin.describe_group(cluster, group)
-        if described.group_state not in INACTIVE:
-            raise KafkaError(
-                ErrorCode.NON_EMPTY_GROUP,
-                f"offsets can only be reset while the group '{group}' is inactive; it is {described.group_state}",
-            )
-        # Find the target of each partition, and keep it inside the log.
+        # Compute the new offsets, and commit them unless this is a dry run.
+        await check_inactive(cluster, group)
         committed = await admin.committed_offsets(cluster, group)
-        places = await which.places(cluster, committed)
-        await cluster.refresh(sorted({topic for topic, _ in places}))
-        first = await offsets_at(cluster, places, EARLIEST)
-        last = await offsets_at(cluster, places, LATEST)
-        if to_earliest:
-            wanted = first
-        elif to_latest:
-            wanted = last
-        elif to_offset is not None:
-            wanted = dict.fromkeys(places, to_offset)
-        elif since_ms is not None:
-            found = await offsets_at(cluster, places, since_ms)
-            wanted = {place: offset if offset >= 0 else last[place] for place, offset in found.items()}
-        else:
-            shift = shift_by or 0
-            wanted = {place: committed[place].offset + shift if place in committed else last[place] for place in places}
-        wanted = {place: min(max(offset, first[place]), last[place]) for place, offset in wanted.items()}
-        # Commit, unless this is a dry run.
+        partitions = await which.places(cluster, committed)
+        wanted = await new_offsets(cluster, partitions, committed, target)
         if execute and wanted:
             await admin.commit_offsets(cluster, group, wanted)
         rows = [[group, topic, partition, offset] for (topic, partition), offset in sorted(wanted.items())]
@@ -302,11 +280,6 @@ def share_text(share: Sequence[Place]) -> str:
     for topic, partition in sorted(share):
         topics.setdefault(topic, []).append(partition)
     return ", ".join(f"{topic}:{','.join(map(str, indexes))}" for topic, indexes in topics.items()) or "-"
-
-
-async def offsets_at(cluster: Cluster, places: Iterable[Place], when: int) -> dict[Place, int]:
-    found = await find_offsets(cluster, dict.fromkeys(places, when))
-    return {place: each.offset for place, each in found.items()}
 
 
 def print_table(head: Sequence[str], rows: Iterable[Sequence[object]]) -> None:

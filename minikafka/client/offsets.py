@@ -5,7 +5,7 @@ Source: KIP-79 (ListOffsets by time), KIP-734 (the largest timestamp).
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from minikafka.client.cluster import Cluster
@@ -53,6 +53,12 @@ async def find_offsets(
         return found
 
     return await cluster.retrying(attempt)
+
+
+async def offsets_at(cluster: Cluster, places: Iterable[Place], when: int) -> dict[Place, int]:
+    """Return the offset of each partition in `places` for one time in ms, or for LATEST or EARLIEST."""
+    found = await find_offsets(cluster, dict.fromkeys(places, when))
+    return {place: each.offset for place, each in found.items()}
 
 
 def _request(wanted: Mapping[Place, int], read_committed: bool) -> ListOffsetsRequest:

@@ -54,8 +54,8 @@ class Cleaning:
         self.result = Cleaned(job.first_dirty_offset)
         self._newest: dict[bytes, int] = {}  # key -> offset
         self._newest_offsets: list[int] = []  # the same offsets, sorted
-        self._borders: dict[int, array[int]] = {}  # base offset -> the positions between the records of a plain batch
-        self._borders_bytes = 0
+        self._positions: dict[int, array[int]] = {}  # base offset -> where the records of a plain batch begin and end
+        self._positions_bytes = 0
         self._need_marker: set[int] = set()  # the producers of which a batch was read since their last marker
         self._aborted: dict[int, list[AbortedTransaction]] = {}  # by producer id
         for aborted in job.aborted:
@@ -99,26 +99,14 @@ class Cleaning:
         self.result.end_offset = max(job.first_dirty_offset, job.sources[-1].end_offset)
 
     def _map_batch(self, batch: Batch, records: list[Keyed]) -> int:
-        """Enter the records of a dirty batch into the map, and return by how many bytes the map has grown.
-
-        A batch is *plain* if each of its offsets has a record with a key and a value.  The offsets in the map then say
-        which of its records stay, so the copy needs only their positions and does not decode them again.
-        """
+        """Enter the records of a dirty batch into the map, and return by how many bytes the map has grown."""
         if not records:
             return 0
         newest, known = self._newest, len(self._newest)
         keys, offsets, tombstones, starts, ends = zip(*records, strict=True)
         newest.update(zip(keys, offsets, strict=True))
-
-        # Remember the positions of a plain batch.  The lengths are compared first, because the range may be huge.
-        is_whole = len(records) == batch.record_count == batch.last_offset_delta + 1
-        is_plain = (
-            is_whole and offsets == tuple(range(batch.base_offset, batch.last_offset + 1)) and not any(tombstones)
-        )
-        if is_plain and self._borders_bytes < BORDERS_BYTES_MAX:
-            borders = self._borders[batch.base_offset] = array("I", (*starts, ends[-1]))
-            self._borders_bytes += MAP_ENTRY_BYTES + len(borders) * borders.itemsize
-
+        if not any(tombstones):
+            self._remember_positions(batch, offsets, starts, ends[-1])
         # A dict keeps its order, so the new keys are its last ones.
         added = len(newest) - known
         return added * MAP_ENTRY_BYTES + sum(map(len, islice(reversed(newest), added)))
@@ -153,17 +141,14 @@ class Cleaning:
         """Return the bytes that stay of a batch of data, which may be none."""
         if batch.is_transactional:
             self._need_marker.add(batch.producer_id)
-        payload, kept, has_tombstone = b"", [], False
-        if batch.base_offset in self._borders:
+        kept: list[Span] = []
+        payload, has_tombstone = b"", False
+        if batch.base_offset in self._positions:  # the fast path
             kept = self._newest_spans(batch)
             payload = payload_of(batch, data) if kept else b""
         elif not self._aborted_with(batch):
-            payload, newest, expired = payload_of(batch, data), self._newest, self._has_expired(batch)
-            for key, offset, is_tombstone, start, end in keyed_records(batch, payload):
-                if offset >= newest.get(key, -1) and not (is_tombstone and expired):
-                    kept.append((start, end))
-                    # A tombstone may only expire after a cleaning has removed the older records of its key.
-                    has_tombstone |= is_tombstone and (key in newest or horizon_of(batch) is not None)
+            payload = payload_of(batch, data)
+            kept, has_tombstone = self._records_that_stay(batch, payload)
         if not (kept or ends_segment or self.job.last_batches.get(batch.producer_id) == batch.last_offset):
             return b""
         horizon_ms = self._horizon_for(batch) if has_tombstone else horizon_of(batch)
@@ -171,12 +156,19 @@ class Cleaning:
             return data
         return rebuilt(batch, payload, kept, horizon_ms)
 
-    def _newest_spans(self, batch: Batch) -> list[Span]:
-        """Return the spans of the records of a plain batch that are the newest of their keys."""
-        newest, base, borders = self._newest_offsets, batch.base_offset, self._borders[batch.base_offset]
-        offsets = newest[bisect_left(newest, base) : bisect_right(newest, batch.last_offset)]
-        # An offset can occur twice if a faulty producer has numbered a record beyond its own batch.
-        return [(borders[offset - base], borders[offset - base + 1]) for offset in dict.fromkeys(offsets)]
+    def _records_that_stay(self, batch: Batch, payload: bytes) -> tuple[list[Span], bool]:
+        """Apply the rule of compaction: a record stays if it is the newest of its key, and is no expired tombstone.
+
+        Returns the spans of these records in `payload`, and whether the batch needs a delete horizon for a tombstone.
+        """
+        newest, expired = self._newest, self._has_expired(batch)
+        kept, has_tombstone = [], False
+        for key, offset, is_tombstone, start, end in keyed_records(batch, payload):
+            if offset >= newest.get(key, -1) and not (is_tombstone and expired):
+                kept.append((start, end))
+                # A tombstone may only expire after a cleaning has removed the older records of its key.
+                has_tombstone |= is_tombstone and (key in newest or horizon_of(batch) is not None)
+        return kept, has_tombstone
 
     def _filter_marker(self, batch: Batch, data: memoryview, ends_segment: bool) -> Buffer:
         """Return the bytes that stay of a marker, which may be none."""
@@ -201,3 +193,23 @@ class Cleaning:
             horizon_ms = min(self.job.now_ms + self.job.settings.delete_retention_ms, FOREVER)
         self.result.horizon_ms = max(self.result.horizon_ms, horizon_ms)
         return horizon_ms
+
+    # -- the fast path for plain batches ----------------------------------------------------------------------------
+    # A batch is *plain* if each of its offsets has a record with a key and a value.  The offsets in the map then say
+    # which of its records stay.  So the copy needs only their positions, and does not decode them again.
+
+    def _remember_positions(self, batch: Batch, offsets: tuple[int, ...], starts: tuple[int, ...], end: int) -> None:
+        """Remember where the records of a batch without tombstones begin, if it is plain and there is room."""
+        # The lengths are compared first, because the range may be huge.
+        is_whole = len(offsets) == batch.record_count == batch.last_offset_delta + 1
+        is_plain = is_whole and offsets == tuple(range(batch.base_offset, batch.last_offset + 1))
+        if is_plain and self._positions_bytes < BORDERS_BYTES_MAX:
+            positions = self._positions[batch.base_offset] = array("I", (*starts, end))
+            self._positions_bytes += MAP_ENTRY_BYTES + len(positions) * positions.itemsize
+
+    def _newest_spans(self, batch: Batch) -> list[Span]:
+        """Return the spans of the records of a plain batch that are the newest of their keys."""
+        newest, base, positions = self._newest_offsets, batch.base_offset, self._positions[batch.base_offset]
+        offsets = newest[bisect_left(newest, base) : bisect_right(newest, batch.last_offset)]
+        # An offset can occur twice if a faulty producer has numbered a record beyond its own batch.
+        return [(positions[offset - base], positions[offset - base + 1]) for offset in dict.fromkeys(offsets)]

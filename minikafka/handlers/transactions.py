@@ -1,11 +1,13 @@
-"""The requests of a transaction, in the order of its life.
+"""The requests of a transaction, in the order in which they are sent.
 
     InitProducerId       producer -> coordinator         a new epoch, which fences every earlier producer of this id
     AddPartitionsToTxn   producer -> coordinator         before the first write to a partition; also for a verification
-    AddOffsetsToTxn      producer -> coordinator         the same for a group's partition of __consumer_offsets
+    AddOffsetsToTxn      producer -> coordinator         adds the group's partition of __consumer_offsets
     TxnOffsetCommit      producer -> group coordinator   offsets that count if the transaction commits
     EndTxn               producer -> coordinator         commit or abort
     WriteTxnMarkers      coordinator -> leaders          also from a tool that aborts a hanging transaction
+
+A handler checks its request and passes it on, with a callback that runs when the outcome is known.
 
 Source: KIP-98, KIP-447, KIP-588, KIP-890; Kafka `KafkaApis`.
 """
@@ -48,6 +50,7 @@ from minikafka.wire.messages.transactions import (
 
 if TYPE_CHECKING:
     from minikafka.broker import Broker
+    from minikafka.coordination import Coordinating
     from minikafka.server import RequestContext
 
 FENCED_SINCE, INIT_FENCED_SINCE = 2, 4  # the versions that know PRODUCER_FENCED
@@ -55,7 +58,7 @@ FROM_BROKERS_SINCE = 4  # of AddPartitionsToTxn
 ABORTABLE_SINCE = 4  # of TxnOffsetCommit
 SECOND_PROTOCOL_SINCE = 5  # of EndTxn and TxnOffsetCommit
 AS_OFFSET_COMMIT = 8
-"""The version of OffsetCommit whose errors TxnOffsetCommit has."""
+"""A TxnOffsetCommit is handled like an OffsetCommit of this version, and gets that version's error codes."""
 
 
 def known_error(error: ErrorCode, context: RequestContext, since: int = FENCED_SINCE) -> ErrorCode:
@@ -71,29 +74,35 @@ def init_transactions(
     reply: Callable[[InitProducerIdResponse], None],
 ) -> None:
     """Answer an InitProducerId that has a transactional id, after the id's open transaction has been aborted."""
-    transactional_id, timeout_ms = request.transactional_id or "", request.transaction_timeout_ms
-    asking = Identity(request.producer_id, request.producer_epoch)
-    rule = partial(rules.initialize, asking=asking, timeout_ms=timeout_ms, new_id=broker.transactions.new_id)
-
-    def answer(outcome: Outcome) -> None:
-        if isinstance(outcome, ErrorCode):
-            reply(
-                InitProducerIdResponse(error_code=known_error(outcome, context, INIT_FENCED_SINCE), producer_epoch=-1)
-            )
-        elif outcome.state is State.PREPARE_ABORT:
-            broker.transactions.request(transactional_id, rule, answer)  # this waits until the abort is complete
-        else:
-            producer_id, epoch = outcome.producer
-            reply(InitProducerIdResponse(producer_id=producer_id, producer_epoch=epoch))
-
-    if not transactional_id:
-        answer(ErrorCode.INVALID_REQUEST)
+    if not request.transactional_id:
+        error = ErrorCode.INVALID_REQUEST
     elif not has_transactions(broker.image):
-        answer(ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED)
-    elif not 0 < timeout_ms <= broker.settings.transaction_max_timeout_ms:
-        answer(ErrorCode.INVALID_TRANSACTION_TIMEOUT)
+        error = ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED
+    elif not 0 < request.transaction_timeout_ms <= broker.settings.transaction_max_timeout_ms:
+        error = ErrorCode.INVALID_TRANSACTION_TIMEOUT
     else:
-        broker.transactions.request(transactional_id, rule, answer)
+        producer, timeout_ms = Identity(request.producer_id, request.producer_epoch), request.transaction_timeout_ms
+        rule = partial(rules.initialize, asking=producer, timeout_ms=timeout_ms, new_id=broker.transactions.new_id)
+        initialize = partial(broker.transactions.request, request.transactional_id, rule)
+        initialize(partial(_initialized, initialize, context, reply))
+        return
+    reply(InitProducerIdResponse(error_code=error, producer_epoch=-1))
+
+
+def _initialized(
+    initialize: Callable[[Callable[[Outcome], None]], None],
+    context: RequestContext,
+    reply: Callable[[InitProducerIdResponse], None],
+    outcome: Outcome,
+) -> None:
+    """Send the producer its id and epoch.  If its open transaction is being aborted, `initialize` again after that."""
+    if isinstance(outcome, ErrorCode):
+        reply(InitProducerIdResponse(error_code=known_error(outcome, context, INIT_FENCED_SINCE), producer_epoch=-1))
+    elif outcome.state is State.PREPARE_ABORT:
+        initialize(partial(_initialized, initialize, context, reply))
+    else:
+        producer_id, epoch = outcome.producer
+        reply(InitProducerIdResponse(producer_id=producer_id, producer_epoch=epoch))
 
 
 def add_partitions_to_txn(
@@ -108,16 +117,8 @@ def add_partitions_to_txn(
     asked = request.transactions if from_broker else [only_transaction(request)]
     results: list[AddPartitionsToTxnResponse.Transaction] = []
 
-    def answer(transactional_id: str, errors: Errors) -> None:
-        def result(name: str, index: int) -> AddPartitionsToTxnResponse.Partition:
-            return Response.Partition(
-                partition_index=index, partition_error_code=known_error(errors[name, index], context)
-            )
-
-        topics = [
-            Response.Topic(name=name, results_by_partition=[result(name, index) for index in indexes])
-            for name, indexes in by_topic(errors)
-        ]
+    def added(transactional_id: str, errors: Errors) -> None:
+        topics = _results_by_topic(errors, context)
         results.append(Response.Transaction(transactional_id=transactional_id, topic_results=topics))
         if not from_broker:
             reply(Response(results_by_topic_v3_and_below=topics))
@@ -131,13 +132,26 @@ def add_partitions_to_txn(
             each.transactional_id,
             Identity(each.producer_id, each.producer_epoch),
             [(topic.name, index) for topic in each.topics for index in topic.partitions],
-            partial(answer, each.transactional_id),
+            partial(added, each.transactional_id),
             verify_only=each.verify_only,
         )
 
 
+def _results_by_topic(errors: Errors, context: RequestContext) -> list[AddPartitionsToTxnResponse.Topic]:
+    """Return the error code of each partition in the form of the response."""
+    Response = AddPartitionsToTxnResponse
+    topics = []
+    for name, indexes in by_topic(errors):
+        results = [
+            Response.Partition(partition_index=index, partition_error_code=known_error(errors[name, index], context))
+            for index in indexes
+        ]
+        topics.append(Response.Topic(name=name, results_by_partition=results))
+    return topics
+
+
 def only_transaction(request: AddPartitionsToTxnRequest) -> AddPartitionsToTxnRequest.Transaction:
-    """Return what a producer asks, in the form in which brokers ask."""
+    """Convert a producer's request, which is about one transaction, to an element of the list that brokers send."""
     return AddPartitionsToTxnRequest.Transaction(
         transactional_id=request.v3_and_below_transactional_id,
         producer_id=request.v3_and_below_producer_id,
@@ -174,32 +188,43 @@ def txn_offset_commit(
 ) -> None:
     """Verify the transaction, then have the group coordinator write the offsets as a part of it."""
     commit, producer = as_offset_commit(request), Identity(request.producer_id, request.producer_epoch)
-    add = context.api_version >= SECOND_PROTOCOL_SINCE
-
-    def answer(response: OffsetCommitResponse) -> None:
-        reply(as_txn_response(response))
-
-    def verified(refused: Errors) -> None:
-        if not refused:
-            transaction = InTransaction(*producer)
-            held.coordinator.commit_offsets(
-                commit, AS_OFFSET_COMMIT, exists_in(broker), held.moment(), answer, transaction
-            )
-            held.settle()
-            return
-        (error,) = refused.values()
-        if error is ErrorCode.TRANSACTION_ABORTABLE and context.api_version < ABORTABLE_SINCE:
-            error = ErrorCode.INVALID_TXN_STATE
-        elif error is ErrorCode.CONCURRENT_TRANSACTIONS and not add:
-            error = ErrorCode.COORDINATOR_NOT_AVAILABLE
-        answer(commit_failed(commit, error))
-
     try:
         held = coordinator_of(broker, request.group_id)
     except KafkaError as error:
-        answer(commit_failed(commit, error.code))
+        reply(as_txn_response(commit_failed(commit, error.code)))
         return
+    add = context.api_version >= SECOND_PROTOCOL_SINCE
+    verified = partial(_commit_if_verified, broker, held, commit, producer, context, reply)
     Verification(broker, request.transactional_id, producer, [held.partition], add, verified).begin()
+
+
+def _commit_if_verified(
+    broker: Broker,
+    held: Coordinating,
+    commit: OffsetCommitRequest,
+    producer: Identity,
+    context: RequestContext,
+    reply: Callable[[TxnOffsetCommitResponse], None],
+    refused: Errors,
+) -> None:
+    """Write the offsets as a part of the producer's transaction, unless the verification has `refused` that."""
+    if refused:
+        (error,) = refused.values()
+        if error is ErrorCode.TRANSACTION_ABORTABLE and context.api_version < ABORTABLE_SINCE:
+            error = ErrorCode.INVALID_TXN_STATE
+        elif error is ErrorCode.CONCURRENT_TRANSACTIONS and context.api_version < SECOND_PROTOCOL_SINCE:
+            error = ErrorCode.COORDINATOR_NOT_AVAILABLE
+        reply(as_txn_response(commit_failed(commit, error)))
+        return
+    held.coordinator.commit_offsets(
+        commit,
+        AS_OFFSET_COMMIT,
+        exists_in(broker),
+        held.moment(),
+        lambda response: reply(as_txn_response(response)),
+        InTransaction(*producer),
+    )
+    held.settle()
 
 
 def as_offset_commit(request: TxnOffsetCommitRequest) -> OffsetCommitRequest:

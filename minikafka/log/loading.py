@@ -1,7 +1,7 @@
 """The start of a broker: every log in its data folders is opened, and compared with what the last stop left.
 
     the log is as it was, or longer      it is opened
-    it is shorter, damaged or missing    it is not opened, and its files stay as they are; data_folders.py decides later
+    it is shorter, damaged or missing    it is not opened, and its files stay as they are; damaged_logs.py decides later
 
 A broker with a damaged log registers like one that has crashed, so the controller does not count on its records.
 
@@ -217,7 +217,7 @@ class LoadedFolders(FolderSet):
             self._offline(folder, error)
             return None
         log.high_watermark = max(log.log_start_offset, min(folder.watermarks.get(partition, 0), log.log_end_offset))
-        # a higher offset belongs to an earlier log
+        # The cleaner's checkpoint is ignored if it is beyond the closed segments: it was written for an earlier log.
         if 0 < (cleaned := folder.cleaned.get(partition, 0)) <= log.active.base_offset:
             log.first_dirty_offset = cleaned
             log.delete_horizon_ms = folder.horizons_ms.get(partition, 0)  # if it is unknown, a cleaning finds it
@@ -225,6 +225,17 @@ class LoadedFolders(FolderSet):
         self._folder_of[log] = folder
         self._topic_ids[log] = topic_id
         return log
+
+    def went_offline(self, log: PartitionLog) -> None:
+        """Take the folder of `log` offline: its disk has failed, so nothing in it can be trusted."""
+        folder = self._folder_of.get(log)
+        if folder is not None and folder.online:
+            self._offline(folder, log.offline or OSError("unknown"))
+
+    def directory_of(self, log: PartitionLog) -> bytes | None:
+        """Return the id of the folder that holds `log`, or None if the log was deleted."""
+        folder = self._folder_of.get(log)
+        return folder.id if folder is not None else None
 
 
 def path_of(folder: DataFolder, place: Place) -> str:

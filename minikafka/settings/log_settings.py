@@ -1,4 +1,4 @@
-"""From the names of Kafka's topic settings to what a log and a partition need to know.
+"""Converts a topic's settings, which have Kafka's names, into the values that its logs and partitions use.
 
 Source: Kafka `LogConfig`.
 """
@@ -25,8 +25,9 @@ CODECS = {
 
 @dataclass(frozen=True)
 class PartitionSettings:
-    """What a partition needs beside its log.
+    """The settings that decide when a partition commits records and flushes its log.
 
+    min_isr                    min.insync.replicas
     flush_messages, flush_ms   records and milliseconds after which the log is fsynced
     """
 

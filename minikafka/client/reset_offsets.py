@@ -1,0 +1,57 @@
+"""Resetting the offsets of a group, so that it reads records again or skips them.
+
+Kafka has no request for this.  A tool computes the new offsets, and commits them as a consumer would.
+
+Source: KIP-122.
+"""
+
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from minikafka.client import admin
+from minikafka.client.cluster import Cluster
+from minikafka.client.offsets import EARLIEST, LATEST, Place, offsets_at
+from minikafka.wire.errors import ErrorCode, KafkaError
+
+INACTIVE = ("Empty", "Dead")
+
+
+class Target(NamedTuple):
+    """Where a group goes.  At most one field is set; if none is, the group keeps its committed offsets."""
+
+    earliest: bool = False
+    latest: bool = False
+    offset: int | None = None
+    time_ms: int | None = None  # the first record from this time on
+    shift: int = 0  # added to the committed offset
+
+
+async def check_inactive(cluster: Cluster, group: str) -> None:
+    """Raise NON_EMPTY_GROUP if the group has members, because they would overwrite the new offsets."""
+    state = (await admin.describe_group(cluster, group)).group_state
+    if state not in INACTIVE:
+        reason = f"offsets can only be reset while the group '{group}' is inactive; it is {state}"
+        raise KafkaError(ErrorCode.NON_EMPTY_GROUP, reason)
+
+
+async def new_offsets(
+    cluster: Cluster, partitions: list[Place], committed: Mapping[Place, admin.Committed], target: Target
+) -> dict[Place, int]:
+    """Return the offset of `target` in each partition.  An offset outside of the log is moved to its nearest end."""
+    await cluster.refresh(sorted({topic for topic, _ in partitions}))
+    first = await offsets_at(cluster, partitions, EARLIEST)
+    last = await offsets_at(cluster, partitions, LATEST)
+    if target.earliest:
+        wanted = first
+    elif target.latest:
+        wanted = last
+    elif target.offset is not None:
+        wanted = dict.fromkeys(partitions, target.offset)
+    elif target.time_ms is not None:
+        found = await offsets_at(cluster, partitions, target.time_ms)
+        wanted = {each: offset if offset >= 0 else last[each] for each, offset in found.items()}
+    else:
+        wanted = {
+            each: committed[each].offset + target.shift if each in committed else last[each] for each in partitions
+        }
+    return {each: min(max(offset, first[each]), last[each]) for each, offset in wanted.items()}

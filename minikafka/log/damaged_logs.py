@@ -1,0 +1,82 @@
+"""What becomes of a log that has lost records while its broker was stopped.  loading.py finds such logs.
+
+another broker leads the partition     the log is set aside, and copied again from the leader
+`mini.accept.damaged.logs` names it    it goes on with what is left (salvage.py)
+otherwise                              it waits for the operator, and its files stay as they are
+"""
+
+from __future__ import annotations
+
+import logging
+from posixpath import basename
+from typing import TYPE_CHECKING
+
+from minikafka.log.closed_logs import DamagedLog, Place
+from minikafka.log.folder_names import STRAY, renamed
+from minikafka.log.loading import Damage, LoadedFolders
+from minikafka.log.partition_log import LogSettings, PartitionLog
+from minikafka.log.salvage import salvage
+from minikafka.wire.errors import ErrorCode, KafkaError
+
+if TYPE_CHECKING:
+    pass
+
+logger = logging.getLogger("minikafka.log")
+
+
+class DamagedLogs(LoadedFolders):
+    """The part of `DataFolders` that decides about damaged logs."""
+
+    def _give_up(self, damage: Damage, place: Place, topic_id: bytes, led_elsewhere: bool) -> None:
+        """Set a damaged log aside, or open what is left of it.  Raises KAFKA_STORAGE_ERROR if it must wait."""
+        name = basename(damage.path)
+        if damage.closed.topic_id not in ("", topic_id.hex()):
+            self._set_damaged_aside(damage, f"it belongs to an earlier topic named {place[0]}")
+        elif led_elsewhere:
+            self._set_damaged_aside(damage, "it is damaged, and is copied again from its leader")
+        elif {name, "*"}.isdisjoint(self.settings.mini_accept_damaged_logs):
+            raise KafkaError(
+                ErrorCode.KAFKA_STORAGE_ERROR,
+                f"{damage.path} has lost records: {damage.reason}.  It is copied again as soon as another replica leads, "
+                "which may need an unclean election.  If there is no other replica, put the files back and restart, or "
+                f"start with --override mini.accept.damaged.logs={name} to go on with what is left",
+            )
+        else:
+            logger.warning("%s goes on with what is left, as mini.accept.damaged.logs asks", name)
+            self._open_remains(damage, place)
+
+    def _open_remains(self, damage: Damage, place: Place) -> None:
+        """Open what is left of a damaged log, if its folder is there.  Raises KAFKA_STORAGE_ERROR."""
+        try:
+            if self.disk.exists(damage.path):
+                salvage(self.files, damage.path, damage.closed)
+                self._open(damage.folder, place, self._topic_id_of(damage.path), LogSettings(), clean=True)
+        except OSError as error:
+            self._offline(damage.folder, error)
+        except DamagedLog as error:
+            raise KafkaError(ErrorCode.KAFKA_STORAGE_ERROR, f"{damage.path} cannot be read: {error}") from None
+        if not damage.folder.online:
+            raise KafkaError(ErrorCode.KAFKA_STORAGE_ERROR, "its log directory is offline")
+
+    def _set_damaged_aside(self, damage: Damage, why: str) -> None:
+        """Keep the folder of a damaged log under another name, if it is there.  Raises KAFKA_STORAGE_ERROR."""
+        try:
+            if self.disk.exists(damage.path):
+                path = renamed(damage.path, self.random.randbytes(16), STRAY)
+                self.disk.rename(damage.path, path)
+                logger.warning("%s is set aside and kept as %s: %s", damage.path, path, why)
+        except OSError as error:
+            self._offline(damage.folder, error)
+            raise KafkaError(ErrorCode.KAFKA_STORAGE_ERROR, "its log directory is offline") from error
+
+    def _forget_damage(self, place: Place, successor: PartitionLog | None = None) -> None:
+        """Note durably that a log is no longer damaged.  Its `successor` and the recovery points are durable first."""
+        folder = self.damaged.pop(place).folder
+        del folder.damaged[place]
+        try:
+            if successor is not None:
+                successor.fsync_folder()
+            folder.replace_recovery_points()
+            folder.write_damaged()
+        except OSError as error:
+            self._offline(folder, error)

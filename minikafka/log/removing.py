@@ -1,0 +1,88 @@
+"""How records leave a broker's disk: by retention, with a deleted topic, or not at all.
+
+Records are deleted only on purpose: the topic was deleted while this broker knew it, or their retention has ended.  A
+log that is merely unknown is *set aside*: it is kept under a name that ends in `-stray`.
+
+Source: Kafka `LogManager.asyncDelete`, `LogManager.cleanupLogs`.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable
+from posixpath import join
+from typing import TYPE_CHECKING
+
+from minikafka.log.folder_names import DELETED, STRAY, renamed
+from minikafka.log.loading import LoadedFolders
+from minikafka.log.partition_log import PartitionLog
+from minikafka.turns import Turns
+from minikafka.wire.errors import KafkaError
+
+if TYPE_CHECKING:
+    from minikafka.replication.partition import Partition
+
+logger = logging.getLogger("minikafka.log")
+
+
+class LogRemoval(LoadedFolders):
+    """The part of `DataFolders` that deletes logs and old segments, and sets logs aside."""
+
+    def delete(self, log: PartitionLog) -> None:
+        """Rename the folder of a deleted or moved replica.  `sweep` removes it after file.delete.delay.ms."""
+        path = self._take_out(log, DELETED)
+        if path:
+            self._doomed.append((self.clock.now_ms() + log.settings.file_delete_delay_ms, path))
+
+    def set_aside(self, log: PartitionLog, why: str) -> None:
+        """Keep a log that the cluster does not know under another name, so that an operator can inspect it."""
+        path = self._take_out(log, STRAY)
+        if path:
+            logger.warning("%s is set aside and kept as %s: %s", log.folder, path, why)
+
+    def _take_out(self, log: PartitionLog, suffix: str) -> str:
+        """Rename the folder of a log that is no longer used.  Return the new path, or "" if renaming failed."""
+        folder = self._folder_of.pop(log)
+        self._topic_ids.pop(log)
+        folder.forget(next(key for key, each in folder.logs.items() if each is log))
+        path = renamed(log.folder, self.random.randbytes(16), suffix)
+        try:
+            log.let_go()
+            self.disk.rename(log.folder, path)
+        except OSError as error:
+            self._offline(folder, error)
+            return ""
+        return path
+
+    def sweep(self) -> None:
+        """Remove the folders of deleted logs whose delay has passed."""
+        now_ms = self.clock.now_ms()
+        due = [path for when, path in self._doomed if when <= now_ms]
+        self._doomed = [(when, path) for when, path in self._doomed if when > now_ms]
+        for path in due:
+            try:
+                for name in self.disk.listdir(path):
+                    self.disk.unlink(join(path, name))
+                self.disk.rmdir(path)
+            except OSError as error:
+                logger.warning("%s cannot be removed: %s", path, error)  # the next start tries again
+
+    async def retention(self, partitions: Iterable[Partition]) -> None:
+        """Roll segments by time and delete them by age and size, a few milliseconds at a time.
+
+        Followers do this too, each by its own high watermark.  Otherwise their disks would fill up.
+        """
+        turns = Turns()
+        for partition in partitions:
+            log, now_ms = partition.log, self.clock.now_ms()
+            if log not in self._folder_of:
+                continue  # the log was deleted while this loop was paused
+            try:
+                log.roll_if_due(now_ms)
+                log.delete_old_segments(now_ms)
+                log.remove_doomed(now_ms)
+            except KafkaError as error:
+                logger.error("%s: %s", log.name, error)
+                self.went_offline(log)
+            await turns.give()
+        self.sweep()
