@@ -274,10 +274,10 @@ class Journal:
         if not segment.base <= position < segment.end:
             raise LookupError(f"no record at {position}: the journal holds {self.start} to {self.written}")
         file = segment.file = segment.file or self._disk.open(segment.path)
-        place = position - segment.base
-        header = file.pread(HEADER.size, place)
+        offset = position - segment.base
+        header = file.pread(HEADER.size, offset)
         length = FIELDS.unpack_from(header)[0] if _header_is_whole(header) else 0
-        return next(whole_records(segment.path, header + file.pread(length, place + HEADER.size), base=place))[1]
+        return next(whole_records(segment.path, header + file.pread(length, offset + HEADER.size), base=offset))[1]
 
     def drop_before(self, position: int) -> None:
         """Forget the segments that end at `position` or before.  The last one stays.  Raises OSError."""
@@ -311,26 +311,26 @@ def whole_records(
     may_be_torn  the last record may be incomplete, and is then left out
     base         if given, `content` is a part of the file that begins with the record at this position
     """
-    place, size = len(MAGIC) if base is None else 0, len(content)
-    while place < size:
-        header = content[place : place + HEADER.size]
-        position = place + (base or 0)
+    offset, size = len(MAGIC) if base is None else 0, len(content)
+    while offset < size:
+        header = content[offset : offset + HEADER.size]
+        position = offset + (base or 0)
         if not _header_is_whole(header):
-            if may_be_torn and (len(header) < HEADER.size or ends_in_empty_sectors(content, place, HEADER.size)):
+            if may_be_torn and (len(header) < HEADER.size or ends_in_empty_sectors(content, offset, HEADER.size)):
                 return
             raise CorruptJournal(path, position, "the header of a record does not match its checksum")
         length, checksum = FIELDS.unpack_from(header)
-        data = content[place + HEADER.size : place + HEADER.size + length]
+        data = content[offset + HEADER.size : offset + HEADER.size + length]
         if len(data) < length:
             if may_be_torn:
                 return
             raise CorruptJournal(path, position, f"a record of {length} bytes ends after {len(data)}")
         if crc32c(data) != checksum:
-            if may_be_torn and ends_in_empty_sectors(content, place, HEADER.size + length):
+            if may_be_torn and ends_in_empty_sectors(content, offset, HEADER.size + length):
                 return
             raise CorruptJournal(path, position, f"a record of {length} bytes does not match its checksum")
         yield position, data
-        place += HEADER.size + length
+        offset += HEADER.size + length
 
 
 def ends_in_empty_sectors(content: bytes, start: int, size: int) -> bool:

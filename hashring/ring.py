@@ -16,7 +16,7 @@ from xxhash import xxh64_intdigest
 
 
 def position_of(key: bytes) -> int:
-    """Return the place of `key` on the circle, from 0 to 2**64 - 1.  It is the same in every process."""
+    """Return the position of `key` on the circle, from 0 to 2**64 - 1.  It is the same in every process."""
     return xxh64_intdigest(key)
 
 

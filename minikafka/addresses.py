@@ -121,10 +121,12 @@ def listeners_of(settings: Any) -> list[Listener]:
         check_plain(settings, protocols, name, each)
         if any(other.name == name for other in found):
             raise refused(settings, "listeners", each, "each listener needs a name of its own")
-        told_host, told_port = advertised.get(name, (host, port))
+        advertised_host, advertised_port = advertised.get(name, (host, port))
         left_out = role == "broker" and "advertised.listeners" in settings.where and name not in advertised
         found.append(
-            Listener(name, host or "*", port, role, told_host or "127.0.0.1", told_port, advertised=not left_out)
+            Listener(
+                name, host or "*", port, role, advertised_host or "127.0.0.1", advertised_port, advertised=not left_out
+            )
         )
     for role in settings.process_roles:
         if not any(listener.role == role for listener in found):
@@ -147,17 +149,19 @@ def advertised_of(settings: Any) -> dict[str, tuple[str, int]]:
 
 def name_this_machine(settings: Any, host_name: Callable[[], str]) -> None:
     """Advertise `host_name()` for each broker listener that has no host to advertise, so that others can find it."""
-    told = advertised_of(settings)
+    advertised = advertised_of(settings)
     nameless = [
         (listener.name, listener.advertised_port)
         for listener in listeners_of(settings)
         if listener.role == "broker" and listener.advertised
-        if not told.get(listener.name, ("" if listener.host == "*" else listener.host, 0))[0]
+        if not advertised.get(listener.name, ("" if listener.host == "*" else listener.host, 0))[0]
     ]
     if nameless:
         host = host_name()
-        told |= {name: (host, port) for name, port in nameless}
-        settings.advertised_listeners = tuple(f"{name}://{bracketed(at)}:{port}" for name, (at, port) in told.items())
+        advertised |= {name: (host, port) for name, port in nameless}
+        settings.advertised_listeners = tuple(
+            f"{name}://{bracketed(at)}:{port}" for name, (at, port) in advertised.items()
+        )
 
 
 def bracketed(host: str) -> str:

@@ -101,7 +101,7 @@ class Broker:
         self.image = MetadataImage()
         self.partitions: dict[Key, Partition] = {}
         self.offline: dict[Key, None] = {}
-        """Our replicas whose logs could not be opened.  A replica whose folder failed later stays in `partitions`."""
+        """Our replicas whose logs could not be opened.  A replica whose log directory failed later stays in `partitions`."""
         self.admin = channel()
         self.flush_counts = settings.log_flush_interval_messages == 1
         # Fetch sessions and waiting requests.
@@ -175,7 +175,7 @@ class Broker:
         """Return our replica of a partition, by topic id.
 
         Raises UNKNOWN_TOPIC_ID or UNKNOWN_TOPIC_OR_PARTITION if the cluster does not have it, KAFKA_STORAGE_ERROR if
-        its folder cannot be read, and NOT_LEADER_OR_FOLLOWER if it is not on this broker.
+        its log directory cannot be read, and NOT_LEADER_OR_FOLLOWER if it is not on this broker.
         """
         found = self.partitions.get((topic_id, index))
         if found is not None:
@@ -234,8 +234,8 @@ class Broker:
         request = MetadataFetchRequest(broker_id=self.me, offset=LONG_MAX, max_wait_ms=0)
         with contextlib.suppress(ControllerUnavailable, TimeoutError):
             async with asyncio.timeout(timeout_s):
-                answer = await self.admin.call(request, timeout_s)
-                while self.image.offset < answer.end_offset:
+                response = await self.admin.call(request, timeout_s)
+                while self.image.offset < response.end_offset:
                     self._moved.clear()
                     await self._moved.wait()
                 return True
@@ -413,7 +413,7 @@ class Broker:
         self.flush_then([partition], flushed)
 
     def folder_failed(self) -> None:
-        """Fail the waiting requests of the partitions in a failed folder, and stop copying these partitions.
+        """Fail the waiting requests of the partitions in a failed log directory, and stop copying these partitions.
 
         If we went on fetching, the leader would believe that we have all earlier records, and would wait for us.
         """
@@ -423,7 +423,7 @@ class Broker:
                 partition.storage_failed()
 
     def log_failed(self, partition: Partition, error: KafkaError) -> None:
-        """Take the partition's folder offline on KAFKA_STORAGE_ERROR.  The controller then moves its leaderships away."""
+        """Take its log directory offline if a partition has a KAFKA_STORAGE_ERROR."""
         if error.code is ErrorCode.KAFKA_STORAGE_ERROR:
             logger.error("%s-%d: %s", partition.topic, partition.index, error)
             self.folders.went_offline(partition.log)

@@ -1,6 +1,6 @@
 """Connections over which a broker asks other brokers, each dialled when it is first needed.
 
-Answers come in the order of their requests.  Two kinds of requests that may wait for each other, as verifications wait for
+Responses come in the order of their requests.  Two kinds of requests that may wait for each other, as verifications wait for
 markers, therefore need a `BrokerLinks` each.
 
 Source: Kafka `InterBrokerSendThread`.
@@ -64,7 +64,7 @@ class BrokerLinks:
                 answered(None)
 
     def drop(self, node: int) -> None:
-        """End the connection to a broker, so that nobody waits for its answers any longer."""
+        """End the connection to a broker, so that nobody waits for its responses any longer."""
         if (link := self._links.pop(node, None)) is not None:
             link.abort("the link is not needed any more")
 

@@ -8,7 +8,7 @@ controller passes the same request to itself, without a socket.
 Heartbeats are sent to the standbys too (`tell_standbys`).  So the next active controller already knows which brokers
 are alive.
 
-A request that got no answer may have been carried out, so it must be safe to repeat.  Registrations, heartbeats and ISR
+A request that got no response may have been carried out, so it must be safe to repeat.  Registrations, heartbeats and ISR
 proposals are safe.  For a client's admin call, the client decides.
 
 Source: KIP-590; Kafka `NodeToControllerChannelManager`.
@@ -60,20 +60,20 @@ def unwrap(envelope: EnvelopeRequest) -> Any:
 
 
 def wrap_answer(response: Any) -> EnvelopeResponse:
-    """Return the answer to an Envelope.  A `response` of None becomes NOT_CONTROLLER."""
+    """Return the response to an Envelope.  A `response` of None becomes NOT_CONTROLLER."""
     if response is None:
         return EnvelopeResponse(error_code=ErrorCode.NOT_CONTROLLER, response_data=None)
     return EnvelopeResponse(response_data=encode(response, APIS[response.__api_key__].newest))
 
 
 def ignore(response: Any) -> None:
-    """Ignore the answer of a standby, which is NOT_CONTROLLER."""
+    """Ignore the response of a standby, which is NOT_CONTROLLER."""
 
 
 async def unless_silent(link: PeerLink, answer: asyncio.Future[Any], patience_s: float | None) -> Any:
     """Wait for `answer` and return it.  Raises TimeoutError if no byte of it arrives for `patience_s`.
 
-    The whole answer may take longer, for example a snapshot over a slow link.
+    The whole response may take longer, for example a snapshot over a slow link.
     """
     come = 0
     while True:
@@ -106,10 +106,10 @@ class ControllerChannel:
         self._telling: dict[int, asyncio.Task[None]] = {}  # the standbys that `tell_standbys` is dialling
 
     async def call(self, request: Any, timeout_s: float, *, try_s: float | None = None) -> Any:
-        """Send `request` to the active controller and return its answer.  Raises ControllerUnavailable.
+        """Send `request` to the active controller and return its response.  Raises ControllerUnavailable.
 
         try_s   how long one controller may be silent before the next is asked; only for requests that are safe to
-                repeat.  An answer that is still arriving does not count as silence
+                repeat.  A response that is still arriving does not count as silence
         """
         try:
             async with asyncio.timeout(timeout_s):
@@ -137,24 +137,24 @@ class ControllerChannel:
         return self._order[self._next % len(self._order)]
 
     async def _ask(self, voter: int, request: Any, try_s: float | None) -> Any:
-        """Ask one voter once.  Return its answer, or None if it is not active or cannot be reached."""
-        answer: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
+        """Ask one voter once.  Return its response, or None if it is not active or cannot be reached."""
+        future: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
 
         def answered(response: Any) -> None:
-            if not answer.done():
-                answer.set_result(response)
+            if not future.done():
+                future.set_result(response)
 
         if voter == self.me:
             if self.local is None or not self.local.is_active():
                 return None
             self.local.request(request, answered)
-            return await answer
+            return await future
         link: PeerLink | None = None
         try:
             async with asyncio.timeout(try_s):
                 link = await self._link(voter)
             link.call(wrap(request), answered)
-            envelope = await unless_silent(link, answer, try_s)
+            envelope = await unless_silent(link, future, try_s)
         except (OSError, TimeoutError):
             if link is not None:
                 link.abort("no answer in time")
@@ -165,7 +165,7 @@ class ControllerChannel:
         return decode(api.response, api.newest, envelope.response_data)[0]
 
     def tell_standbys(self, request: Any) -> None:
-        """Send `request` to every controller except the active one, without waiting for the answers."""
+        """Send `request` to every controller except the active one, without waiting for the responses."""
         active = self._known()
         for voter in self._order:
             if voter == active:

@@ -4,7 +4,7 @@
     the metadata log says: no more     -> resign: waiting requests get NOT_COORDINATOR
 
     a request or a timer -> coordinator -> records -> appended to the partition, as any produce with acks=all is
-                                   ... the high watermark passes them ... -> coordinator -> answers
+                                   ... the high watermark passes them ... -> coordinator -> responses
 
 A coordinator (groups/coordinator.py, transactions/coordinator.py) knows neither log nor clock.  This file gives it both.
 

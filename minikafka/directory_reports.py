@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 logger = logging.getLogger("minikafka.broker")
 
 Directory = AssignReplicasToDirsRequest.Directory
-ANSWER_S = 2.0
+ANSWER_S = 2.0  # the timeout of a request to the controller
 RETRY_S = 0.2
 REPLICAS_MAX = 2000
 """The most replicas in one request, as in Kafka."""
@@ -118,9 +118,9 @@ class DirectoryReports:
     async def _tell(self, request: AssignReplicasToDirsRequest) -> bool:
         """Send `request`, and return whether the controller has answered."""
         try:
-            answer = await self.channel.call(request, 2 * ANSWER_S, try_s=ANSWER_S)
+            response = await self.channel.call(request, 2 * ANSWER_S, try_s=ANSWER_S)
         except ControllerUnavailable:
             return False
-        if answer.error_code:
-            logger.info("The controller refuses our directory assignments: %s", error_named(answer.error_code).name)
+        if response.error_code:
+            logger.info("The controller refuses our directory assignments: %s", error_named(response.error_code).name)
         return True

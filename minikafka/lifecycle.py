@@ -32,7 +32,7 @@ FATAL = {
     ErrorCode.INVALID_REGISTRATION: "the controller refuses this registration",
     ErrorCode.UNSUPPORTED_VERSION: "the cluster has finalized a feature that this version does not support",
 }
-ANSWER_S = 1.0
+ANSWER_S = 1.0  # the timeout of a request to the controller
 EAGER_MS = 10
 """The pause between heartbeats while the broker waits to be unfenced, or for permission to stop."""
 
@@ -87,10 +87,10 @@ class Lifecycle:
         """Register until a controller accepts.  Raises RegistrationRefused, ControllerUnavailable or TimeoutError."""
         async with asyncio.timeout(timeout_s):
             while True:
-                answer = await self.channel.call(self.registration(), timeout_s, try_s=ANSWER_S)
-                error = error_named(answer.error_code)
+                response = await self.channel.call(self.registration(), timeout_s, try_s=ANSWER_S)
+                error = error_named(response.error_code)
                 if error is ErrorCode.NONE:
-                    self.standing.epoch = answer.broker_epoch
+                    self.standing.epoch = response.broker_epoch
                     logger.info("Registered as broker %d, epoch %d", self.me, self.standing.epoch)
                     return
                 if error in FATAL and error is not ErrorCode.DUPLICATE_BROKER_REGISTRATION:
@@ -101,7 +101,7 @@ class Lifecycle:
                 await asyncio.sleep(self.interval_ms / 1000)
 
     async def keep_alive(self) -> None:
-        """Send heartbeats until the task is cancelled.  The controller's answers update `standing`."""
+        """Send heartbeats until the task is cancelled.  The controller's responses update `standing`."""
         while True:
             await self._heartbeat()
             waiting = self.wants_shut_down or (self.standing.fenced and not self.wants_fence)
@@ -128,25 +128,25 @@ class Lifecycle:
         )
         self.channel.tell_standbys(request)
         try:
-            answer = await self.channel.call(request, 2 * ANSWER_S, try_s=ANSWER_S)
+            response = await self.channel.call(request, 2 * ANSWER_S, try_s=ANSWER_S)
         except ControllerUnavailable:
             return
-        error = error_named(answer.error_code)
+        error = error_named(response.error_code)
         if error in (ErrorCode.STALE_BROKER_EPOCH, ErrorCode.BROKER_ID_NOT_REGISTERED):
             logger.warning("The controller does not know our epoch %d: registering again", self.standing.epoch)
             await self.register(timeout_s=3600)
             return
         if error is not ErrorCode.NONE:
             return
-        standing = self.standing
-        if standing.fenced != answer.is_fenced:
-            logger.info("%s by the controller", "Fenced" if answer.is_fenced else "Unfenced")
-        standing.fenced = answer.is_fenced
-        standing.may_stop = answer.should_shut_down
-        standing.changed.set()
+        state = self.standing
+        if state.fenced != response.is_fenced:
+            logger.info("%s by the controller", "Fenced" if response.is_fenced else "Unfenced")
+        state.fenced = response.is_fenced
+        state.may_stop = response.should_shut_down
+        state.changed.set()
 
     async def until(self, reached: Callable[[Standing], bool], timeout_s: float, silence_s: float = 3600) -> bool:
-        """Wait until `reached(standing)`.  Return False after `timeout_s`, or after `silence_s` without an answer."""
+        """Wait until `reached(standing)`.  Return False after `timeout_s`, or after `silence_s` without a response."""
         try:
             self.hurry()
             async with asyncio.timeout(timeout_s):

@@ -165,10 +165,10 @@ def arguments_of(argv: Sequence[str]) -> list[str]:
     rest = iter(argv)
     for word in rest:
         if word == "--override" or word.startswith("--override="):
-            said = word.partition("=")[2] if "=" in word else next(rest, "")
-            key, equals, value = said.partition("=")
+            override = word.partition("=")[2] if "=" in word else next(rest, "")
+            key, equals, value = override.partition("=")
             if not equals or not key:
-                raise SettingError("--override", said, "arguments", "expected key=value")
+                raise SettingError("--override", override, "arguments", "expected key=value")
             for given in known([Given(trimmed(key), [value], f"--override {trimmed(key)}")]):
                 words += [f"--{given.name}", *given.words]
         else:

@@ -25,7 +25,7 @@ from minikafka.wire.messages.metadata_log import MetadataFetchRequest, MetadataF
 
 WAIT_MS, WAIT_MARGIN_S = 500, 1.0
 CATCH_UP_WAIT_MS = 100
-ANSWER_S = 30
+ANSWER_S = 30  # the timeout of a request to the controller
 MAX_BYTES = 8 * 1024 * 1024
 LONG_MAX = 2**63 - 1
 RECORDS_IN_A_TURN = 100
@@ -54,8 +54,8 @@ class MetadataFollower:
 
     async def learn_cluster_id(self) -> str:
         """Ask for the cluster id and return it.  It is "" until the first controller has chosen one."""
-        answer = await self._ask(LONG_MAX, 0)
-        return str(answer.cluster_id)
+        response = await self._ask(LONG_MAX, 0)
+        return str(response.cluster_id)
 
     async def catch_up(self, offset: int) -> None:
         """Read up to `offset`, our registration, then act on all of it at once.
@@ -69,22 +69,22 @@ class MetadataFollower:
         await self.changed(self.image, everything(self.image))
 
     async def fetch_once(self, wait_ms: int = WAIT_MS) -> None:
-        """Send one fetch and apply its answer.  Raises ControllerUnavailable."""
+        """Send one fetch and apply its response.  Raises ControllerUnavailable."""
         async for delta in self._fetch(wait_ms):
             await self.changed(self.image, delta)
 
     async def _fetch(self, wait_ms: int) -> AsyncIterator[Delta]:
         """Send one fetch.  Apply its batches to the image one by one, and yield the delta after each."""
-        answer = await self._ask(self.image.offset, wait_ms)
-        if answer.error_code != ErrorCode.NONE:
+        response = await self._ask(self.image.offset, wait_ms)
+        if response.error_code != ErrorCode.NONE:
             await asyncio.sleep(WAIT_MS / 1000)
             return
         turns = Turns()
-        if answer.snapshot:
-            image = await read_snapshot(answer.snapshot, answer.snapshot_offset, answer.snapshot_epoch, turns)
+        if response.snapshot:
+            image = await read_snapshot(response.snapshot, response.snapshot_offset, response.snapshot_epoch, turns)
             before, self.image = self.image, image
             yield changes(before, image)
-        for entry in answer.entries:
+        for entry in response.entries:
             records = []
             for record in each_record(entry.records):
                 records.append(record)
@@ -101,8 +101,10 @@ class MetadataFollower:
             max_wait_ms=wait_ms,
             max_bytes=MAX_BYTES,
         )
-        answer: MetadataFetchResponse = await self.channel.call(request, ANSWER_S, try_s=wait_ms / 1000 + WAIT_MARGIN_S)
-        return answer
+        response: MetadataFetchResponse = await self.channel.call(
+            request, ANSWER_S, try_s=wait_ms / 1000 + WAIT_MARGIN_S
+        )
+        return response
 
 
 def everything(image: MetadataImage) -> Delta:

@@ -1,6 +1,6 @@
 """A node of the cluster: a broker, a controller, or both in one process, put together and taken apart in order.
 
-    start   folders and their logs -> the controller's quorum -> listeners, held -> registered -> metadata caught up
+    start   log directories and their logs -> the controller's quorum -> listeners, held -> registered -> metadata caught up
             -> unfenced -> clients are served
     stop    leaderships moved away (controlled shutdown) -> clients drained -> logs flushed, checkpoints, the clean
             marker last -> the controller hands over and ends
@@ -83,7 +83,7 @@ class Node:
         self.is_broker = "broker" in settings.process_roles
         self.is_controller = "controller" in settings.process_roles
         self.server = Server(self)
-        self.folders = DataFolders(settings, disk, clock, random, self._folder_failed)
+        self.folders = DataFolders(settings, disk, clock, random, self._log_dir_failed)
         self.quorum: Quorum | None = None
         self.broker: Broker | None = None
         self.coordination: Coordination | None = None
@@ -134,7 +134,7 @@ class Node:
         return "(not known yet)"
 
     async def _start_controller(self) -> None:
-        folder = self.folders.metadata_folder
+        log_dir = self.folders.metadata_folder
         try:
             self.quorum = Quorum(
                 self.settings,
@@ -142,12 +142,12 @@ class Node:
                 voters=self.voters,
                 random=self.random,
                 disk=self.disk,
-                folder=folder,
+                folder=log_dir,
                 background=self.background,
                 on_failed=self._metadata_log_failed,
             )
         except OSError as error:
-            raise StartError(f"the metadata log in {folder} cannot be used: {error.strerror}") from None
+            raise StartError(f"the metadata log in {log_dir} cannot be used: {error.strerror}") from None
         for listener in self.listeners:
             if listener.role == "controller":
                 tcp = Tcp(listener.host, listener.port)
@@ -161,8 +161,8 @@ class Node:
         logger.critical("The metadata log cannot be written: %s", error)
         self.request_stop(1)
 
-    def _folder_failed(self, folder: DataFolder) -> None:
-        """Report a failed folder to the controller, which moves its leaderships.  Stop if no folder is left."""
+    def _log_dir_failed(self, log_dir: DataFolder) -> None:
+        """Report a failed log directory to the controller, which moves its leaderships.  Stop if no log directory is left."""
         if self.broker is not None:
             self.broker.folder_failed()
         if self.directory_reports is not None:
@@ -252,7 +252,7 @@ class Node:
         if self.directory_reports is not None:
             await self.directory_reports.report_damaged()  # before the first heartbeat, which may get us elected
         self.background.start(self.lifecycle.keep_alive(), "heartbeats", vital=True)
-        if not await self.lifecycle.until(lambda standing: not standing.fenced, timeout_s):
+        if not await self.lifecycle.until(lambda state: not state.fenced, timeout_s):
             raise StartError("the controller keeps this broker fenced")
 
     async def _metadata_changed(self, image: Any, delta: Any) -> None:
@@ -349,7 +349,7 @@ class Node:
             self.lifecycle.wants_shut_down = True
             silence_s = self.settings.broker_session_timeout_ms / 1000
             if not await self.lifecycle.until(
-                lambda standing: standing.may_stop, CONTROLLED_SHUTDOWN_S, silence_s
+                lambda state: state.may_stop, CONTROLLED_SHUTDOWN_S, silence_s
             ):  # the controllers may be stopping, too
                 logger.warning("The controller has not moved our leaderships in time: stopping anyway")
         self.server.stop_accepting()

@@ -1,9 +1,9 @@
-"""A connection to another node: requests go out, answers come back in the same order.
+"""A connection to another node: requests go out, responses come back in the same order.
 
     link.call(request, answered)      answered(response), or answered(None) when the connection is lost first
 
 Brokers use these links to copy records (replication/fetcher.py) and to ask the controller (controller_channel.py).
-No task waits for an answer: a fetcher takes the records out of the buffer that they were received in, writes them, and
+No task waits for a response: a fetcher takes the records out of the buffer that they were received in, writes them, and
 sends its next fetch, all in one callback.  A message goes in its newest version, unless it is sent with `call_in`.
 """
 

@@ -1,4 +1,4 @@
-"""What a broker tells the controller of itself: where it listens, which folders it has, how it went down.
+"""What a broker tells the controller of itself: where it listens, which log directories it has, how it went down.
 
 Source: KIP-631, KIP-858, KIP-966.
 """

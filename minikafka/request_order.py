@@ -16,7 +16,7 @@ everything and changes everything.  Its requests are worked on one after the oth
 the requests behind it are not begun either.
 
 A request that changes nothing never makes another request wait.  For example, a Fetch that waits for records does not delay
-the Heartbeat behind it; in Kafka it does.  The answers always leave in the order of their requests.
+the Heartbeat behind it; in Kafka it does.  The responses always leave in the order of their requests.
 
 Source: Kafka `SocketServer`: a `Processor` mutes a connection while one of its requests is being worked on.
 """

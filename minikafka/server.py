@@ -5,10 +5,10 @@
     one write for all that one turn of the loop has answered  <- slot, in request order  <- response
 
 A request that must wait (a fetch without records, a produce with acks=all) keeps its slot; later requests of the same
-connection are worked on in the meantime, unless they look at what it changes (request_order.py).  Their answers wait for
+connection are worked on in the meantime, unless they look at what it changes (request_order.py).  Their responses wait for
 it, because the protocol promises the order.  When too many requests wait, the connection is read no further.
 
-As in Kafka, a connection is closed without an answer if a frame is not a request, is larger than
+As in Kafka, a connection is closed without a response if a frame is not a request, is larger than
 `socket.request.max.bytes`, or has an API key or version that is not served.  The exception is ApiVersions, which
 answers with its own versions.
 """
@@ -50,8 +50,8 @@ EARLIER_FIRST = "a request waits for an earlier one"
 VERIFYING = "a transactional produce is being verified"
 STARTING = "the broker is starting"
 CONTEXTS_MAX = 100
-WAITING_MAX = 1000  # requests of one connection without an answer
-WAITING_BYTES_MAX = 64 * 1024 * 1024  # answers of one connection that wait for an earlier one
+WAITING_MAX = 1000  # requests of one connection without a response
+WAITING_BYTES_MAX = 64 * 1024 * 1024  # responses of one connection that wait for an earlier one
 SMALLEST_HEADER = 8
 # The memory for large requests while they are read, unless queued.max.request.bytes is set.
 QUEUED_BYTES_MAX = 512 * 1024 * 1024
@@ -71,7 +71,7 @@ class RequestContext:
         self.principal = "User:ANONYMOUS"
 
     def disconnect(self, why: str) -> None:
-        """End the connection: the only answer to some mistakes."""
+        """End the connection: some mistakes get no response."""
         self._client.close(why)
 
     def hold_connection(self) -> None:
@@ -142,11 +142,11 @@ class Client(FrameConnection):
                 return
             version = header.api_version
             if served.is_produce and version in quick_produce.VERSIONS:
-                answer = quick_produce.quick_produce(
+                encoded = quick_produce.quick_produce(
                     self.listener.serves, frame, header.position, header.correlation_id, version
                 )
-                if answer is not None:
-                    self.replies.reserve().fill(answer)
+                if encoded is not None:
+                    self.replies.reserve().fill(encoded)
                     return
             request, _ = served.decode(version)(frame, header.position)
         except WireError as error:
@@ -160,7 +160,7 @@ class Client(FrameConnection):
         unfinished = False
 
         def reply(response: Any) -> None:
-            """Send `response`.  None means that the request gets no answer (acks=0)."""
+            """Send `response`.  None means that the request gets no response (acks=0)."""
             if response is None:
                 slot.fill(b"")
             elif served.carries_records:
@@ -179,7 +179,7 @@ class Client(FrameConnection):
             logger.exception("A request failed: %r", request)
             self.abort("a request failed")
             return
-        # Later requests may have to wait for this one.  Stop reading if too many answers are waiting.
+        # Later requests may have to wait for this one.  Stop reading if too many responses are waiting.
         if slot.data is None and served.changes_something:
             unfinished = True
             key = served.api.key
@@ -352,6 +352,6 @@ class Server:
             listener.stop_accepting()
 
     async def stop(self, seconds: float) -> None:
-        """Give clients up to `seconds` to read their remaining answers, then close their connections."""
+        """Give clients up to `seconds` to read their remaining responses, then close their connections."""
         self.stop_accepting()
         await self.connections.stop(seconds)

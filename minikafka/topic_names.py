@@ -1,6 +1,6 @@
 """What a topic may be called.
 
-Folders and metrics are named after a topic.  So only some characters are allowed, and the length is limited.
+Directories and metrics are named after a topic.  So only some characters are allowed, and the length is limited.
 
 Source: Kafka `org.apache.kafka.common.internals.Topic`.
 """
@@ -9,7 +9,7 @@ import re
 
 from minikafka.wire.errors import ErrorCode, KafkaError
 
-NAME_LENGTH_MAX = 249  # a folder is named after the topic, with the partition's number and a suffix behind
+NAME_LENGTH_MAX = 249  # a directory is named after the topic, with the partition's number and a suffix behind
 LEGAL_NAME = re.compile(r"[a-zA-Z0-9._-]+")
 
 

@@ -1,7 +1,7 @@
 """The driver of one node: it passes in messages, proposals and ticks, then saves, sends and applies the results.
 
     step, propose, read, tick ──▶ Node ──▶ Ready ──▶ 1 save ──▶ 2 send ──▶ 3 apply ──▶ advance ──▶ next Ready
-                                                     one fsync    what needs     answers to
+                                                     one fsync    what needs     replies to
                                                      in flight    the fsync      waiting callers
 
 The node takes each input at once.  All inputs of one turn of the loop, or of one running fsync, go into the next Ready
@@ -9,7 +9,7 @@ and share one fsync (group commit).  Nothing awaits while the node's state is ha
 needed.  A proposal costs a future and an entry in a dict.
 
 A proposal is answered when its entry is applied.  Both index and term must equal what `propose` got, because another
-leader's entry may have taken the place.  In that case the proposal is certainly lost (ProposalLost).  If leadership is
+leader's entry may have taken its index.  In that case the proposal is certainly lost (ProposalLost).  If leadership is
 lost first, the next leader may or may not commit the entry (OutcomeUnknown).
 
 A failed write or fsync stops the node.  Otherwise it might acknowledge entries that are missing on its disk.
@@ -35,7 +35,7 @@ logger = logging.getLogger("raft")
 
 
 class ProposalLost(Exception):
-    """Another entry was committed in the proposal's place.  The proposal was not applied, and never will be."""
+    """Another entry was committed at the proposal's index.  The proposal was not applied, and never will be."""
 
 
 class OutcomeUnknown(Exception):
@@ -206,7 +206,7 @@ class Driver:
         if not self._asked or self.stopped:
             return
         waiting, self._asked = self._asked, []
-        # The first number is random, so that a late answer to a read from before a restart matches no read of this run.
+        # The first number is random, so that a late reply to a read from before a restart matches no read of this run.
         self._rounds = (self._rounds or self.node.random.getrandbits(62)) + 1
         context = self._rounds.to_bytes(8, "big")
         self._reads[context] = self._ticks, waiting

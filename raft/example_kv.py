@@ -1,14 +1,14 @@
 """A state machine to replicate: a table with put, get and compare-and-swap, and the sessions that make a retry harmless.
 
-A client that gets no answer cannot know whether its command was carried out, so it sends it again.  But a `cas` that
+A client that gets no reply cannot know whether its command was carried out, so it sends it again.  But a `cas` that
 runs twice would answer that somebody else was faster.  Therefore clients open a *session*, number their commands, and
-send one at a time.  The machine keeps each session's last number and answer *in the replicated state*.  So a new
+send one at a time.  The machine keeps each session's last number and result *in the replicated state*.  So a new
 leader, or a node that starts from a snapshot, recognises a retry just as the old leader would have.
 
-    command   [OPEN]                                  answers a session: the index of its own entry, never given twice
-              [session, number, PUT, key, value]      answers None
-              [session, number, CAS, key, old, new]   answers whether `old` was there (None: nothing is)
-              [session, number, GET, key]             answers the value; usually asked by read index instead
+    command   [OPEN]                                  returns a session: the index of its own entry, never given twice
+              [session, number, PUT, key, value]      returns None
+              [session, number, CAS, key, old, new]   returns whether `old` was there (None: nothing is)
+              [session, number, GET, key]             returns the value; usually asked by read index instead
 
 The number of sessions is limited, and the least recently used one is dropped first.  Its later commands are refused,
 because they might run twice.  The order of use comes from the log and not from clocks, so that all nodes agree.
@@ -43,11 +43,11 @@ class Table:
 
     def __init__(self, sessions_max: int = SESSIONS_MAX) -> None:
         self.values: dict[str, Any] = {}
-        self.sessions: dict[int, tuple[int, Any]] = {}  # session: last number and its answer; least recently used first
+        self.sessions: dict[int, tuple[int, Any]] = {}  # session: last number and its result; least recently used first
         self._sessions_max = sessions_max
 
     def apply(self, index: int, data: bytes) -> Any:
-        """Carry out the command of one committed entry, and return its answer.  A `Refused` is returned, not raised."""
+        """Carry out the command of one committed entry, and return its result.  A `Refused` is returned, not raised."""
         command = msgpack.unpackb(data, use_list=False)
         if command[0] == OPEN:
             self.sessions[index] = (0, None)
@@ -57,14 +57,14 @@ class Table:
         session, number, *operation = command
         if session not in self.sessions:
             return Refused(EXPIRED)
-        last, answer = self.sessions[session]
+        last, result = self.sessions[session]
         if number < last:
             return Refused(STALE)
         if number > last:
-            answer = self._carry_out(operation)
+            result = self._carry_out(operation)
         del self.sessions[session]
-        self.sessions[session] = (number, answer)  # at the end, as the most recently used
-        return answer
+        self.sessions[session] = (number, result)  # at the end, as the most recently used
+        return result
 
     def _carry_out(self, operation: list[Any]) -> Any:
         match operation:

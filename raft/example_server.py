@@ -1,11 +1,11 @@
-"""The replicated table as a server: what a client sends, and the five answers that it may get.
+"""The replicated table as a server: what a client sends, and the five replies that it may get.
 
     request   [number, "propose", command] | [number, "read", key] | [number, "transfer", to]
               | [number, "members", change, node]
-    answer    [number, "ok", value] | [number, "elsewhere", leader] | [number, "lost", None] | [number, "unknown", None]
+    reply     [number, "ok", value] | [number, "elsewhere", leader] | [number, "lost", None] | [number, "unknown", None]
               | [number, "refused", reason]
 
-Frames are the same as between peers: a length of four bytes, then msgpack.  Answers may come out of order, so each has
+Frames are the same as between peers: a length of four bytes, then msgpack.  Replies may come out of order, so each has
 the number of its request.  This is all that a service on Raft needs: try to propose or to read, and translate three
 exceptions.  minikafka's controller does the same with Kafka's requests and errors.
 """
@@ -43,18 +43,18 @@ class Client(Frames):
     def payload(self, payload: bytes) -> None:
         number, kind, *arguments = msgpack.unpackb(payload, use_list=False)
         try:
-            waiting, answer = self._begin(kind, *arguments)
+            waiting, reply = self._begin(kind, *arguments)
         except NotLeader as elsewhere:
-            self._answer(number, "elsewhere", elsewhere.leader)
+            self._reply(number, "elsewhere", elsewhere.leader)
         except (Refused, ValueError):
-            self._answer(number, "elsewhere", None)
+            self._reply(number, "elsewhere", None)
         except OutcomeUnknown:
-            self._answer(number, "unknown", None)
+            self._reply(number, "unknown", None)
         else:
-            waiting.add_done_callback(lambda done: self._done(number, done, answer))
+            waiting.add_done_callback(lambda done: self._done(number, done, reply))
 
     def _begin(self, kind: str, argument: Any, *more: Any) -> tuple[asyncio.Future[Any], Callable[[Any], Any]]:
-        """Start a request.  Return the future to wait for, and a function that turns its result into the answer."""
+        """Start a request.  Return the future to wait for, and a function that turns its result into the reply."""
         driver = self._driver
         if kind == "propose":
             return driver.propose(argument), lambda result: result
@@ -65,20 +65,20 @@ class Client(Frames):
             return driver.read(), lambda _: None
         return driver.propose_membership(changed(driver.node.membership, argument, *more)), lambda _: None
 
-    def _done(self, number: int, done: asyncio.Future[Any], answer: Callable[[Any], Any]) -> None:
+    def _done(self, number: int, done: asyncio.Future[Any], respond: Callable[[Any], Any]) -> None:
         error = done.exception()
         if isinstance(error, ProposalLost):
-            self._answer(number, "lost", None)
+            self._reply(number, "lost", None)
         elif isinstance(error, NotLeader):
-            self._answer(number, "elsewhere", error.leader)
+            self._reply(number, "elsewhere", error.leader)
         elif error is not None:
-            self._answer(number, "unknown", None)
-        elif isinstance(result := answer(done.result()), CommandRefused):
-            self._answer(number, "refused", str(result))
+            self._reply(number, "unknown", None)
+        elif isinstance(result := respond(done.result()), CommandRefused):
+            self._reply(number, "refused", str(result))
         else:
-            self._answer(number, "ok", result)
+            self._reply(number, "ok", result)
 
-    def _answer(self, number: int, status: str, value: Any) -> None:
+    def _reply(self, number: int, status: str, value: Any) -> None:
         if not self.transport.is_closing():
             self.transport.write(frame(cast(bytes, msgpack.packb([number, status, value]))))
 

@@ -3,7 +3,7 @@
     AppendEntries of group 7  ->  [7, 5, sender, to, term, previous_index, previous_term, [entry ...], commit]
                                   where an entry is [index, term, kind, data]
 
-Fields have no names on the wire, so a declaration in messages.py is the wire format, and no field may change its place.
+Fields have no names on the wire, so a declaration in messages.py is the wire format, and no field may change its position.
 A field with a default may be added at the end.  New servers then understand old ones, but old servers refuse the longer
 message.
 

@@ -42,8 +42,8 @@ class Mirror:
     def replace_from(self, entries: Iterable[Entry]) -> None:
         """Replace the log by `entries` from their first index on, as saving them would."""
         chain = self.chain
-        for place, entry in enumerate(entries):
-            if place == 0:
+        for position, entry in enumerate(entries):
+            if position == 0:
                 del chain[entry.index :]
             chain.append(linked(chain[-1], entry))
 
@@ -67,7 +67,7 @@ class Server:
     """The term in which it was last seen leading."""
     membership: Membership = EMPTY
     """The membership at the previous Ready.  Its majority may have committed entries since then."""
-    said_term: int = 0
+    said_term: int = 0  # the highest term in a message that it has sent
     votes: dict[int, int] = field(default_factory=dict)
     """For each term, the vote that the server's messages have announced."""
 
@@ -155,7 +155,7 @@ class Invariants:
         self.reads[context] = self.committed.last_index
 
     def read_answered(self, context: bytes, index: int) -> None:
-        floor = self.reads.get(context, 0)  # a repeated answer is checked again: the state only grows
+        floor = self.reads.get(context, 0)  # a repeated reply is checked again: the state only grows
         check(index >= floor, f"reads: index {index} for a read that began when {floor} was committed")
 
     # -- what is checked ----------------------------------------------------------------------------------------------

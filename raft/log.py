@@ -53,10 +53,10 @@ class Log:
 
     def term_at(self, index: int) -> int | None:
         """Return the term of the entry at `index`, or None before the base and after the end."""
-        place = index - self.base_index - 1
-        if 0 <= place < len(self._entries):
-            return self._entries[place].term
-        return self.base_term if place == -1 else None
+        position = index - self.base_index - 1
+        if 0 <= position < len(self._entries):
+            return self._entries[position].term
+        return self.base_term if position == -1 else None
 
     def has(self, index: int, term: int) -> bool:
         """Return whether the log has this entry.  If so, all earlier entries match too (Log Matching, [R] §5.3)."""
@@ -125,12 +125,12 @@ class Log:
 
     def merge(self, entries: Sequence[Entry]) -> None:
         """Take a leader's entries that follow a matching one: AppendEntries, steps 3 and 4 of [R] Figure 2."""
-        for place, entry in enumerate(entries):
+        for position, entry in enumerate(entries):
             if self.has(entry.index, entry.term):
                 continue  # a repeated or late message: our later entries may be newer than it, so nothing is cut
             if entry.index <= self.last_index:
                 self._cut_from(entry.index)
-            for new in entries[place:]:
+            for new in entries[position:]:
                 self.append(new)
             return
 

@@ -228,7 +228,7 @@ class TimeoutNow:
 
 @dataclass(slots=True)
 class ReadIndex:
-    """The sender chooses `context`, and gets it back with the answer."""
+    """The sender chooses `context`, and gets it back with the reply."""
 
     promises: ClassVar[bool] = False
     sender: int

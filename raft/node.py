@@ -245,9 +245,9 @@ class Node:
         transfer.begin(self, to)
 
     def read_index(self, context: bytes) -> None:
-        """Ask for an index to read at; the answer is a ReadState with this context in some Ready.
+        """Ask for an index to read at; the reply is a ReadState with this context in some Ready.
 
-        No answer comes after a change of leader or a lost message, so ask again after a while.  Raises NotLeader if no
+        No reply comes after a change of leader or a lost message, so ask again after a while.  Raises NotLeader if no
         leader is known.
         """
         reading.ask(self, context)
@@ -463,4 +463,4 @@ RULES: dict[tuple[Role, type[Message]], Callable[[Node, Any], None]] = {
     )
     for role in roles
 }  # fmt: skip
-"""The handler for each role and message.  Other messages are dropped: late votes, answers to a former leader."""
+"""The handler for each role and message.  Other messages are dropped: late votes, replies to a former leader."""

@@ -1,7 +1,7 @@
 """What a leader knows of one follower, and how much it sends before hearing back.
 
     PROBE        the leader searches for the last common entry: one message at a time, until one is agreed to
-    REPLICATE    the logs match: messages go out without waiting for answers, up to a window
+    REPLICATE    the logs match: messages go out without waiting for replies, up to a window
     SNAPSHOT     the follower needs entries that the log no longer has: it gets only the chunks of a snapshot
 
         refused, or a message was lost            agreed
@@ -46,7 +46,7 @@ class Progress:
     def __init__(self, next_index: int) -> None:
         self.next_index = next_index
         self.match_index = 0
-        self.told_commit = 0
+        self.told_commit = 0  # the commit index that was sent last
         """The commit index in the last AppendEntries."""
         self.acknowledged_round = 0
         """The latest heartbeat round that the follower answered."""
@@ -79,10 +79,10 @@ class Progress:
         """Record that the logs are equal up to `index`.  Return whether this is new, as answers may come out of order."""
         while self.in_flight and self.in_flight[0] <= index:
             self.in_flight.popleft()
-        is_news = index > self.match_index
+        advanced = index > self.match_index
         self.match_index = max(self.match_index, index)
         self.next_index = max(self.next_index, index + 1)
-        return is_news
+        return advanced
 
     def refused(self, index: int, last_common: int) -> bool:
         """Probe again at `last_common` after the follower refused `index`.  Return False if the refusal is outdated."""

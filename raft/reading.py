@@ -52,7 +52,7 @@ def accept(node: "Node", asker: int, context: bytes) -> None:
     index = node.log.committed if node.has_committed_in_its_term() else None
     node.waiting_reads.append(WaitingRead(asker, context, index, node.round + 1))
     node.round_due = True
-    release(node)  # a leader that is the only voter needs no answers
+    release(node)  # a leader that is the only voter needs no replies
 
 
 def release(node: "Node") -> None:

@@ -29,11 +29,11 @@ def send_appends(node: "Node") -> None:
 
 
 def send_append(node: "Node", member: int, progress: Progress) -> None:
-    """Send what this member lacks, as far as its window is open: entries, and news of the commit index."""
+    """Send what this member lacks, as far as its window is open: entries, and the new commit index."""
     log, window = node.log, node.settings.appends_in_flight_max
     while progress.may_send(window):
-        news = progress.next_index <= log.last_index or progress.told_commit < log.committed
-        if not news and progress.flow is Flow.REPLICATE:
+        has_update = progress.next_index <= log.last_index or progress.told_commit < log.committed
+        if not has_update and progress.flow is Flow.REPLICATE:
             return
         if log.term_at(progress.next_index - 1) is None:
             snapshots.begin(node, member, progress)
@@ -107,11 +107,11 @@ def count_append(node: "Node", reply: AppendReply) -> None:
 
 def agreed(node: "Node", member: int, progress: Progress, index: int) -> None:
     """Record that our log up to `index` is durable on `member`."""
-    is_news = progress.agreed(index)
+    advanced = progress.agreed(index)
     if progress.flow is Flow.PROBE or (progress.snapshot is not None and index >= progress.snapshot.index):
         progress.replicate()
     node.appends_due = True
-    if is_news:
+    if advanced:
         advance_commit(node)
         transfer.hand_over_if_level(node, member)
 

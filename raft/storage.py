@@ -177,10 +177,10 @@ class GroupStorage:
     def _begin_behind(self, index: int, term: int) -> None:
         """Drop the entries up to `index`.  Drop the later ones too, unless the entry at `index` has this term."""
         log = self._entries
-        place = index - log[0].index if log else -1
-        if 0 <= place < len(log) and log[place].term == term:
-            del log[: place + 1]
-        elif place >= 0:  # if negative, the log already begins after `index`, because older segments are gone
+        position = index - log[0].index if log else -1
+        if 0 <= position < len(log) and log[position].term == term:
+            del log[: position + 1]
+        elif position >= 0:  # if negative, the log already begins after `index`, because older segments are gone
             log.clear()
         self._forget_records(index)
 

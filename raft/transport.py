@@ -9,7 +9,7 @@
     acceptor        ◀ empty               ◀ empty                 the hello is right; I am still here
 
 A TCP connection to a machine without power looks healthy for many minutes.  So a dialler sends an empty frame once a
-second, and dials again after three seconds without an answer.  The hello names both ends and the cluster, so that a
+second, and dials again after three seconds without a reply.  The hello names both ends and the cluster, so that a
 mistyped or reassigned address cannot join two clusters.
 
 The address at which a peer is dialled is separate from the one that it advertises to clients.  So a relay can be put
@@ -74,23 +74,23 @@ class Frames(asyncio.Protocol):
         self._missing -= len(data)
         if self._missing > 0:
             return
-        data, place = b"".join(self._pieces), 0
+        data, start = b"".join(self._pieces), 0
         while not self.transport.is_closing():
-            size = int.from_bytes(data[place : place + 4], "big")
-            end = place + 4 + size
+            size = int.from_bytes(data[start : start + 4], "big")
+            end = start + 4 + size
             if size > PAYLOAD_MAX:
                 logger.warning("a peer announced a frame of %d bytes, which is too large", size)
                 self.transport.abort()
                 return
-            if len(data) < place + 4 or len(data) < end:
-                self._missing = (end if len(data) >= place + 4 else place + 4) - len(data)
+            if len(data) < start + 4 or len(data) < end:
+                self._missing = (end if len(data) >= start + 4 else start + 4) - len(data)
                 break
             if size:
-                self.payload(data[place + 4 : end])
+                self.payload(data[start + 4 : end])
             else:
                 self.empty()
-            place = end
-        self._pieces = [data[place:]]
+            start = end
+        self._pieces = [data[start:]]
 
 
 class Dialled(Frames):

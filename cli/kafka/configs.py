@@ -1,6 +1,6 @@
 """`mini kafka configs describe|alter`: settings of topics, brokers and groups, as kafka-configs.sh shows and changes them.
 
-A value may be set in several places; the one that counts is followed by the others, its synonyms, down to the default.
+A value may have several sources; the one that counts is followed by the others, its synonyms, down to the default.
 """
 
 from collections.abc import Callable
@@ -76,20 +76,20 @@ def entity(
     group: str | None,
 ) -> tuple[str, str | None]:
     """Return the chosen type and name.  The name is "" for broker defaults, and None for all.  Raises click.UsageError."""
-    said: list[tuple[str, str | None]] = [
+    chosen: list[tuple[str, str | None]] = [
         (kind, name) for kind, name in (("topics", topic), ("brokers", broker), ("groups", group)) if name is not None
     ]
     if broker_defaults:
-        said.append(("brokers", ""))
+        chosen.append(("brokers", ""))
     if entity_type is not None:
-        said.append((entity_type, "" if entity_default else entity_name))
+        chosen.append((entity_type, "" if entity_default else entity_name))
     elif entity_name is not None or entity_default:
         raise click.UsageError("--entity-name and --entity-default need --entity-type")
-    if len(said) != 1:
+    if len(chosen) != 1:
         raise click.UsageError(
             "say whose settings: one of --topic, --broker, --broker-defaults, --group, --entity-type"
         )
-    return said[0]
+    return chosen[0]
 
 
 @click.group(cls=Group, epilog=EPILOG)

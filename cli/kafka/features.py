@@ -20,8 +20,10 @@ def describe(bootstrap: list[Address]) -> None:
     """Print the finalized level of each feature."""
 
     async def work(cluster: Cluster) -> None:
-        answer = await cluster.ask_any(ApiVersionsRequest(client_software_name="mini", client_software_version="1"))
-        levels = dict.fromkeys(FEATURES, 0) | {each.name: each.max_version_level for each in answer.finalized_features}
+        response = await cluster.ask_any(ApiVersionsRequest(client_software_name="mini", client_software_version="1"))
+        levels = dict.fromkeys(FEATURES, 0) | {
+            each.name: each.max_version_level for each in response.finalized_features
+        }
         for name, level in sorted(levels.items()):
             click.echo(f"{name}={level}")
 
@@ -38,8 +40,8 @@ def upgrade(bootstrap: list[Address]) -> None:
     ]
 
     async def work(cluster: Cluster) -> None:
-        answer = await cluster.ask_controller(UpdateFeaturesRequest(feature_updates=updates))
-        raise_for(answer.error_code, answer.error_message)
+        response = await cluster.ask_controller(UpdateFeaturesRequest(feature_updates=updates))
+        raise_for(response.error_code, response.error_message)
 
     with_cluster(bootstrap, work)
     for update in updates:

@@ -210,11 +210,11 @@ def delete_offsets(group: str, bootstrap: list[Address], topics: tuple[str, ...]
     """Forget the offsets of topics that the group no longer reads."""
 
     async def work(cluster: Cluster) -> dict[Place, KafkaError]:
-        places = await Topics(topics, False).places(cluster, ())
-        refused = await admin.delete_offsets(cluster, group, places)
+        partitions = await Topics(topics, False).places(cluster, ())
+        refused = await admin.delete_offsets(cluster, group, partitions)
         rows = [
             [topic, partition, f"Error: {refused[topic, partition]}" if (topic, partition) in refused else "Successful"]
-            for topic, partition in places
+            for topic, partition in partitions
         ]
         print_table(["TOPIC", "PARTITION", "STATUS"], rows)
         return refused
@@ -242,24 +242,24 @@ async def known_group(cluster: Cluster, name: str) -> admin.Group:
 async def offset_rows(cluster: Cluster, group: admin.Group) -> list[list[object]]:
     """Return a row for each partition that is committed or assigned."""
     committed = await admin.committed_offsets(cluster, group.group_id)
-    readers = {place: member for member in group.members for place in decode_share(member.member_assignment)}
-    places = sorted({*committed, *readers})
-    await cluster.refresh(sorted({topic for topic, _ in places}))
-    ends = await offsets_at(cluster, [place for place in places if place[0] in cluster.topics], LATEST)
+    readers = {partition: member for member in group.members for partition in decode_share(member.member_assignment)}
+    partitions = sorted({*committed, *readers})
+    await cluster.refresh(sorted({topic for topic, _ in partitions}))
+    ends = await offsets_at(cluster, [partition for partition in partitions if partition[0] in cluster.topics], LATEST)
     rows: list[list[object]] = []
-    for place in places:
-        current = committed[place].offset if place in committed else None
-        end, member = ends.get(place), readers.get(place)
+    for partition in partitions:
+        current = committed[partition].offset if partition in committed else None
+        end, member = ends.get(partition), readers.get(partition)
         lag = end - current if end is not None and current is not None else None
         reader = [member.member_id, member.client_host, member.client_id] if member else [None, None, None]
-        rows.append([group.group_id, *place, current, end, lag, *reader])
+        rows.append([group.group_id, *partition, current, end, lag, *reader])
     return rows
 
 
 def member_rows(group: admin.Group) -> list[list[object]]:
     rows: list[list[object]] = []
     for member in sorted(group.members, key=lambda member: member.member_id):
-        share = decode_share(member.member_assignment)
+        assignment = decode_share(member.member_assignment)
         rows.append(
             [
                 group.group_id,
@@ -267,8 +267,8 @@ def member_rows(group: admin.Group) -> list[list[object]]:
                 member.group_instance_id,
                 member.client_host,
                 member.client_id,
-                len(share),
-                share_text(share),
+                len(assignment),
+                share_text(assignment),
             ]
         )
     return rows
@@ -316,20 +316,20 @@ def ago(text: str) -> int:
     days, _, clock = text.upper().removeprefix("P").partition("T")
     amounts: Mapping[str, timedelta] = {"D": timedelta(days=1)}
     of_clock = {"H": timedelta(hours=1), "M": timedelta(minutes=1), "S": timedelta(seconds=1)}
-    total, said = timedelta(), False
+    total, valid = timedelta(), False
     for part, units in ((days, amounts), (clock, of_clock)):
         number = ""
         for letter in part:
             if letter in units and number:
-                total, number, said = total + float(number) * units[letter], "", True
+                total, number, valid = total + float(number) * units[letter], "", True
             elif letter.isdigit() or letter == ".":
                 number += letter
             else:
                 number = "?"
                 break
         if number:
-            said = False
+            valid = False
             break
-    if not said or not text.upper().startswith("P"):
+    if not valid or not text.upper().startswith("P"):
         raise click.BadParameter(f"{text!r} is not a duration like P1DT2H30M", param_hint="--by-duration")
     return SystemClock().now_ms() - int(total.total_seconds() * 1000)

@@ -128,7 +128,7 @@ def produce(
     tally = Tally()
 
     async def work(cluster: Cluster) -> None:
-        # Send each line without waiting for its answer.  Leaving the block waits for all answers.
+        # Send each line without waiting for its response.  Leaving the block waits for all responses.
         await cluster.topic(topic, PATIENCE_S)
         async with Producer(cluster, SystemClock(), settings) as producer:
             number = 0
@@ -142,14 +142,14 @@ def produce(
                     except click.ClickException:
                         await producer.flush()  # the earlier lines are still written
                         raise
-                    promise = await producer.send(
+                    future = await producer.send(
                         topic,
                         None if value == null else value,
                         key=None if key == null else key,
                         partition=partition,
                         headers=encoded,
                     )
-                    promise.add_done_callback(tally.count)
+                    future.add_done_callback(tally.count)
 
     try:
         with_cluster(bootstrap, work, auto_create=True)
@@ -197,7 +197,7 @@ def parted(line: bytes, separator: bytes | None, number: int) -> tuple[bytes | N
 
 async def pieces() -> AsyncIterator[list[bytes]]:
     """Yield lists of input lines as they arrive, without their line ends."""
-    loop, news = asyncio.get_running_loop(), asyncio.Event()
+    loop, arrived = asyncio.get_running_loop(), asyncio.Event()
     read_ahead: queue.Queue[list[bytes] | Exception | None] = queue.Queue(PIECES_AHEAD)
 
     def read() -> None:
@@ -205,16 +205,16 @@ async def pieces() -> AsyncIterator[list[bytes]]:
             try:
                 for lines in lines_of_input():
                     read_ahead.put(lines)
-                    loop.call_soon_threadsafe(news.set)
+                    loop.call_soon_threadsafe(arrived.set)
                 read_ahead.put(None)
             except (OSError, ValueError) as error:  # ValueError means that the input is closed
                 read_ahead.put(error)
-            loop.call_soon_threadsafe(news.set)
+            loop.call_soon_threadsafe(arrived.set)
 
     threading.Thread(target=read, daemon=True, name="input").start()
     while True:
-        await news.wait()
-        news.clear()
+        await arrived.wait()
+        arrived.clear()
         while not read_ahead.empty():
             lines = read_ahead.get_nowait()
             if lines is None:

@@ -4,6 +4,5 @@ It uses the broker's wire declarations.  connection.py is one socket and agrees 
 broker to ask.  Each task has a module: partitioner.py, producer.py, consumer.py with group_member.py and assignors.py,
 admin.py.
 
-A *place* is a topic's name and a partition number.  A *share* is the assignment of one member of a group.  A *promise*
-is the future of one produced record.  A *lane* is one of the two connections to a broker.
+A *lane* is one of the two connections to a broker.
 """

@@ -81,10 +81,10 @@ async def create_topic(
         ],
         configs=[CreateTopicsRequest.Topic.Config(name=key, value=value) for key, value in (configs or {}).items()],
     )
-    answer: CreateTopicsResponse = await _controller(
+    response: CreateTopicsResponse = await _controller(
         cluster, CreateTopicsRequest(topics=[topic], timeout_ms=TIMEOUT_MS)
     )
-    raise_for(answer.topics[0].error_code, answer.topics[0].error_message)
+    raise_for(response.topics[0].error_code, response.topics[0].error_message)
 
 
 async def delete_topic(cluster: Cluster, name: str) -> None:
@@ -92,8 +92,8 @@ async def delete_topic(cluster: Cluster, name: str) -> None:
     request = DeleteTopicsRequest(
         topics=[DeleteTopicsRequest.Topic(name=name)], topic_names=[name], timeout_ms=TIMEOUT_MS
     )
-    answer: DeleteTopicsResponse = await _controller(cluster, request)
-    raise_for(answer.responses[0].error_code, answer.responses[0].error_message)
+    response: DeleteTopicsResponse = await _controller(cluster, request)
+    raise_for(response.responses[0].error_code, response.responses[0].error_message)
 
 
 async def add_partitions(
@@ -105,8 +105,8 @@ async def add_partitions(
         placed = [CreatePartitionsRequest.Topic.Assignment(broker_ids=list(each)) for each in assignments]
     topic = CreatePartitionsRequest.Topic(name=name, count=count, assignments=placed)
     request = CreatePartitionsRequest(topics=[topic], timeout_ms=TIMEOUT_MS)
-    answer: CreatePartitionsResponse = await _controller(cluster, request)
-    raise_for(answer.results[0].error_code, answer.results[0].error_message)
+    response: CreatePartitionsResponse = await _controller(cluster, request)
+    raise_for(response.results[0].error_code, response.results[0].error_message)
 
 
 async def eligible_leaders(cluster: Cluster, names: Sequence[str]) -> dict[Place, tuple[list[int], list[int]]]:
@@ -119,19 +119,19 @@ async def eligible_leaders(cluster: Cluster, names: Sequence[str]) -> dict[Place
     request = DescribeTopicPartitionsRequest(topics=[DescribeTopicPartitionsRequest.Topic(name=name) for name in names])
     while names:
         try:
-            answer: DescribeTopicPartitionsResponse = await cluster.ask_any(request)
+            response: DescribeTopicPartitionsResponse = await cluster.ask_any(request)
         except KafkaError as error:
             if error.code == ErrorCode.UNSUPPORTED_VERSION:
                 break
             raise
-        for topic in answer.topics:
+        for topic in response.topics:
             for each in topic.partitions:
                 eligible = each.eligible_leader_replicas or [], each.last_known_elr or []
                 found[topic.name or "", each.partition_index] = eligible
-        if answer.next_cursor is None:
+        if response.next_cursor is None:
             break
         request.cursor = DescribeTopicPartitionsRequest.Cursor(
-            topic_name=answer.next_cursor.topic_name, partition_index=answer.next_cursor.partition_index
+            topic_name=response.next_cursor.topic_name, partition_index=response.next_cursor.partition_index
         )
     return found
 
@@ -147,9 +147,9 @@ async def describe_configs(
     for name in names:
         resource = DescribeConfigsRequest.Resource(resource_type=kind, resource_name=name, configuration_keys=keys)
         request = DescribeConfigsRequest(resources=[resource], include_synonyms=True)
-        answer: DescribeConfigsResponse = await _settings_of(cluster, kind, name, request)
-        raise_for(answer.results[0].error_code, answer.results[0].error_message)
-        found[name] = answer.results[0].configs
+        response: DescribeConfigsResponse = await _settings_of(cluster, kind, name, request)
+        raise_for(response.results[0].error_code, response.results[0].error_message)
+        found[name] = response.results[0].configs
     return found
 
 
@@ -164,8 +164,8 @@ async def alter_configs(cluster: Cluster, kind: int, name: str, changes: Iterabl
         ],
     )
     request = IncrementalAlterConfigsRequest(resources=[resource])
-    answer: IncrementalAlterConfigsResponse = await _settings_of(cluster, kind, name, request)
-    raise_for(answer.responses[0].error_code, answer.responses[0].error_message)
+    response: IncrementalAlterConfigsResponse = await _settings_of(cluster, kind, name, request)
+    raise_for(response.responses[0].error_code, response.responses[0].error_message)
 
 
 async def _settings_of(cluster: Cluster, kind: int, name: str, request: Any) -> Any:
@@ -201,9 +201,9 @@ async def list_groups(cluster: Cluster, states: Iterable[str] = ()) -> list[List
     for node in sorted(cluster.brokers):
 
         async def attempt(node: int = node) -> ListGroupsResponse:
-            answer: ListGroupsResponse = await cluster.ask(node, request)
-            raise_for(answer.error_code)
-            return answer
+            response: ListGroupsResponse = await cluster.ask(node, request)
+            raise_for(response.error_code)
+            return response
 
         groups += (await cluster.retrying(attempt)).groups
     return sorted(groups, key=lambda group: group.group_id)
@@ -214,8 +214,8 @@ async def describe_group(cluster: Cluster, group: str) -> Group:
     request = DescribeGroupsRequest(groups=[group])
 
     async def attempt() -> Group:
-        answer: DescribeGroupsResponse = await cluster.ask_coordinator(group, request)
-        found = answer.groups[0]
+        response: DescribeGroupsResponse = await cluster.ask_coordinator(group, request)
+        found = response.groups[0]
         if found.error_code != ErrorCode.GROUP_ID_NOT_FOUND:
             _raise_for_group(cluster, group, found.error_code)
         return found
@@ -227,8 +227,8 @@ async def delete_group(cluster: Cluster, group: str) -> None:
     """Delete an empty group and its offsets.  Raises KafkaError."""
 
     async def attempt() -> None:
-        answer: DeleteGroupsResponse = await cluster.ask_coordinator(group, DeleteGroupsRequest(groups_names=[group]))
-        _raise_for_group(cluster, group, answer.results[0].error_code)
+        response: DeleteGroupsResponse = await cluster.ask_coordinator(group, DeleteGroupsRequest(groups_names=[group]))
+        _raise_for_group(cluster, group, response.results[0].error_code)
 
     await cluster.retrying(attempt)
 
@@ -258,8 +258,8 @@ async def committed_offsets(
     )
 
     async def attempt() -> dict[Place, Committed]:
-        answer: OffsetFetchResponse = await cluster.ask_coordinator(group, request)
-        found: Any = answer.groups[0] if answer.groups else answer
+        response: OffsetFetchResponse = await cluster.ask_coordinator(group, request)
+        found: Any = response.groups[0] if response.groups else response
         _raise_for_group(cluster, group, found.error_code)
         offsets = {}
         for topic in found.topics:
@@ -302,8 +302,8 @@ async def commit_offsets(
     )
 
     async def attempt() -> None:
-        answer: OffsetCommitResponse = await cluster.ask_coordinator(group, request)
-        for topic in answer.topics:
+        response: OffsetCommitResponse = await cluster.ask_coordinator(group, request)
+        for topic in response.topics:
             for each in topic.partitions:
                 _raise_for_group(cluster, group, each.error_code)
 
@@ -322,11 +322,11 @@ async def delete_offsets(cluster: Cluster, group: str, places: Iterable[Place]) 
     )
 
     async def attempt() -> dict[Place, KafkaError]:
-        answer: OffsetDeleteResponse = await cluster.ask_coordinator(group, request)
-        _raise_for_group(cluster, group, answer.error_code)
+        response: OffsetDeleteResponse = await cluster.ask_coordinator(group, request)
+        _raise_for_group(cluster, group, response.error_code)
         return {
             (topic.name, each.partition_index): KafkaError(error_named(each.error_code))
-            for topic in answer.topics
+            for topic in response.topics
             for each in topic.partitions
             if each.error_code
         }
@@ -334,9 +334,9 @@ async def delete_offsets(cluster: Cluster, group: str, places: Iterable[Place]) 
     return await cluster.retrying(attempt)
 
 
-def _by_topic(places: Iterable[Place]) -> dict[str, list[int]]:
+def _by_topic(partitions: Iterable[Place]) -> dict[str, list[int]]:
     topics: dict[str, list[int]] = {}
-    for topic, partition in places:
+    for topic, partition in partitions:
         topics.setdefault(topic, []).append(partition)
     return topics
 

@@ -1,10 +1,10 @@
-"""How a group's leader shares the partitions among the members.
+"""How a group's leader assigns the partitions to the members.
 
                  topics a and b, three partitions each, members x and y
     range        x: a0 a1 b0 b1    y: a2 b2         each topic is cut in ranges: one member gets the same numbers of both
     roundrobin   x: a0 a2 b1       y: a1 b0 b2      dealt like cards: the most even
 
-Only the leader runs this, and the coordinator passes the shares on without reading them.  So a group can use any
+Only the leader runs this, and the coordinator passes the assignments on without reading them.  So a group can use any
 assignor that all its members offer.
 
 Source: Kafka's `RangeAssignor`, `RoundRobinAssignor`.
@@ -14,9 +14,11 @@ from collections.abc import Callable, Mapping
 from itertools import cycle
 
 Place = tuple[str, int]
+"""Kafka's TopicPartition: the name of a topic, and the index of one of its partitions."""
 Shares = dict[str, list[Place]]
+"""The assignment of each member, by member id."""
 Assignor = Callable[[Mapping[str, list[str]], Mapping[str, int]], Shares]
-"""A function from (topics of each member, partition count of each topic) to the shares.
+"""A function from (topics of each member, partition count of each topic) to the assignments.
 
 The order of the members matters.  The caller sorts them by instance id or member id.
 """
@@ -24,28 +26,28 @@ The order of the members matters.  The caller sorts them by instance id or membe
 
 def share_by_range(wanted: Mapping[str, list[str]], partitions: Mapping[str, int]) -> Shares:
     """Give each member a range of each topic.  If the partitions do not divide evenly, the first members get one more."""
-    shares: Shares = {member: [] for member in wanted}
+    assignments: Shares = {member: [] for member in wanted}
     for topic in sorted(partitions):
         members = [member for member, topics in wanted.items() if topic in topics]
         start = 0
-        for place, member in enumerate(members):
-            size = partitions[topic] // len(members) + (place < partitions[topic] % len(members))
-            shares[member] += [(topic, index) for index in range(start, start + size)]
+        for partition, member in enumerate(members):
+            size = partitions[topic] // len(members) + (partition < partitions[topic] % len(members))
+            assignments[member] += [(topic, index) for index in range(start, start + size)]
             start += size
-    return shares
+    return assignments
 
 
 def share_by_turns(wanted: Mapping[str, list[str]], partitions: Mapping[str, int]) -> Shares:
     """Give out all partitions round robin, skipping members that do not subscribe to the topic."""
-    shares: Shares = {member: [] for member in wanted}
+    assignments: Shares = {member: [] for member in wanted}
     turns = cycle(wanted)
     for topic in sorted(partitions):
         if not any(topic in topics for topics in wanted.values()):
             continue
         for index in range(partitions[topic]):
             member = next(member for member in turns if topic in wanted[member])
-            shares[member].append((topic, index))
-    return shares
+            assignments[member].append((topic, index))
+    return assignments
 
 
 ASSIGNORS: dict[str, Assignor] = {"range": share_by_range, "roundrobin": share_by_turns}

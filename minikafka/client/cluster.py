@@ -38,7 +38,7 @@ PAUSE_S, PAUSE_MAX_S = 0.1, 1.0
 GROUP = 0
 
 DATA, COORDINATION = "data", "coordination"
-"""The two lanes to a broker.  Answers come in order, so on a shared connection a heartbeat would wait behind a fetch."""
+"""The two lanes to a broker.  Responses come in order, so on a shared connection a heartbeat would wait behind a fetch."""
 
 
 @dataclass(frozen=True)
@@ -84,7 +84,7 @@ class Topic:
 
 @dataclass(frozen=True)
 class Timeouts:
-    """Timeouts in seconds: `dial` for connecting, `request` for one answer, `total` for all attempts together."""
+    """Timeouts in seconds: `dial` for connecting, `request` for one response, `total` for all attempts together."""
 
     dial: float = 5.0
     request: float = 30.0
@@ -136,12 +136,12 @@ class Cluster:
     # -- whom to ask --------------------------------------------------------------------------------------------------
 
     async def ask(self, node_id: int, request: Any, timeout_s: float | None = None, lane: str = DATA) -> Any:
-        """Return one broker's answer.  Raises KafkaError: NETWORK_EXCEPTION if it is unreachable, REQUEST_TIMED_OUT."""
+        """Return one broker's response.  Raises KafkaError: NETWORK_EXCEPTION if it is unreachable, REQUEST_TIMED_OUT."""
         connection = await self.connection(node_id, lane)
         return await connection.ask(request, self.timeouts.request if timeout_s is None else timeout_s)
 
     async def ask_any(self, request: Any) -> Any:
-        """Return the answer of any broker.  Try the known brokers first, then the bootstrap addresses.
+        """Return the response of any broker.  Try the known brokers first, then the bootstrap addresses.
 
         Raises KafkaError(BROKER_NOT_AVAILABLE) when none can be reached.
         """
@@ -169,18 +169,18 @@ class Cluster:
         raise KafkaError(ErrorCode.BROKER_NOT_AVAILABLE, f"no broker answers ({'; '.join(failures)})")
 
     async def ask_controller(self, request: Any) -> Any:
-        """Return the controller's answer, which a broker forwards."""
+        """Return the controller's response, which a broker forwards."""
         if self.controller_id in self.brokers:
             return await self.ask(self.controller_id, request)
         return await self.ask_any(request)
 
     async def ask_coordinator(self, group: str, request: Any, timeout_s: float | None = None) -> Any:
-        """Return the answer of the group's coordinator.  If it says NOT_COORDINATOR, call `forget_coordinator`."""
+        """Return the response of the group's coordinator.  If it says NOT_COORDINATOR, call `forget_coordinator`."""
         node = await self.coordinator(group)
         try:
             return await self.ask(node, request, timeout_s, COORDINATION)
         except asyncio.CancelledError:
-            # The answer to JoinGroup may take minutes.  Close the connection, so that LeaveGroup does not wait behind it.
+            # The response to JoinGroup may take minutes.  Close the connection, so that LeaveGroup does not wait behind it.
             if connection := self._connections.get((node, COORDINATION)):
                 connection.abort("nobody waits for the answer any more")
             raise
@@ -193,8 +193,8 @@ class Cluster:
         node = self._coordinators.get(group)
         if node is None:
             request = FindCoordinatorRequest(key=group, key_type=GROUP, coordinator_keys=[group])
-            answer: FindCoordinatorResponse = await self.ask_any(request)
-            found: Any = answer.coordinators[0] if answer.coordinators else answer
+            response: FindCoordinatorResponse = await self.ask_any(request)
+            found: Any = response.coordinators[0] if response.coordinators else response
             raise_for(found.error_code, found.error_message)
             node = self._coordinators[group] = found.node_id
             self.brokers.setdefault(node, Broker(node, found.host, found.port))
@@ -238,17 +238,19 @@ class Cluster:
         brokers, not even itself.  The cached metadata then stays as it was.
         """
         names = None if topics is None else [MetadataRequest.Topic(name=name) for name in topics]
-        answer: MetadataResponse = await self.ask_any(
+        response: MetadataResponse = await self.ask_any(
             MetadataRequest(topics=names, allow_auto_topic_creation=self.auto_create)
         )
-        if not answer.brokers:
+        if not response.brokers:
             raise KafkaError(ErrorCode.LEADER_NOT_AVAILABLE, "the broker knows of no brokers yet")
-        self.brokers = {each.node_id: Broker(each.node_id, each.host, each.port, each.rack) for each in answer.brokers}
-        self.cluster_id, self.controller_id = answer.cluster_id, answer.controller_id
+        self.brokers = {
+            each.node_id: Broker(each.node_id, each.host, each.port, each.rack) for each in response.brokers
+        }
+        self.cluster_id, self.controller_id = response.cluster_id, response.controller_id
         if names is None:
             self.topics = {}
         errors = {}
-        for each in answer.topics:
+        for each in response.topics:
             name = each.name or ""
             if each.error_code:
                 errors[name] = KafkaError(error_named(each.error_code), _about(each.error_code, name))

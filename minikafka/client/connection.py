@@ -1,6 +1,6 @@
 """One connection to a broker, over which client and broker have agreed on versions.
 
-    connect ── ApiVersions ──> the versions of every API there ── ask(request) ──> the answer
+    connect ── ApiVersions ──> the versions of every API there ── ask(request) ──> the response
 
 A client talks to brokers older and newer than itself.  For each API it uses the newest version that both know (KIP-35).
 Encoding leaves out the fields that a version lacks; see wire/types.py.  Requests may be pipelined, and the broker
@@ -53,18 +53,18 @@ class ClientConnection(PeerLink):
 
     async def ask(self, request: Any, timeout_s: float) -> Any:
         """Return the response to `request`.  Raises KafkaError: NETWORK_EXCEPTION, REQUEST_TIMED_OUT, UNSUPPORTED_VERSION."""
-        answer: asyncio.Future[Any] = self.loop.create_future()
+        future: asyncio.Future[Any] = self.loop.create_future()
 
         def answered(response: Struct | None) -> None:
-            if not answer.done():
-                answer.set_result(response)
+            if not future.done():
+                future.set_result(response)
 
         self.call(request, answered)
         try:
             async with asyncio.timeout(timeout_s):
-                response = await answer
+                response = await future
         except TimeoutError:
-            # Answers come in order, so later requests would wait behind this one.  Close the connection.
+            # Responses come in order, so later requests would wait behind this one.  Close the connection.
             self.abort("no answer in time")
             raise KafkaError(ErrorCode.REQUEST_TIMED_OUT, f"no answer within {timeout_s:g} s") from None
         if response is None:
@@ -80,7 +80,7 @@ class ClientConnection(PeerLink):
         self.call_in(self.version_for(api), request, answered)
 
     def tell(self, request: Any) -> None:
-        """Send a request that gets no answer: Produce with acks=0.  Raises KafkaError."""
+        """Send a request that gets no response: Produce with acks=0.  Raises KafkaError."""
         if not self.is_open or self.closing:
             raise KafkaError(ErrorCode.NETWORK_EXCEPTION)
         version = self.version_for(APIS[request.__api_key__])
@@ -96,11 +96,11 @@ async def connect(
         try:
             name, version = SOFTWARE
             hello = ApiVersionsRequest(client_software_name=name, client_software_version=version)
-            answer: ApiVersionsResponse = await connection.ask(hello, timeout_s)
-            if answer.error_code:
-                raise KafkaError(error_named(answer.error_code))
+            response: ApiVersionsResponse = await connection.ask(hello, timeout_s)
+            if response.error_code:
+                raise KafkaError(error_named(response.error_code))
         except BaseException:
             connection.abort("no agreement")
             raise
-    connection.versions = {each.api_key: (each.min_version, each.max_version) for each in answer.api_keys}
+    connection.versions = {each.api_key: (each.min_version, each.max_version) for each in response.api_keys}
     return connection

@@ -81,13 +81,13 @@ class Consumer:
         self.positions: dict[Place, int] = {}
         """The next offset to read in each assigned partition."""
         self.ends: dict[Place, int] = {}
-        """The high watermarks, or last stable offsets, from the latest answers."""
+        """The high watermarks, or last stable offsets, from the latest responses."""
         self._fetched: deque[Fetched] = deque()
-        self._ready: deque[deque[Consumed]] = deque()  # one deque for each partition of each answer
+        self._ready: deque[deque[Consumed]] = deque()  # one deque for each partition of each response
         self._asking: set[int] = set()  # leaders with a fetch under way
         self._not_before: dict[Place, float] = {}
         self._pauses: dict[Place, Pauses] = {}
-        self._news = asyncio.Event()
+        self._arrived = asyncio.Event()
         self._failure: KafkaError | None = None
         self._loop = asyncio.get_running_loop()
         self.background = Background()
@@ -112,10 +112,13 @@ class Consumer:
                 raise KafkaError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"{topic} has no partition {partition}")
         found = await find_offsets(
             self.cluster,
-            {place: start for place, start in starts.items() if start in (EARLIEST, LATEST)},
+            {topic_partition: start for topic_partition, start in starts.items() if start in (EARLIEST, LATEST)},
             self.settings.read_committed,
         )
-        self.positions = {place: found[place].offset if place in found else start for place, start in starts.items()}
+        self.positions = {
+            topic_partition: found[topic_partition].offset if topic_partition in found else start
+            for topic_partition, start in starts.items()
+        }
         self._fetched.clear()
         self._ready.clear()
         self.ends.clear()
@@ -129,7 +132,8 @@ class Consumer:
     def at_end(self) -> bool:
         """Return whether every partition has been read up to the end that its leader last reported."""
         return not self._ready and all(
-            place in self.ends and position >= self.ends[place] for place, position in self.positions.items()
+            partition in self.ends and position >= self.ends[partition]
+            for partition, position in self.positions.items()
         )
 
     async def poll(self, timeout_s: float, max_records: int = 500) -> list[Consumed]:
@@ -139,7 +143,7 @@ class Consumer:
         """
         deadline = self._loop.time() + timeout_s
         while True:
-            self._news.clear()
+            self._arrived.clear()
             if self._failure is not None:
                 failure, self._failure = self._failure, None
                 raise failure
@@ -150,7 +154,7 @@ class Consumer:
             until = deadline if next_try is None else min(deadline, next_try)
             with suppress(TimeoutError):
                 async with asyncio.timeout_at(until):
-                    await self._news.wait()
+                    await self._arrived.wait()
 
     def _hand_out(self, max_records: int) -> list[Consumed]:
         out: list[Consumed] = []
@@ -172,23 +176,25 @@ class Consumer:
         wanted: dict[int, list[Place]] = {}
         again: float | None = None
         lost: list[Place] = []
-        for place in self.positions:
-            if place in at_hand:
+        for partition in self.positions:
+            if partition in at_hand:
                 continue
-            if (not_before := self._not_before.get(place, 0.0)) > now:
+            if (not_before := self._not_before.get(partition, 0.0)) > now:
                 again = not_before if again is None else min(again, not_before)
                 continue
             try:
-                wanted.setdefault(self.cluster.leader(*place), []).append(place)
+                wanted.setdefault(self.cluster.leader(*partition), []).append(partition)
             except KafkaError:
-                self._pause(place)
-                lost.append(place)
+                self._pause(partition)
+                lost.append(partition)
         if lost:
             self.background.start(self._refresh(lost), "metadata")
-        for leader, places in wanted.items():
+        for leader, partitions in wanted.items():
             if leader not in self._asking:
                 self._asking.add(leader)
-                self.background.start(self._fetch(leader, {place: self.positions[place] for place in places}), "fetch")
+                self.background.start(
+                    self._fetch(leader, {partition: self.positions[partition] for partition in partitions}), "fetch"
+                )
         return again
 
     async def _fetch(self, leader: int, offsets: dict[Place, int]) -> None:
@@ -196,21 +202,21 @@ class Consumer:
         try:
             request = self._request(offsets)
             timeout_s = self.settings.max_wait_ms / 1000 + self.cluster.timeouts.request
-            answer: FetchResponse = await self.cluster.ask(leader, request, timeout_s)
-            raise_for(answer.error_code)
+            response: FetchResponse = await self.cluster.ask(leader, request, timeout_s)
+            raise_for(response.error_code)
             names = {topic.topic_id: topic.topic for topic in request.topics}  # newer versions answer by id
-            for topic in answer.responses:
+            for topic in response.responses:
                 for each in topic.partitions:
-                    place = topic.topic or names[topic.topic_id], each.partition_index
+                    partition = topic.topic or names[topic.topic_id], each.partition_index
                     if each.error_code:
-                        failed[place] = KafkaError(error_named(each.error_code))
+                        failed[partition] = KafkaError(error_named(each.error_code))
                     else:
-                        self._keep(Fetched(place, offsets[place], each))
+                        self._keep(Fetched(partition, offsets[partition], each))
         except KafkaError as error:
-            failed = {place: error for place in offsets}
+            failed = {partition: error for partition in offsets}
         await self._recover(failed, offsets)
         self._asking.discard(leader)
-        self._news.set()
+        self._arrived.set()
 
     def _request(self, offsets: Mapping[Place, int]) -> FetchRequest:
         settings = self.settings
@@ -235,52 +241,54 @@ class Consumer:
         )
 
     def _keep(self, fetched: Fetched) -> None:
-        place, data = fetched.place, fetched.data
-        self._pauses.pop(place, None)
-        if self.positions.get(place) != fetched.offset:
+        partition, data = fetched.place, fetched.data
+        self._pauses.pop(partition, None)
+        if self.positions.get(partition) != fetched.offset:
             return
-        self.ends[place] = data.last_stable_offset if self.settings.read_committed else data.high_watermark
+        self.ends[partition] = data.last_stable_offset if self.settings.read_committed else data.high_watermark
         if data.records:
             self._fetched.append(fetched)
 
     async def _recover(self, failed: Mapping[Place, KafkaError], offsets: Mapping[Place, int]) -> None:
         stale, gone = [], []
-        for place, error in failed.items():
-            if self.positions.get(place) != offsets[place]:
+        for partition, error in failed.items():
+            if self.positions.get(partition) != offsets[partition]:
                 continue
-            self._pause(place)
+            self._pause(partition)
             if error.code == ErrorCode.OFFSET_OUT_OF_RANGE and self.settings.reset is not None:
-                gone.append(place)
+                gone.append(partition)
             elif not error.code.retriable:
-                self._failure = KafkaError(error.code, f"{place[0]}-{place[1]}, offset {offsets[place]}: {error}")
+                self._failure = KafkaError(
+                    error.code, f"{partition[0]}-{partition[1]}, offset {offsets[partition]}: {error}"
+                )
             elif error.code.refreshes_metadata:
-                stale.append(place)
+                stale.append(partition)
         if stale:
             await self._refresh(stale)
         if gone:
             await self._reset(gone)
 
-    async def _refresh(self, places: Iterable[Place]) -> None:
+    async def _refresh(self, partitions: Iterable[Place]) -> None:
         with suppress(KafkaError):  # if no broker answers, we try again after the pause
-            await self.cluster.refresh(sorted({topic for topic, _ in places}))
-        self._news.set()
+            await self.cluster.refresh(sorted({topic for topic, _ in partitions}))
+        self._arrived.set()
 
-    async def _reset(self, places: Iterable[Place]) -> None:
+    async def _reset(self, partitions: Iterable[Place]) -> None:
         assert self.settings.reset is not None
-        wanted = dict.fromkeys(places, self.settings.reset)
+        wanted = dict.fromkeys(partitions, self.settings.reset)
         try:
             found = await find_offsets(self.cluster, wanted, self.settings.read_committed)
         except KafkaError as error:
             self._failure = error
             return
-        for place, each in found.items():
-            if place in self.positions:
-                self.positions[place] = each.offset
-                self._not_before.pop(place, None)
+        for partition, each in found.items():
+            if partition in self.positions:
+                self.positions[partition] = each.offset
+                self._not_before.pop(partition, None)
 
-    def _pause(self, place: Place) -> None:
-        pauses = self._pauses.setdefault(place, Pauses(self.cluster.random))
-        self._not_before[place] = self._loop.time() + pauses.next_s()
+    def _pause(self, partition: Place) -> None:
+        pauses = self._pauses.setdefault(partition, Pauses(self.cluster.random))
+        self._not_before[partition] = self._loop.time() + pauses.next_s()
 
     # -- unpacking ----------------------------------------------------------------------------------------------------
 

@@ -1,6 +1,6 @@
-"""A consumer that reads its share of a group's partitions, and commits its positions to the coordinator.
+"""A consumer that reads its assigned partitions, and commits its positions to the coordinator.
 
-    poll ──> must we join?  commit what was read, give the share back, join, begin at the committed offsets ──> fetch
+    poll ──> must we join?  commit what was read, revoke the partitions, join, begin at the committed offsets ──> fetch
         └──> every `commit_every_s`: commit
 
 Records that `poll` has returned are committed by the next poll at the earliest.  So if a consumer dies, some records
@@ -53,7 +53,7 @@ class GroupConsumer(Consumer):
     async def close(self) -> None:
         """Stop fetching, commit, and leave the group."""
         await super().close()
-        await self._commit_before_giving_up_the_share()
+        await self._commit_before_rebalance()
         with suppress(KafkaError):  # if this fails, the session expires later
             await self.member.leave()
 
@@ -68,14 +68,16 @@ class GroupConsumer(Consumer):
                 deadline = self._loop.time() + timeout_s
             if self.commit_every_s is not None and self._loop.time() >= self._commit_due:
                 await self._commit_quietly()
-            rest_s = max(deadline - self._loop.time(), 0.0)
-            records = await super().poll(min(rest_s, LOOK_S), max_records)
+            remaining_s = max(deadline - self._loop.time(), 0.0)
+            records = await super().poll(min(remaining_s, LOOK_S), max_records)
             if records or self._loop.time() >= deadline:
                 return records
 
     async def commit(self) -> None:
-        """Commit the positions.  Raises KafkaError, with a code in AGAIN if the share is no longer ours."""
-        moved = {place: offset for place, offset in self.positions.items() if self.committed.get(place) != offset}
+        """Commit the positions.  Raises KafkaError, with a code in AGAIN if the assignment is no longer ours."""
+        moved = {
+            partition: offset for partition, offset in self.positions.items() if self.committed.get(partition) != offset
+        }
         if not moved:
             return
         member = self.member
@@ -101,7 +103,7 @@ class GroupConsumer(Consumer):
             elif not error.code.retriable:
                 raise
 
-    async def _commit_before_giving_up_the_share(self) -> None:
+    async def _commit_before_rebalance(self) -> None:
         """Commit, also while a rebalance is being prepared.  If that fails, others read again what we have read."""
         if self.member.generation >= 0 and self.commit_every_s is not None:
             with suppress(KafkaError):
@@ -109,16 +111,19 @@ class GroupConsumer(Consumer):
 
     async def _join(self) -> None:
         member = self.member
-        await self._commit_before_giving_up_the_share()
+        await self._commit_before_rebalance()
         await self.assign({})
-        share = await member.join()
-        known = await admin.committed_offsets(self.cluster, member.group, share) if share else {}
+        assignment = await member.join()
+        known = await admin.committed_offsets(self.cluster, member.group, assignment) if assignment else {}
         reset = self.settings.reset
-        lost = [place for place in share if place not in known]
+        lost = [partition for partition in assignment if partition not in known]
         if lost and reset is None:
             raise KafkaError(ErrorCode.OFFSET_OUT_OF_RANGE, f"nothing is committed for {lost}")
         await self.assign(
-            {place: known[place].offset if place in known else LATEST if reset is None else reset for place in share}
+            {
+                partition: known[partition].offset if partition in known else LATEST if reset is None else reset
+                for partition in assignment
+            }
         )
-        self.committed = {place: known[place].offset for place in share if place in known}
+        self.committed = {partition: known[partition].offset for partition in assignment if partition in known}
         self._commit_due = self._loop.time() + (self.commit_every_s or 0.0)

@@ -1,11 +1,11 @@
-"""A member of a consumer group: it joins, gets its share, sends heartbeats, and leaves.
+"""A member of a consumer group: it joins, gets its assignment, sends heartbeats, and leaves.
 
-    JoinGroup ──> all members are in ──> the leader shares ──> SyncGroup ──> our own share ──┐
+    JoinGroup ──> all members are in ──> the leader assigns ──> SyncGroup ──> our assignment ┐
         ^                                                                                    v
         └──── REBALANCE_IN_PROGRESS, or the coordinator has forgotten us ──── Heartbeat, every few seconds
 
 The coordinator answers a JoinGroup only when all members have joined, or when `rebalance_timeout_ms` has passed.  No
-member reads while it waits.  This is the eager protocol, in which all shares are given back before new ones are
+member reads while it waits.  This is the eager protocol, in which all partitions are revoked before new ones are
 assigned.  (Members of cooperative groups, KIP-429, keep most of their partitions.)
 
 Each rebalance begins a new generation, and requests with an old generation are refused.  So a member whose session has
@@ -67,7 +67,7 @@ class MemberSettings:
 
 
 class GroupMember:
-    """Membership in one group.  `must_join` is true while the member has no valid share."""
+    """Membership in one group.  `must_join` is true while the member has no valid assignment."""
 
     def __init__(
         self, cluster: Cluster, group: str, topics: Sequence[str], settings: MemberSettings | None = None
@@ -80,7 +80,7 @@ class GroupMember:
         self.failure: KafkaError | None = None  # an error that joining again cannot cure, such as being fenced
 
     async def join(self) -> list[Place]:
-        """Join the next generation and return our share.  Raises KafkaError."""
+        """Join the next generation and return our assignment.  Raises KafkaError."""
         while True:
             try:
                 return await self.cluster.retrying(self._join_once, self.settings.rebalance_timeout_ms / 1000)
@@ -93,9 +93,9 @@ class GroupMember:
     async def _join_once(self) -> list[Place]:
         joined = await self._ask_to_join()
         self.member_id, self.generation = joined.member_id, joined.generation_id
-        shares: dict[str, list[Place]] = {}
+        assignments: dict[str, list[Place]] = {}
         if joined.leader == joined.member_id and not joined.skip_assignment:
-            shares = await self._share(joined)
+            assignments = await self._assign(joined)
         synced: SyncGroupResponse = await self._ask(
             SyncGroupRequest(
                 group_id=self.group,
@@ -105,8 +105,8 @@ class GroupMember:
                 protocol_type=PROTOCOL_TYPE,
                 protocol_name=joined.protocol_name,
                 assignments=[
-                    SyncGroupRequest.Assignment(member_id=member, assignment=encode_share(share))
-                    for member, share in shares.items()
+                    SyncGroupRequest.Assignment(member_id=member, assignment=encode_share(assignment))
+                    for member, assignment in assignments.items()
                 ],
             ),
             self.settings.rebalance_timeout_ms / 1000 + GRACE_S,
@@ -135,8 +135,8 @@ class GroupMember:
                 return joined
             self.member_id = joined.member_id  # with an id, the coordinator does not count our retries as new members
 
-    async def _share(self, joined: JoinGroupResponse) -> dict[str, list[Place]]:
-        """Compute the shares of all members.  Only the group's leader does this."""
+    async def _assign(self, joined: JoinGroupResponse) -> dict[str, list[Place]]:
+        """Compute the assignments of all members.  Only the group's leader does this."""
         wanted = {
             member.member_id: decode_of_consumer(ConsumerProtocolSubscription, member.metadata).topics
             for member in sorted(joined.members, key=turn_of)
@@ -169,7 +169,7 @@ class GroupMember:
     async def _beat(self) -> None:
         generation = self.generation
         try:
-            answer: HeartbeatResponse = await self.cluster.ask_coordinator(
+            response: HeartbeatResponse = await self.cluster.ask_coordinator(
                 self.group,
                 HeartbeatRequest(
                     group_id=self.group,
@@ -178,10 +178,10 @@ class GroupMember:
                     group_instance_id=self.settings.instance_id,
                 ),
             )
-            self._check(answer.error_code)
+            self._check(response.error_code)
         except KafkaError:
             if generation == self.generation and not self.must_join:
-                raise  # else the answer is about a generation that is over
+                raise  # else the response is about a generation that is over
 
     async def leave(self) -> None:
         """Leave the group, so that the others need not wait for our session to expire.  A static member stays in."""
@@ -195,9 +195,9 @@ class GroupMember:
         await self._ask(request)
 
     async def _ask(self, request: Any, timeout_s: float | None = None) -> Any:
-        answer = await self.cluster.ask_coordinator(self.group, request, timeout_s)
-        self._check(answer.error_code)
-        return answer
+        response = await self.cluster.ask_coordinator(self.group, request, timeout_s)
+        self._check(response.error_code)
+        return response
 
     def _check(self, code: int) -> None:
         if code in ELSEWHERE:
@@ -222,7 +222,7 @@ def encode_share(share: Sequence[Place]) -> bytes:
 
 
 def decode_share(data: bytes) -> list[Place]:
-    """Decode a share.  It has no bytes if the leader left us out.  Raises KafkaError(UNKNOWN_SERVER_ERROR)."""
+    """Decode an assignment.  It has no bytes if the leader left us out.  Raises KafkaError(UNKNOWN_SERVER_ERROR)."""
     if not data:
         return []
     try:
@@ -233,5 +233,5 @@ def decode_share(data: bytes) -> list[Place]:
 
 
 def turn_of(member: JoinGroupResponse.Member) -> tuple[bool, str]:
-    """Return a member's sort key.  Static members come first, so that they get the same share each time."""
+    """Return a member's sort key.  Static members come first, so that they get the same assignment each time."""
     return member.group_instance_id is None, member.group_instance_id or member.member_id

@@ -13,7 +13,7 @@ from minikafka.wire.errors import KafkaError, error_named
 from minikafka.wire.messages.fetch import ListOffsetsRequest, ListOffsetsResponse
 
 Place = tuple[str, int]
-"""A topic and one of its partitions."""
+"""Kafka's TopicPartition: the name of a topic, and the index of one of its partitions."""
 
 LATEST, EARLIEST, MAX_TIMESTAMP = -1, -2, -3
 """Special values that may be given instead of a time."""
@@ -40,12 +40,14 @@ async def find_offsets(
     async def attempt() -> dict[Place, Found]:
         by_leader: dict[int, list[Place]] = {}
         try:
-            for place in wanted:
-                if place not in found:
-                    by_leader.setdefault(cluster.leader(*place), []).append(place)
-            for leader, places in by_leader.items():
-                answer = await cluster.ask(leader, _request({place: wanted[place] for place in places}, read_committed))
-                found.update(_read(answer))
+            for partition in wanted:
+                if partition not in found:
+                    by_leader.setdefault(cluster.leader(*partition), []).append(partition)
+            for leader, partitions in by_leader.items():
+                response = await cluster.ask(
+                    leader, _request({partition: wanted[partition] for partition in partitions}, read_committed)
+                )
+                found.update(_read(response))
         except KafkaError as error:
             if error.code.refreshes_metadata:
                 await cluster.refresh(sorted({topic for topic, _ in wanted}))
@@ -58,7 +60,7 @@ async def find_offsets(
 async def offsets_at(cluster: Cluster, places: Iterable[Place], when: int) -> dict[Place, int]:
     """Return the offset of each partition in `places` for one time in ms, or for LATEST or EARLIEST."""
     found = await find_offsets(cluster, dict.fromkeys(places, when))
-    return {place: each.offset for place, each in found.items()}
+    return {partition: each.offset for partition, each in found.items()}
 
 
 def _request(wanted: Mapping[Place, int], read_committed: bool) -> ListOffsetsRequest:
@@ -75,9 +77,9 @@ def _request(wanted: Mapping[Place, int], read_committed: bool) -> ListOffsetsRe
     )
 
 
-def _read(answer: ListOffsetsResponse) -> dict[Place, Found]:
+def _read(response: ListOffsetsResponse) -> dict[Place, Found]:
     found = {}
-    for topic in answer.topics:
+    for topic in response.topics:
         for each in topic.partitions:
             if each.error_code:
                 raise KafkaError(error_named(each.error_code))

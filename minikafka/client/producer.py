@@ -1,6 +1,6 @@
-"""A producer: it collects records into batches, and returns a future (a promise) for each record.
+"""A producer: it collects records into batches, and returns a future for each record.
 
-    send ──> partition chosen ──> queue of its batches ──> linger or full ──> one request per leader ──> promises kept
+    send ──> partition chosen ──> queue of its batches ──> linger or full ──> one request per leader ──> futures done
                                         ^                                           |
                                         +--------- an error that may be tried again +
 
@@ -11,7 +11,7 @@ Order.  Each partition has one batch under way at a time, and retries it before 
 arrive in the order in which they were sent.  (The Java client allows five under way.  The broker then uses their
 sequence numbers to refuse batches that arrive too early.)
 
-Idempotence (KIP-98).  A batch whose answer was lost is sent again, and would be in the log twice.  The leader
+Idempotence (KIP-98).  A batch whose response was lost is sent again, and would be in the log twice.  The leader
 recognises the duplicate by its producer id and its sequence number in the partition, and answers with the first copy's
 offset.  A batch that is given up may or may not have been written.  That may leave a gap in the sequence, so later
 batches use a new producer id.
@@ -45,7 +45,7 @@ RECORD_OVERHEAD = 24  # the bytes of a record besides its contents; rarely excee
 
 PAUSE_AFTER_ERROR_S = 0.1
 GRACE_S = 5.0
-"""Extra time for the answer to arrive, since the broker may wait for its replicas for the whole request timeout."""
+"""Extra time for the response to arrive, since the broker may wait for its replicas for the whole request timeout."""
 LOST_COUNT = {ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, ErrorCode.UNKNOWN_PRODUCER_ID, ErrorCode.INVALID_PRODUCER_EPOCH}
 
 
@@ -60,13 +60,14 @@ class Delivered(NamedTuple):
 
 Promise = asyncio.Future[Delivered]
 Place = tuple[str, int]
+"""Kafka's TopicPartition: the name of a topic, and the index of one of its partitions."""
 
 
 @dataclass(frozen=True)
 class ProducerSettings:
     """A producer's settings.  Sizes are in bytes, before compression.
 
-    acks  -1 waits for all in-sync replicas, 1 for the leader, 0 for no answer
+    acks  -1 waits for all in-sync replicas, 1 for the leader, 0 for no response
     """
 
     acks: int = -1
@@ -90,7 +91,7 @@ class Batch:
 
     due: float  # the loop time at which the batch is sent, full or not
     expires: float
-    settled: asyncio.Future[None]  # done when all promises of the batch are done
+    settled: asyncio.Future[None]  # done when all futures of the batch are done
     records: list[Record] = field(default_factory=list)
     promises: list[Promise] = field(default_factory=list)
     size: int = 0
@@ -153,10 +154,10 @@ class Producer:
         headers: Sequence[Header] = (),
         timestamp_ms: int = -1,
     ) -> Promise:
-        """Queue a record, and return a promise of its partition and offset.
+        """Queue a record, and return a future of its partition and offset.
 
         Waits for the topic's metadata, and for space if `buffer_bytes` are already queued.  Raises KafkaError if the
-        topic or partition does not exist.  The promise raises all later errors.
+        topic or partition does not exist.  The future raises all later errors.
         """
         known = await self.cluster.topic(topic)
         if partition is None:
@@ -173,28 +174,28 @@ class Producer:
             await self._room.wait()
         return self._append((topic, partition), record, size)
 
-    def _append(self, place: Place, record: Record, size: int) -> Promise:
-        queue = self._queues.setdefault(place, Queue())
+    def _append(self, partition: Place, record: Record, size: int) -> Promise:
+        queue = self._queues.setdefault(partition, Queue())
         batch = queue.batches[-1] if queue.batches else None
         # Begin a new batch if there is none, if the last one was sent already, or if the record does not fit in it.
         if batch is None or batch.bytes or (batch.records and batch.size + size > self.settings.batch_bytes):
             if batch is not None and not batch.bytes:
                 batch.due = 0.0
-                self._partitioner.batch_is_full(place[0])
+                self._partitioner.batch_is_full(partition[0])
             now = self._loop.time()
             expires = now + self.settings.delivery_timeout_ms / 1000
             batch = Batch(now + self.settings.linger_ms / 1000, expires, self._loop.create_future())
             queue.batches.append(batch)
             self._wake.set()
-        promise: Promise = self._loop.create_future()
+        future: Promise = self._loop.create_future()
         batch.records.append(record)
-        batch.promises.append(promise)
+        batch.promises.append(future)
         batch.size += size
         self._waiting_bytes += size
         if batch.size >= self.settings.batch_bytes:
             batch.due = 0.0
             self._wake.set()
-        return promise
+        return future
 
     async def flush(self) -> None:
         """Send all queued records without lingering, and wait until each is delivered or given up."""
@@ -223,7 +224,7 @@ class Producer:
         now = self._loop.time()
         due: list[Place] = []
         soonest: float | None = None
-        for place, queue in self._queues.items():
+        for partition, queue in self._queues.items():
             if queue.under_way or not queue.batches:
                 continue
             batch = queue.batches[0]
@@ -234,41 +235,41 @@ class Producer:
             # A retry or a flush does not linger, but it still waits for the pause after an error.
             at = max(queue.not_before, 0.0 if self._flushing or batch.bytes else batch.due)
             if at <= now:
-                due.append(place)
+                due.append(partition)
             elif soonest is None or at < soonest:
                 soonest = at
         if due:
             if self.settings.idempotent and self._identity is None and not await self._identify(due):
                 return PAUSE_AFTER_ERROR_S
-            for leader, places in (await self._by_leader(due)).items():
-                for some in self._fitting(places):
+            for leader, partitions in (await self._by_leader(due)).items():
+                for some in self._fitting(partitions):
                     self._background.start(self._deliver(leader, some), "produce")
         return None if soonest is None else max(soonest - self._loop.time(), 0.0)
 
     async def _by_leader(self, due: Iterable[Place]) -> dict[int, list[Place]]:
         leaders: dict[int, list[Place]] = {}
         failed: dict[Place, KafkaError] = {}
-        for place in due:
+        for partition in due:
             try:
-                leaders.setdefault(self.cluster.leader(*place), []).append(place)
+                leaders.setdefault(self.cluster.leader(*partition), []).append(partition)
             except KafkaError as error:
-                failed[place] = error
+                failed[partition] = error
         await self._retry_or_fail(failed)
         return leaders
 
-    def _fitting(self, places: Iterable[Place]) -> Iterable[list[tuple[Place, Batch]]]:
-        """Group the first batch of each place into requests that fit `request_bytes`, and mark them as under way."""
+    def _fitting(self, partitions: Iterable[Place]) -> Iterable[list[tuple[Place, Batch]]]:
+        """Group the first batch of each partition into requests that fit `request_bytes`, and mark them as under way."""
         request: list[tuple[Place, Batch]] = []
         size = 0
-        for place in places:
-            queue = self._queues[place]
+        for partition in partitions:
+            queue = self._queues[partition]
             batch = queue.batches[0]
             queue.under_way = True
             self._build(queue, batch)
             if request and size + len(batch.bytes) > self.settings.request_bytes:
                 yield request
                 request, size = [], 0
-            request.append((place, batch))
+            request.append((partition, batch))
             size += len(batch.bytes)
         if request:
             yield request
@@ -295,20 +296,20 @@ class Producer:
         """Send one request, then complete, retry or fail each of its batches."""
         failed: dict[Place, KafkaError] = {}
         try:
-            answers = await self._ask(leader, request)
-            for place, batch in request:
-                answer = answers.get(place)
-                if answer is None:
-                    failed[place] = KafkaError(ErrorCode.UNKNOWN_SERVER_ERROR, "the answer lacks this partition")
-                elif answer.error_code in (ErrorCode.NONE, ErrorCode.DUPLICATE_SEQUENCE_NUMBER):
-                    self._keep_promises(place, self._queues[place], batch, answer)
+            responses = await self._ask(leader, request)
+            for partition, batch in request:
+                response = responses.get(partition)
+                if response is None:
+                    failed[partition] = KafkaError(ErrorCode.UNKNOWN_SERVER_ERROR, "the answer lacks this partition")
+                elif response.error_code in (ErrorCode.NONE, ErrorCode.DUPLICATE_SEQUENCE_NUMBER):
+                    self._complete_futures(partition, self._queues[partition], batch, response)
                 else:
-                    failed[place] = KafkaError(error_named(answer.error_code), answer.error_message)
+                    failed[partition] = KafkaError(error_named(response.error_code), response.error_message)
         except KafkaError as error:
-            failed = {place: error for place, _ in request}
+            failed = {partition: error for partition, _ in request}
         await self._retry_or_fail(failed)
-        for place, _ in request:
-            self._queues[place].under_way = False
+        for partition, _ in request:
+            self._queues[partition].under_way = False
         self._wake.set()
 
     async def _ask(
@@ -326,28 +327,30 @@ class Producer:
         if settings.acks == 0:
             (await self.cluster.connection(leader)).tell(message)
             silence = ProduceResponse.Topic.Partition(base_offset=-1)
-            return {place: silence for place, _ in request}
+            return {topic_partition: silence for topic_partition, _ in request}
         timeout_s = settings.request_timeout_ms / 1000 + GRACE_S
-        answer: ProduceResponse = await self.cluster.ask(leader, message, timeout_s)
-        return {(each.name, one.index): one for each in answer.responses for one in each.partition_responses}
+        response: ProduceResponse = await self.cluster.ask(leader, message, timeout_s)
+        return {(each.name, one.index): one for each in response.responses for one in each.partition_responses}
 
     # -- the outcome of a batch ---------------------------------------------------------------------------------------
 
-    def _keep_promises(self, place: Place, queue: Queue, batch: Batch, answer: ProduceResponse.Topic.Partition) -> None:
+    def _complete_futures(
+        self, partition: Place, queue: Queue, batch: Batch, response: ProduceResponse.Topic.Partition
+    ) -> None:
         self._leave_queue(queue)
         queue.pauses = None
-        for delta, (record, promise) in enumerate(zip(batch.records, batch.promises, strict=True)):
-            if not promise.done():
-                offset = answer.base_offset + delta if answer.base_offset >= 0 else -1
-                stamp = record.timestamp_ms if answer.log_append_time_ms < 0 else answer.log_append_time_ms
-                promise.set_result(Delivered(*place, offset, stamp))
+        for delta, (record, future) in enumerate(zip(batch.records, batch.promises, strict=True)):
+            if not future.done():
+                offset = response.base_offset + delta if response.base_offset >= 0 else -1
+                stamp = record.timestamp_ms if response.log_append_time_ms < 0 else response.log_append_time_ms
+                future.set_result(Delivered(*partition, offset, stamp))
         batch.settled.set_result(None)
 
     async def _retry_or_fail(self, failed: dict[Place, KafkaError]) -> None:
-        """Retry the first batch of each failed place after a pause, or give it up."""
+        """Retry the first batch of each failed partition after a pause, or give it up."""
         stale = set()
-        for place, error in failed.items():
-            queue = self._queues[place]
+        for partition, error in failed.items():
+            queue = self._queues[partition]
             if error.code in LOST_COUNT:
                 self._identity = None  # the leader has forgotten us: unsent batches get a new producer id
             queue.pauses = queue.pauses or Pauses(self.cluster.random)
@@ -355,7 +358,7 @@ class Producer:
             if not error.code.retriable or queue.not_before > queue.batches[0].expires:
                 self._give_up(queue, error)
             elif error.code.refreshes_metadata:
-                stale.add(place[0])
+                stale.add(partition[0])
         if stale:
             with suppress(KafkaError):  # if no broker answers, we try again after the pause
                 await self.cluster.refresh(sorted(stale))
@@ -375,21 +378,21 @@ class Producer:
         self._room.set()
 
     def _fail(self, batch: Batch, error: KafkaError) -> None:
-        for promise in batch.promises:
-            if not promise.done():
-                promise.set_exception(KafkaError(error.code, str(error)))
-                promise.exception()  # marks it as retrieved, so asyncio does not warn if nobody awaits the promise
+        for future in batch.promises:
+            if not future.done():
+                future.set_exception(KafkaError(error.code, str(error)))
+                future.exception()  # marks it as retrieved, so asyncio does not warn if nobody awaits the future
         batch.settled.set_result(None)
 
     async def _identify(self, due: Iterable[Place]) -> bool:
         """Get a producer id, and return whether that worked.  No batch is sent without one."""
         try:
-            answer: InitProducerIdResponse = await self.cluster.ask_any(
+            response: InitProducerIdResponse = await self.cluster.ask_any(
                 InitProducerIdRequest(transactional_id=None, transaction_timeout_ms=-1)
             )
-            raise_for(answer.error_code)
+            raise_for(response.error_code)
         except KafkaError as error:
-            await self._retry_or_fail({place: error for place in due})
+            await self._retry_or_fail({partition: error for partition in due})
             return False
-        self._identity = answer.producer_id, answer.producer_epoch
+        self._identity = response.producer_id, response.producer_epoch
         return True

@@ -83,8 +83,8 @@ class Cleaning:
         if not batch.is_transactional:
             return None
         aborted = self._aborted.get(batch.producer_id, [])
-        place = bisect_left(aborted, batch.base_offset, key=lambda each: each.last_offset)
-        return aborted[place] if place < len(aborted) and aborted[place].first_offset <= batch.base_offset else None
+        index = bisect_left(aborted, batch.base_offset, key=lambda each: each.last_offset)
+        return aborted[index] if index < len(aborted) and aborted[index].first_offset <= batch.base_offset else None
 
     def _map_keys(self) -> Iterator[int]:
         """Note the newest offset of each dirty key.  If the map becomes too large, leave the rest to the next cleaning."""

@@ -5,7 +5,7 @@
                                                 and what is younger than min.compaction.lag.ms
 
 A cleaning rewrites the clean part too, because newer records supersede some of it.  So it waits until the dirty part has
-the share `min.cleanable.dirty.ratio` of both: with one half, a cleaning reads at most twice as much as is new.
+the fraction `min.cleanable.dirty.ratio` of both: with one half, a cleaning reads at most twice as much as is new.
 
 Source: Kafka `LogCleanerManager`, `Cleaner.groupSegmentsBySize`; KIP-58, KIP-354.  Next: cleaning.py.
 """

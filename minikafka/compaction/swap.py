@@ -23,7 +23,7 @@ from minikafka.log.segment import INDEX, LOG, SNAPSHOT, TIME_INDEX, TRANSACTIONS
 
 
 def cleaned_files(log: PartitionLog) -> list[str]:
-    """Return the paths of the `.cleaned` files in the folder of `log`.  Raises OSError."""
+    """Return the paths of the `.cleaned` files in the directory of `log`.  Raises OSError."""
     return [join(log.folder, name) for name in log.disk.listdir(log.folder) if name.endswith(CLEANED)]
 
 

@@ -41,7 +41,7 @@ SHUTTING_DOWN = 1
 
 
 def register(state: ControllerState, request: BrokerRegistrationRequest, now_ms: int) -> Decision:
-    """Register a broker that starts, or that asks again because it got no answer."""
+    """Register a broker that starts, or that asks again because it got no response."""
     image = state.image
     existing = image.brokers.get(request.broker_id)
     try:
@@ -138,7 +138,7 @@ def check_broker_epoch(state: ControllerState, broker_id: int, broker_epoch: int
 
 
 class Standing(Enum):
-    """The state of a broker, as the controller sees it."""
+    """The state of a broker, as the controller sees it: Kafka's BrokerControlState."""
 
     FENCED = auto()
     UNFENCED = auto()
@@ -183,8 +183,8 @@ def heartbeat(state: ControllerState, request: BrokerHeartbeatRequest, now_ms: i
 
 
 def next_standing(state: ControllerState, broker: Broker, request: BrokerHeartbeatRequest) -> Standing:
-    standing = Standing.of(broker)
-    match standing:
+    broker_state = Standing.of(broker)
+    match broker_state:
         case Standing.FENCED if request.want_shut_down:
             return Standing.SHUTDOWN_NOW
         case Standing.FENCED if not request.want_fence and request.current_metadata_offset >= broker.epoch:
@@ -196,7 +196,7 @@ def next_standing(state: ControllerState, broker: Broker, request: BrokerHeartbe
             return Standing.CONTROLLED_SHUTDOWN if leads else Standing.SHUTDOWN_NOW
         case Standing.CONTROLLED_SHUTDOWN if may_stop(state, broker):
             return Standing.SHUTDOWN_NOW
-    return standing
+    return broker_state
 
 
 def may_stop(state: ControllerState, broker: Broker) -> bool:

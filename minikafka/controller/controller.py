@@ -7,11 +7,11 @@ The node that leads the Raft group (quorum.py) makes these calls:
     decision.records                               propose them as one entry, at offset n;
                                                    controller.appended(records, n, term, now_ms) at once;
                                                    decision.answer(n) goes out when n is committed
-    no records                                     the answer goes out when all earlier entries are committed
+    no records                                     the response goes out when all earlier entries are committed
     leadership lost, a proposal refused            discard the Controller: its image may hold uncommitted records
 
 `appended` is called before the commit, so decisions can follow each other without waiting for a disk.  Each decision
-builds on the previous one, and is never committed without it.  Answers do wait for the commit, so nobody acts on a
+builds on the previous one, and is never committed without it.  Responses do wait for the commit, so nobody acts on a
 decision that may be lost.
 
 Kafka: `QuorumController`.  Its event queue corresponds to this object's caller.  Where it rolls back its timeline data
@@ -66,7 +66,7 @@ DECIDE: dict[type, Callable[[ControllerState, Any, int], Decision]] = {
     AllocateProducerIdsRequest: allocate,
     UpdateFeaturesRequest: update_features,
 }
-"""The handler of each request.  A handler returns records and an answer, and changes nothing but sessions."""
+"""The handler of each request.  A handler returns records and a response, and changes nothing but sessions."""
 
 
 class Controller:
@@ -100,9 +100,9 @@ class Controller:
         return [decided(first, None)]
 
     def decide(self, request: Any, now_ms: int) -> Decision:
-        """Return the records and the answer for a request.
+        """Return the records and the response for a request.
 
-        Kafka errors are part of the answer.  Raises KeyError for a request that is not meant for a controller.
+        Kafka errors are part of the response.  Raises KeyError for a request that is not meant for a controller.
         """
         return DECIDE[type(request)](self.state, request, now_ms)
 

@@ -79,7 +79,7 @@ def update_features(state: ControllerState, request: UpdateFeaturesRequest, now_
     except KafkaError as error:
         message = f"The update failed for all features since the following feature had an error: {error}"
         return decided([], UpdateFeaturesResponse(error_code=error.code, error_message=message))
-    results = [  # only in the answers of versions 0 and 1
+    results = [  # only in the responses of versions 0 and 1
         UpdateFeaturesResponse.Result(feature=update.feature, error_message="NONE")
         for update in request.feature_updates
     ]

@@ -11,7 +11,7 @@ Two rules that every reader of this file needs:
 * A **broker epoch** is the offset of the broker's registration.  The controller does not know that offset when it decides, so
   -1 in a RegisterBrokerRecord means "the offset of this record".  (Kafka's controller knows the offset and writes it.)
 * Any PartitionChangeRecord raises the **partition epoch**.  If it names a leader, even the same one, it also raises the
-  **leader epoch**.  The first tells a leader which of two answers is newer; the second tells two leaders apart.
+  **leader epoch**.  The first tells a leader which of two responses is newer; the second tells two leaders apart.
 
 A `Broker` or `PartitionRegistration` is immutable, so a caller may keep one while the image changes.
 

@@ -2,9 +2,9 @@
 
 A leader must not shrink its ISR by itself.  It would acknowledge records that a removed replica lacks, and the
 controller could still elect that replica.  So the leader asks, and waits for the larger of the two sets until it has
-the answer.
+the response.
 
-    the proposal says           the image says                                answer
+    the proposal says           the image says                                response
     a later epoch               an earlier one                                NOT_CONTROLLER: we are the old controller
     leader epoch                a later one                                   FENCED_LEADER_EPOCH: somebody else leads
     I lead                      another leads                                 INVALID_REQUEST

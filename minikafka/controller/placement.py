@@ -82,6 +82,6 @@ def _spread(replicas: list[Broker], candidates: list[Broker], wanted: int) -> li
     return chosen
 
 
-def _rotated(brokers: list[Broker], places: int) -> list[Broker]:
-    at = places % len(brokers) if brokers else 0
+def _rotated(brokers: list[Broker], steps: int) -> list[Broker]:
+    at = steps % len(brokers) if brokers else 0
     return brokers[at:] + brokers[:at]

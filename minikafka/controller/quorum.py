@@ -2,14 +2,14 @@
 
     broker -> Envelope -> active controller: Controller.decide -> records -> Raft -> committed on a majority
                                                                                         |
-            answer  <--------------------------------------------------- applied to the image
+            response <-------------------------------------------------- applied to the image
     broker <- MetadataFetch (long poll) <- the same committed records, or a snapshot
 
 One decision is one entry of the log, so it is atomic.  The Raft leader becomes the active controller once it has
 applied all entries of earlier terms.  Its `Controller` works on a copy of the image that runs ahead of the committed
 one.  That copy is discarded when leadership is lost, together with its uncommitted decisions.
 
-An answer without a record may still depend on an uncommitted record, so it waits for all earlier entries.
+A response without a record may still depend on an uncommitted record, so it waits for all earlier entries.
 
 Until 2025 Kafka used ZooKeeper for this: a tree of small files with a quorum of its own.  A new controller had to read
 the whole tree after each failover.  With a replicated log, a new controller already has the state (KIP-500).
@@ -76,7 +76,7 @@ class Quorum:
     """One voter of the metadata quorum, on the running loop.  It is Raft's state machine, and it receives the requests.
 
     image     the committed records that this node has applied
-    mind      the `Controller` that decides while this node is the active controller; otherwise None
+    mind      the active `Controller`, if this node leads the quorum; otherwise None
     """
 
     def __init__(
@@ -94,7 +94,7 @@ class Quorum:
         """Open the metadata log.
 
         voters     id -> address
-        folder     the folder of the log, which nothing else may use
+        folder     the directory of the log, which nothing else may use
         on_failed  called when the disk has failed and this node must stop
 
         Raises CorruptJournal, Unreadable, OSError when what is on disk cannot be trusted.
@@ -122,7 +122,7 @@ class Quorum:
         self._overheard: dict[int, Overheard] = {}
         """Each broker's last heartbeat.  Every controller gets heartbeats, because any may become the active one."""
         self._ticked_ms = 0
-        self._answers: dict[int, list[tuple[Decision, Respond]]] = {}  # by the offset that must be committed
+        self._responses: dict[int, list[tuple[Decision, Respond]]] = {}  # by the offset that must be committed
         self._last_proposed = -1
         self._fetching: dict[MetadataFetch, None] = {}
         self.elections = 0
@@ -180,7 +180,7 @@ class Quorum:
     def apply(self, index: int, data: bytes) -> None:
         """Apply a committed entry to the image, and answer the requests and fetches that wait for it."""
         epoch = int.from_bytes(data[:EPOCH_BYTES], "big")
-        records, waiting = data[EPOCH_BYTES:], self._answers.pop(index, [])
+        records, waiting = data[EPOCH_BYTES:], self._responses.pop(index, [])
         own = waiting[0][0].records if waiting else ()  # our own decision need not be decoded again
         self.image.apply(own or decode_records(records), index, epoch)
         self.recent.append(Written(index, epoch, records))
@@ -230,8 +230,8 @@ class Quorum:
             logger.info("No longer the active controller")
         self.mind = None
         self._resigned.set()
-        answers, self._answers = self._answers, {}
-        for waiting in answers.values():
+        responses, self._responses = self._responses, {}
+        for waiting in responses.values():
             for _, respond in waiting:
                 respond(None)
         for fetch in list(self._fetching):
@@ -240,7 +240,7 @@ class Quorum:
     # -- requests to the active controller ------------------------------------------------------------------------------
 
     def request(self, request: Any, respond: Respond) -> None:
-        """Decide on a request.  `respond` gets the answer after the commit, or None if another node must be asked."""
+        """Decide on a request.  `respond` gets the response after the commit, or None if another node must be asked."""
         if isinstance(request, BrokerHeartbeatRequest):
             self._overhear(request)
         if self.mind is None:
@@ -271,9 +271,9 @@ class Quorum:
             assert self.mind is not None
             self.mind.appended(decision.records, index, self.term, self.now_ms())
             self._last_proposed = index
-            self._answers.setdefault(index, []).append((decision, respond))
+            self._responses.setdefault(index, []).append((decision, respond))
         elif self._last_proposed > self.image.offset:
-            self._answers.setdefault(self._last_proposed, []).append((decision, respond))
+            self._responses.setdefault(self._last_proposed, []).append((decision, respond))
         else:
             respond(decision.answer(self.image.offset))
 

@@ -68,12 +68,12 @@ class ControllerState:
 
 @dataclass(frozen=True, slots=True)
 class Decision:
-    """Records to write as one entry, and a function that builds the answer from the offset of the committed entry."""
+    """Records to write as one entry, and a function that builds the response from the offset of the committed entry."""
 
     records: Sequence[MetadataRecord]
     answer: Callable[[int], Any]
 
 
 def decided(records: Sequence[MetadataRecord], response: Any) -> Decision:
-    """Return a decision whose answer does not depend on the offset of its records."""
+    """Return a decision whose response does not depend on the offset of its records."""
     return Decision(records, lambda offset: response)

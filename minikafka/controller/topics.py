@@ -13,7 +13,7 @@
 
 A whole request is one entry of the log, so a topic is created with all its partitions and settings or not at all.
 `validate_only` runs every check and writes nothing.  A deleted topic's name may be reused at once.  Its id is never
-reused, so brokers can tell the folders of the two topics apart.
+reused, so brokers can tell the directories of the two topics apart.
 
 Kafka: `ReplicationControlManager`, `ControllerApis`.
 """
@@ -70,7 +70,7 @@ def new_topic_id(random: Random) -> bytes:
 def create_topics(state: ControllerState, request: CreateTopicsRequest, now_ms: int) -> Decision:
     asked = Counter(topic.name for topic in request.topics)
     records: list[MetadataRecord] = []
-    answers = []
+    responses = []
     partitions = 0
     for topic in request.topics:
         if asked[topic.name] > 1:
@@ -78,7 +78,7 @@ def create_topics(state: ControllerState, request: CreateTopicsRequest, now_ms: 
         try:
             created, parts = create_topic(state, topic)
         except KafkaError as error:
-            answers.append(
+            responses.append(
                 TopicResponse(
                     name=topic.name, topic_id=ZERO_UUID, error_code=error.code, error_message=str(error), configs=[]
                 )
@@ -86,21 +86,21 @@ def create_topics(state: ControllerState, request: CreateTopicsRequest, now_ms: 
             continue
         records += parts
         partitions += created.num_partitions
-        answers.append(created)
+        responses.append(created)
     if partitions > PARTITIONS_IN_A_REQUEST_MAX:
         return too_many_partitions(request)
     for name, times in asked.items():
         if times > 1:
             invalid = ErrorCode.INVALID_REQUEST
-            answers.append(
+            responses.append(
                 TopicResponse(name=name, error_code=invalid, error_message="Duplicate topic name.", configs=[])
             )
-    return decided([] if request.validate_only else records, CreateTopicsResponse(topics=answers))
+    return decided([] if request.validate_only else records, CreateTopicsResponse(topics=responses))
 
 
 def too_many_partitions(request: CreateTopicsRequest) -> Decision:
     """Refuse every topic of a request that has too many partitions for one log entry."""
-    answers = [
+    responses = [
         TopicResponse(
             name=topic.name,
             error_code=ErrorCode.POLICY_VIOLATION,
@@ -109,11 +109,11 @@ def too_many_partitions(request: CreateTopicsRequest) -> Decision:
         )
         for topic in request.topics
     ]
-    return decided([], CreateTopicsResponse(topics=answers))
+    return decided([], CreateTopicsResponse(topics=responses))
 
 
 def create_topic(state: ControllerState, topic: TopicRequest) -> tuple[TopicResponse, list[MetadataRecord]]:
-    """Return the answer and the records for one new topic.  Raises KafkaError."""
+    """Return the response and the records for one new topic.  Raises KafkaError."""
     if topic.name == METADATA_TOPIC:
         raise KafkaError(ErrorCode.INVALID_REQUEST, f"Creation of internal topic {METADATA_TOPIC} is prohibited.")
     check_name(topic.name)
@@ -226,7 +226,7 @@ def create_partitions(state: ControllerState, request: CreatePartitionsRequest, 
         except KafkaError as error:
             code, message = error.code, str(error)
         if code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
-            message = None  # Kafka sends no message in this one answer
+            message = None  # Kafka sends no message in this one response
         results.append(CreatePartitionsResponse.Topic(name=topic.name, error_code=code, error_message=message))
     return decided([] if request.validate_only else records, CreatePartitionsResponse(results=results))
 

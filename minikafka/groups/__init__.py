@@ -3,7 +3,7 @@
 Each partition of a topic is assigned to one consumer of a group.  In the older ("classic") protocol, which this package
 implements, the broker only *coordinates*.  It keeps the list of members, notices when one is gone, and makes all of
 them rejoin.  It names one member the leader and sends it the metadata of all members.  The leader computes each
-member's assignment (`share` in the code), and the broker passes these on unchanged.  So a new assignment strategy needs
+member's assignment, and the broker passes these on unchanged.  So a new assignment strategy needs
 only a new client library, and Kafka Connect assigns connectors with the same four requests.
 
     consumer        FindCoordinator -> JoinGroup -> SyncGroup -> Heartbeat, Heartbeat, ... OffsetCommit ... -> LeaveGroup
@@ -19,7 +19,7 @@ The price is that all members stop for each change ("stop the world").  Clients 
 twice and give up only the partitions that move (cooperative rebalancing, KIP-429).  They can also use names that
 survive a restart (static members, KIP-345).  In the newer protocol (KIP-848) the broker computes the assignments, and
 moves the members one by one through their heartbeats, without a barrier.  That protocol is not served here yet;
-group.py's `type` and the separate offsets leave a place for it.
+group.py's `type` and the separate offsets leave room for it.
 
 The coordinator stores its state in __consumer_offsets, a compacted topic.  A hash of the group id selects a partition.
 That partition's leader coordinates the group, and another replica takes over if the leader dies.
@@ -32,7 +32,7 @@ Reading order:
     offsets.py        committing and fetching offsets;  offset_store.py, how long they are kept
     group_records.py  groups and offsets as records;  loading.py reads them back;  describe.py shows them to tools
     writes.py         what waits for the high watermark;  timers.py, what waits for a time
-    coordinator.py    one interface to all of it: requests in, records and answers out
+    coordinator.py    one interface to all of it: requests in, records and responses out
 
 tests/traces/kafka/groups has examples: two consumers, a rebalance, a static member's restart, a failover.
 

@@ -2,13 +2,13 @@
 
     requests, ticks --> | joining, membership, offsets | --> records to append       (take_records)
                         |   groups   timers   writes   | <-- where the log ends now  (appended, refused)
-    answers         <-- |                              | <-- the high watermark      (committed)
+    responses       <-- |                              | <-- the high watermark      (committed)
 
 The partition's leader is the coordinator.  It first reads the whole log (`load`), and it stops when another broker
 becomes the leader (`resign`).  The code is sans-IO, so each call gets the current time.  After each call, the owner
 appends any new records and sets one timer to `next_deadline_ms`.
 
-An answer that depends on records waits until they are committed: assignments, offset commits, deletions.  Other answers
+A response that depends on records waits until they are committed: assignments, offset commits, deletions.  Other answers
 are given at once.
 
 Source: Kafka `GroupCoordinatorShard`, `CoordinatorRuntime`.
@@ -182,12 +182,12 @@ class GroupCoordinator:
     ) -> None:
         """Answer with the committed offsets of one group: for the topics asked, or for all topics if `topics` is None.
 
-        A stable fetch waits for earlier commits.  If they are not committed in time, the answer is NOT_COORDINATOR.  Other
+        A stable fetch waits for earlier commits.  If they are not committed in time, the response is NOT_COORDINATOR.  Other
         requests answer COORDINATOR_NOT_AVAILABLE in this case, but consumers before 3.9 take that as a fatal error here.
         """
         self.membership.now = now
 
-        def answer(group: FetchedGroup) -> None:
+        def respond(group: FetchedGroup) -> None:
             if group.error_code == ErrorCode.COORDINATOR_NOT_AVAILABLE:
                 group.error_code = ErrorCode.NOT_COORDINATOR
             reply(group)
@@ -197,7 +197,7 @@ class GroupCoordinator:
         except KafkaError as error:
             reply(FetchedGroup(group_id=asked.group_id, error_code=error.code))
             return
-        self.offsets.fetch(asked, require_stable, answer)
+        self.offsets.fetch(asked, require_stable, respond)
 
     def delete_offsets(
         self,
@@ -368,7 +368,7 @@ MEMBER_NOT_NAMED = (ErrorCode.NOT_COORDINATOR, ErrorCode.COORDINATOR_LOAD_IN_PRO
 
 
 def join_refused(error: ErrorCode, member_id: str) -> JoinGroupResponse:
-    """Return the answer to a JoinGroup that was refused at once.  `member_id` is the one that it came with."""
+    """Return the response to a JoinGroup that was refused at once.  `member_id` is the one that it came with."""
     return join_failed(error, "" if error in MEMBER_NOT_NAMED else member_id)
 
 
@@ -381,7 +381,7 @@ def sync_failed(error: ErrorCode) -> SyncGroupResponse:
 
 
 def commit_failed(request: OffsetCommitRequest, error: ErrorCode) -> OffsetCommitResponse:
-    """Return an OffsetCommit answer with the same error for each partition."""
+    """Return an OffsetCommit response with the same error for each partition."""
     return OffsetCommitResponse(
         topics=[
             OffsetCommitResponse.Topic(

@@ -18,11 +18,11 @@ def described(group_id: str, group: Group | None, version: int) -> Described:
     The protocol and the metadata are reported only for a stable group, because a rebalance is about to change them.
     """
     if group is None:
-        answer = Described(group_id=group_id, group_state=DEAD)
+        response = Described(group_id=group_id, group_state=DEAD)
         if version >= NOT_FOUND_SINCE:
-            answer.error_code = ErrorCode.GROUP_ID_NOT_FOUND
-            answer.error_message = f"Group {group_id} not found."
-        return answer
+            response.error_code = ErrorCode.GROUP_ID_NOT_FOUND
+            response.error_message = f"Group {group_id} not found."
+        return response
     stable = group.state is STABLE
     return Described(
         error_code=ErrorCode.NONE,

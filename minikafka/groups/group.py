@@ -123,7 +123,7 @@ class Member:
 
     @property
     def waits(self) -> bool:
-        """Whether the member waits for an answer from the coordinator, and so cannot send heartbeats."""
+        """Whether the member waits for a response from the coordinator, and so cannot send heartbeats."""
         return self.join_reply is not None or self.sync_reply is not None
 
     def answer_sync(self, response: SyncGroupResponse) -> None:

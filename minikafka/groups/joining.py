@@ -7,8 +7,8 @@
     a member id                       A member rejoins.  The effect depends on the group's state:
 
         PreparingRebalance            it waits with the others
-        CompletingRebalance           new metadata starts a rebalance; otherwise the last answer is repeated
-        Stable                        the leader or new metadata starts a rebalance; otherwise the last answer is repeated
+        CompletingRebalance           new metadata starts a rebalance; otherwise the last response is repeated
+        Stable                        the leader or new metadata starts a rebalance; otherwise the last response is repeated
 
 Source: Kafka `GroupMetadataManager.classicGroupJoin`; KIP-345, KIP-394, KIP-814 (skip_assignment).
 """
@@ -36,7 +36,7 @@ class Caller(NamedTuple):
 
 
 class Joining(NamedTuple):
-    """A JoinGroup, its sender, and where the answer goes."""
+    """A JoinGroup, its sender, and where the response goes."""
 
     request: JoinGroupRequest
     caller: Caller

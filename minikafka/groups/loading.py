@@ -51,8 +51,8 @@ class Loading:
             if batch.is_control:
                 marker = read_marker(data, position)
                 if marker is not None:
-                    for group_id, place, value in self.pending.end(batch.producer_id, marker.kind == COMMIT):
-                        self.offsets.setdefault(group_id, {})[place] = value
+                    for group_id, partition, value in self.pending.end(batch.producer_id, marker.kind == COMMIT):
+                        self.offsets.setdefault(group_id, {})[partition] = value
                 continue
             producer_id = batch.producer_id if batch.is_transactional else None
             for record in read_records(data, position):
@@ -71,7 +71,7 @@ class Loading:
             if kind in (OFFSET, LEGACY_OFFSET):
                 start = end + 2
                 end = start + LENGTH.unpack_from(key, end)[0]
-                place = key[start:end].decode(), PARTITION.unpack_from(key, end)[0]
+                partition = key[start:end].decode(), PARTITION.unpack_from(key, end)[0]
             elif kind != GROUP:
                 self.skipped += 1
                 return
@@ -85,13 +85,13 @@ class Loading:
             else:
                 self.groups[group_id] = value
         elif producer_id is not None:
-            self.pending.add(producer_id, group_id, place, value)
+            self.pending.add(producer_id, group_id, partition, value)
         elif value is not None:
-            self.pending.supersede(group_id, place)
-            self.offsets.setdefault(group_id, {})[place] = value
+            self.pending.supersede(group_id, partition)
+            self.offsets.setdefault(group_id, {})[partition] = value
         else:
-            self.pending.delete(group_id, place)
-            self.offsets.get(group_id, {}).pop(place, None)
+            self.pending.delete(group_id, partition)
+            self.offsets.get(group_id, {}).pop(partition, None)
 
     def finish(self, wall_ms: int) -> Iterator[Group | None]:
         """Yield the remaining groups, each with its last generation.  None marks the end of a slice."""

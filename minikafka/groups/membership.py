@@ -4,10 +4,11 @@
                     until all members have joined or the longest rebalance timeout has passed.
     2  complete     Members that have not joined are removed, and the generation grows by one.  All requests are answered
                     at once, and the leader gets the metadata of all members.
-    3  share        All members send SyncGroup and wait.  The leader's request has the assignments, which go into the log.
+    3  sync         All members send SyncGroup and wait.  The leader's request has the assignments, which go into the log.
     4  stable       When the assignments are committed, each member gets its own.
 
-If a member falls silent, leaves or joins at any step, the rebalance returns to step 1.  A generation is one such round.
+If a member's session expires, or it leaves or joins at any step, the rebalance returns to step 1.
+A generation is one such round.
 Every heartbeat and commit carries its number, so a member that missed a round cannot commit for partitions it has lost.
 
 joining.py holds the rules of JoinGroup, where most decisions are.
@@ -37,7 +38,7 @@ from minikafka.wire.messages.groups import (
 )
 
 NEW_MEMBER_JOIN_TIMEOUT_MS = 5 * 60_000
-"""A new member sends no heartbeats until its first answer.  If its client is gone, this timeout removes it."""
+"""A new member sends no heartbeats until its first response.  If its client is gone, this timeout removes it."""
 
 ANSWER_FOR_FAILED_WRITE = {
     ErrorCode.UNKNOWN_TOPIC_OR_PARTITION: ErrorCode.COORDINATOR_NOT_AVAILABLE,
@@ -168,7 +169,7 @@ class Membership:
         )
 
     def joined(self, group: Group, member: Member, *, with_members: bool = True) -> JoinGroupResponse:
-        """Return the JoinGroup answer for the current generation.  The leader's answer lists all members."""
+        """Return the JoinGroup response for the current generation.  The leader's response lists all members."""
         members = []
         if with_members and group.leader == member.member_id:
             members = [
@@ -189,7 +190,7 @@ class Membership:
             members=members,
         )
 
-    # -- 3 share, 4 stable --------------------------------------------------------------------------------------------
+    # -- 3 sync, 4 stable ---------------------------------------------------------------------------------------------
 
     def sync(self, request: SyncGroupRequest, reply: SyncReply) -> None:
         """Answer a SyncGroup with the member's assignment, once that is committed.  Raises KafkaError."""
@@ -197,9 +198,9 @@ class Membership:
         member = group.validated(request.member_id, request.group_instance_id)
         if request.generation_id != group.generation:
             raise KafkaError(ErrorCode.ILLEGAL_GENERATION)
-        told = request.protocol_type, request.protocol_name
-        for said, known in zip(told, (group.protocol_type, group.protocol_name), strict=True):
-            if said is not None and known is not None and said != known:
+        requested = request.protocol_type, request.protocol_name
+        for given, known in zip(requested, (group.protocol_type, group.protocol_name), strict=True):
+            if given is not None and known is not None and given != known:
                 raise KafkaError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
         if group.state is PREPARING:
             raise KafkaError(ErrorCode.REBALANCE_IN_PROGRESS)
@@ -212,9 +213,9 @@ class Membership:
         member.answer_sync(SyncGroupResponse(error_code=ErrorCode.REBALANCE_IN_PROGRESS, assignment=b""))
         member.sync_reply = reply
         if group.leader == member.member_id and not group.storing:
-            self._store_shares(group, {each.member_id: bytes(each.assignment) for each in request.assignments})
+            self._store_assignments(group, {each.member_id: bytes(each.assignment) for each in request.assignments})
 
-    def _store_shares(self, group: Group, shares: dict[str, bytes]) -> None:
+    def _store_assignments(self, group: Group, assignments: dict[str, bytes]) -> None:
         """Store the leader's assignments, once per generation: a repeated SyncGroup is identical or too late."""
         generation = group.generation
 
@@ -227,15 +228,16 @@ class Membership:
                 return
             group.become(STABLE, self.now.wall_ms)
             for member in group.members.values():
-                member.assignment = shares.get(member.member_id, b"")
+                member.assignment = assignments.get(member.member_id, b"")
                 if member.sync_reply is not None:
                     member.answer_sync(self.share(group, member))
                     self.keep_alive(group, member)
 
         group.storing = True
-        self.write_group(group, shares, stored)
+        self.write_group(group, assignments, stored)
 
     def share(self, group: Group, member: Member) -> SyncGroupResponse:
+        """Return the SyncGroup response with the assignment of `member`."""
         return SyncGroupResponse(
             error_code=ErrorCode.NONE,
             protocol_type=group.protocol_type,
@@ -279,7 +281,7 @@ class Membership:
             raise KafkaError(ErrorCode.REBALANCE_IN_PROGRESS)
 
     def keep_alive(self, group: Group, member: Member, timeout_ms: int | None = None) -> None:
-        """Restart a member's session timeout, after a request from it or an answer to it."""
+        """Restart a member's session timeout, after a request from it or a response to it."""
         member_id = member.member_id
         at_ms = self.now.now_ms + (member.session_timeout_ms if timeout_ms is None else timeout_ms)
         self.timers.set(("member", group.group_id, member_id), at_ms, lambda: self._silent(group, member_id))
@@ -298,7 +300,7 @@ class Membership:
         if member is None:
             group.pending_members.pop(member_id, None)
             self.complete_if_all_joined(group)
-        elif member.is_new or not member.waits:  # a waiting member may be silent; the answer restarts its session
+        elif member.is_new or not member.waits:  # a waiting member may be silent; the response restarts its session
             self._forget(group, member_id)
             self._after_removal(group)
 
@@ -320,10 +322,10 @@ class Membership:
     def leave(self, request: LeaveGroupRequest, reply: Callable[[LeaveGroupResponse], None]) -> None:
         """Answer a LeaveGroup for one member or several.  Tools name static members only by their instance id.
 
-        If the group becomes empty, the answer waits until the group's record is committed.
+        If the group becomes empty, the response waits until the group's record is committed.
         """
         group = self.groups.get(request.group_id)
-        answers = [
+        responses = [
             LeaveGroupResponse.Member(
                 member_id=leaving.member_id,
                 group_instance_id=leaving.group_instance_id,
@@ -331,13 +333,13 @@ class Membership:
             )
             for leaving in request.members
         ]
-        if group is not None and any(answer.error_code == ErrorCode.NONE for answer in answers):
+        if group is not None and any(response.error_code == ErrorCode.NONE for response in responses):
             writes_before = len(self.writes)
             self._after_removal(group)
             if len(self.writes) > writes_before:
-                self.writes.add([], self.now.now_ms, lambda error: reply(left(answers, answer_for(error))))
+                self.writes.add([], self.now.now_ms, lambda error: reply(left(responses, answer_for(error))))
                 return
-        reply(left(answers, ErrorCode.NONE))
+        reply(left(responses, ErrorCode.NONE))
 
     def _leave(self, group: Group | None, leaving: LeaveGroupRequest.Member) -> ErrorCode:
         if group is None:

@@ -28,7 +28,7 @@ SLICE = 500
 class Deletion:
     """A deleted topic whose offsets are still being removed.
 
-    again   (group, place) of commits since the deletion; they belong to a new topic with the same name, and are kept
+    again   (group, partition) of commits since the deletion; they belong to a new topic with the same name, and are kept
     """
 
     def __init__(self, topic: str) -> None:
@@ -55,19 +55,19 @@ class OffsetStore:
     def keep(self, group_id: str, offsets: Iterable[tuple[Place, bytes | None]]) -> None:
         """Apply committed offsets; a value of None deletes one.  An unknown group is created without members."""
         kept = self.by_group.setdefault(group_id, {})
-        for place, value in offsets:
+        for partition, value in offsets:
             if value is None:
-                self.pending.delete(group_id, place)
-                kept.pop(place, None)
+                self.pending.delete(group_id, partition)
+                kept.pop(partition, None)
             else:
-                self.pending.supersede(group_id, place)
-                kept[place] = value
+                self.pending.supersede(group_id, partition)
+                kept[partition] = value
         if not kept:
             del self.by_group[group_id]
         else:
             self._know_group(group_id)
 
-    def _places(self, group_id: str) -> list[Place]:
+    def _partitions(self, group_id: str) -> list[Place]:
         """Return the partitions for which a group has an offset, committed or pending."""
         return list(dict.fromkeys((*self.by_group.get(group_id, ()), *self.pending.places(group_id))))
 
@@ -79,22 +79,22 @@ class OffsetStore:
         if group_id not in self.membership.groups:
             self.membership.groups[group_id] = Group(group_id, self.membership.now.wall_ms)
 
-    def _forget(self, group_id: str, places: list[Place], settled: Callable[[ErrorCode], None]) -> None:
+    def _forget(self, group_id: str, partitions: list[Place], settled: Callable[[ErrorCode], None]) -> None:
         def ended(committed: bool) -> None:
             if committed:
-                self.keep(group_id, ((place, None) for place in places))
+                self.keep(group_id, ((partition, None) for partition in partitions))
 
-        records = [offset_tombstone(group_id, *place) for place in places]
+        records = [offset_tombstone(group_id, *partition) for partition in partitions]
         self.membership.writes.add(records, self.membership.now.now_ms, settled, ended)
 
     def tombstones(self, group_id: str) -> list[Record]:
         """Return the tombstones for all offsets of a group, and for the group itself."""
-        places = self._places(group_id)
-        return [*(offset_tombstone(group_id, *place) for place in places), group_tombstone(group_id)]
+        partitions = self._partitions(group_id)
+        return [*(offset_tombstone(group_id, *partition) for partition in partitions), group_tombstone(group_id)]
 
     def drop(self, group_id: str, offsets: Iterable[Place]) -> None:
         """Remove offsets whose tombstones are committed."""
-        self.keep(group_id, ((place, None) for place in offsets))
+        self.keep(group_id, ((partition, None) for partition in offsets))
 
     # -- deleted topics ------------------------------------------------------------------------------------------------
 
@@ -127,9 +127,9 @@ class OffsetStore:
         gone: list[tuple[str, Place]] = []
         for count, group_id in enumerate({**self.by_group, **self.pending.by_group}, 1):
             gone += [
-                (group_id, place)
-                for place in self._places(group_id)
-                if place[0] == deletion.topic and (group_id, place) not in deletion.again
+                (group_id, partition)
+                for partition in self._partitions(group_id)
+                if partition[0] == deletion.topic and (group_id, partition) not in deletion.again
             ]
             if count % SLICE == 0 or len(gone) >= SLICE:
                 self._forget_all(gone)
@@ -144,10 +144,10 @@ class OffsetStore:
             return
 
         def ended(committed: bool) -> None:
-            for group_id, place in gone if committed else ():
-                self.drop(group_id, [place])
+            for group_id, partition in gone if committed else ():
+                self.drop(group_id, [partition])
 
-        records = [offset_tombstone(group_id, *place) for group_id, place in gone]
+        records = [offset_tombstone(group_id, *partition) for group_id, partition in gone]
         self.membership.writes.add(records, self.membership.now.now_ms, lambda error: None, ended)
 
     # -- expired offsets and deleted groups ----------------------------------------------------------------------------
@@ -168,20 +168,20 @@ class OffsetStore:
         group_id, wall_ms = group.group_id, self.membership.now.wall_ms
         expired: list[tuple[Place, bytes]] = []
         kept = self.by_group.get(group_id, {})
-        for count, (place, value) in enumerate(list(kept.items()), 1):
-            if not group.subscribes_to(place[0]) and self._has_expired(group, value, wall_ms):
-                expired.append((place, value))
+        for count, (partition, value) in enumerate(list(kept.items()), 1):
+            if not group.subscribes_to(partition[0]) and self._has_expired(group, value, wall_ms):
+                expired.append((partition, value))
             if count % SLICE == 0:
                 yield
         yield
         if self._in_use(group_id) or self.membership.groups.get(group_id) is not group:
             return  # the group was used or replaced between two slices
         kept = self.by_group.get(group_id, {})
-        places = [place for place, value in expired if kept.get(place) == value]
-        if len(places) == len(kept) and group.state is EMPTY and not group.pending_members:
+        partitions = [partition for partition, value in expired if kept.get(partition) == value]
+        if len(partitions) == len(kept) and group.state is EMPTY and not group.pending_members:
             self.delete_group(group, lambda error: None)
-        elif places:
-            self._forget(group_id, places, lambda error: None)
+        elif partitions:
+            self._forget(group_id, partitions, lambda error: None)
 
     def _has_expired(self, group: Group, value: bytes, wall_ms: int) -> bool:
         offset = read_value(value)
@@ -197,13 +197,13 @@ class OffsetStore:
 
         If a member joins before that, or is given an id to join with, the group remains but loses its offsets.
         """
-        group_id, places = group.group_id, self._places(group.group_id)
+        group_id, partitions = group.group_id, self._partitions(group.group_id)
         generation, promised = group.generation, set(group.pending_members)
 
         def ended(committed: bool) -> None:
             if not committed:
                 return
-            self.drop(group_id, places)
+            self.drop(group_id, partitions)
             joined_since = group.generation != generation or not promised.issuperset(group.pending_members)
             unused = group.state is EMPTY and not joined_since
             if unused and group_id not in self.by_group and self.membership.groups.get(group_id) is group:

@@ -57,37 +57,39 @@ class Offsets(OffsetStore):
         transaction   if given, the offsets are pending until it ends
         """
         # Refuse the partitions that do not exist.
-        answers = CommitAnswers()
+        responses = CommitAnswers()
         known = []
         for topic in request.topics:
             for partition in topic.partitions:
                 if exists(topic.name, partition.partition_index):
                     known.append((topic.name, partition))
                 else:
-                    answers.add(topic.name, partition.partition_index, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
+                    responses.add(topic.name, partition.partition_index, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
         # Check the sender, and build a record for each accepted offset.
         written: list[OffsetCommitResponse.Topic.Partition] = []
         records: list[Record] = []
-        places: list[Place] = []
+        partitions: list[Place] = []
         error = self._refusal(request, version, transaction is not None) if known else ErrorCode.NONE
         for name, partition in known:
             index = partition.partition_index
             if error is not ErrorCode.NONE:
-                answers.add(name, index, error)
+                responses.add(name, index, error)
             elif self._too_long(partition.committed_metadata):
-                answers.add(name, index, ErrorCode.OFFSET_METADATA_TOO_LARGE)
+                responses.add(name, index, ErrorCode.OFFSET_METADATA_TOO_LARGE)
             else:
-                written.append(answers.add(name, index, ErrorCode.NONE))
-                places.append((name, index))
+                written.append(responses.add(name, index, ErrorCode.NONE))
+                partitions.append((name, index))
                 records.append(offset_record(request.group_id, name, index, self._value(request, partition)))
-        response = answers.response()
+        response = responses.response()
         if not records:
             reply(response)
             return
         # Protect the new offsets from a topic deletion that is in progress, and from expiry.
         group_id = request.group_id
         for deletion in self.deletions:
-            deletion.again.update((group_id, place) for place in places if place[0] == deletion.topic)
+            deletion.again.update(
+                (group_id, topic_partition) for topic_partition in partitions if topic_partition[0] == deletion.topic
+            )
         self.in_flight[group_id] += 1
 
         # Write the records.  The offsets become visible only when the records are committed.
@@ -95,17 +97,17 @@ class Offsets(OffsetStore):
             self.in_flight[group_id] -= 1
             if not self.in_flight[group_id]:
                 del self.in_flight[group_id]
-            offsets = zip(places, (record.value for record in records), strict=True)
+            offsets = zip(partitions, (record.value for record in records), strict=True)
             if committed and transaction is not None:
                 self._know_group(group_id)
-                for place, value in offsets:
-                    self.pending.add(transaction.producer_id, group_id, place, value)
+                for topic_partition, value in offsets:
+                    self.pending.add(transaction.producer_id, group_id, topic_partition, value)
             elif committed:
                 self.keep(group_id, offsets)
 
         def settled(error: ErrorCode) -> None:
-            for answer in written:
-                answer.error_code = answer_for(error)
+            for result in written:
+                result.error_code = answer_for(error)
             reply(response)
 
         self.membership.writes.add(records, self.membership.now.now_ms, settled, ended, transaction)
@@ -115,8 +117,8 @@ class Offsets(OffsetStore):
 
         def ended(committed: bool) -> None:
             if committed:
-                for group_id, place, value in self.pending.end(producer_id, marker.kind == COMMIT):
-                    self.by_group.setdefault(group_id, {})[place] = value
+                for group_id, partition, value in self.pending.end(producer_id, marker.kind == COMMIT):
+                    self.by_group.setdefault(group_id, {})[partition] = value
                     self._know_group(group_id)
 
         transaction = InTransaction(producer_id, producer_epoch, is_marker=True)
@@ -182,20 +184,20 @@ class Offsets(OffsetStore):
         kept = self.by_group.get(asked.group_id, {})
         topics: dict[str, FetchedTopic] = {}
         if asked.topics is None:
-            places: Iterable[Place] = kept
+            partitions: Iterable[Place] = kept
         else:
-            places = ((topic.name, index) for topic in asked.topics for index in topic.partition_indexes)
+            partitions = ((topic.name, index) for topic in asked.topics for index in topic.partition_indexes)
             topics = {topic.name: FetchedTopic(name=topic.name) for topic in asked.topics}
-        for name, index in places:
+        for name, index in partitions:
             topic = topics.get(name)
             if topic is None:
                 topic = topics[name] = FetchedTopic(name=name)
             if (name, index) in unstable:
-                answer = fetched_partition(index, None)
-                answer.error_code = ErrorCode.UNSTABLE_OFFSET_COMMIT
+                response = fetched_partition(index, None)
+                response.error_code = ErrorCode.UNSTABLE_OFFSET_COMMIT
             else:
-                answer = fetched_partition(index, kept.get((name, index)))
-            topic.partitions.append(answer)
+                response = fetched_partition(index, kept.get((name, index)))
+            topic.partitions.append(response)
         return FetchedGroup(group_id=asked.group_id, topics=list(topics.values()))
 
     # -- delete -------------------------------------------------------------------------------------------------------
@@ -221,14 +223,14 @@ class Offsets(OffsetStore):
         for topic in request.topics:
             unknown, known = [], []
             for each in topic.partitions:
-                answer = OffsetDeleteResponse.Topic.Partition(partition_index=each.partition_index)
+                response = OffsetDeleteResponse.Topic.Partition(partition_index=each.partition_index)
                 if not exists(topic.name, each.partition_index):
-                    answer.error_code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-                    unknown.append(answer)
+                    response.error_code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+                    unknown.append(response)
                     continue
-                known.append(answer)
+                known.append(response)
                 if group.subscribes_to(topic.name):
-                    answer.error_code = ErrorCode.GROUP_SUBSCRIBED_TO_TOPIC
+                    response.error_code = ErrorCode.GROUP_SUBSCRIBED_TO_TOPIC
                 elif (topic.name, each.partition_index) in kept or self._in_use(group_id):
                     gone.append((topic.name, each.partition_index))
             topics.append(OffsetDeleteResponse.Topic(name=topic.name, partitions=unknown + known))
@@ -257,17 +259,17 @@ def fetched_partition(index: int, value: bytes | None) -> FetchedPartition:
 
 
 class CommitAnswers:
-    """Builds an answer to OffsetCommit partition by partition.  Topics keep the order in which they are added."""
+    """Builds a response to OffsetCommit partition by partition.  Topics keep the order in which they are added."""
 
     def __init__(self) -> None:
         self._topics: dict[str, OffsetCommitResponse.Topic] = {}
 
     def add(self, topic: str, partition: int, error: ErrorCode) -> OffsetCommitResponse.Topic.Partition:
-        answer = OffsetCommitResponse.Topic.Partition(partition_index=partition, error_code=error)
+        response = OffsetCommitResponse.Topic.Partition(partition_index=partition, error_code=error)
         if topic not in self._topics:
             self._topics[topic] = OffsetCommitResponse.Topic(name=topic, partitions=[])
-        self._topics[topic].partitions.append(answer)
-        return answer
+        self._topics[topic].partitions.append(response)
+        return response
 
     def response(self) -> OffsetCommitResponse:
         return OffsetCommitResponse(topics=list(self._topics.values()))

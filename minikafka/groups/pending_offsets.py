@@ -15,7 +15,7 @@ Source: KIP-447; Kafka `OffsetMetadataManager.replayEndTransactionMarker`.
 from collections.abc import Collection
 
 Place = tuple[str, int]
-"""Topic and partition."""
+"""Kafka's TopicPartition: the name of a topic, and the index of one of its partitions."""
 
 
 class PendingOffsets:
@@ -23,7 +23,7 @@ class PendingOffsets:
 
     def __init__(self) -> None:
         self.by_group: dict[str, dict[Place, dict[int, bytes | None]]] = {}
-        """Group -> place -> producer id -> value, the oldest first.  A value is None if a later record has won."""
+        """Group -> partition -> producer id -> value, the oldest first.  A value is None if a later record has won."""
         self._by_producer: dict[int, dict[tuple[str, Place], None]] = {}
 
     def places(self, group_id: str) -> Collection[Place]:
@@ -51,17 +51,17 @@ class PendingOffsets:
                 del self.by_group[group_id]
 
     def end(self, producer_id: int, commit: bool) -> list[tuple[str, Place, bytes]]:
-        """End the transaction of a producer.  Return group, place and value of the offsets that count from now on."""
+        """End the transaction of a producer.  Return group, partition and value of the offsets that count from now on."""
         winners = []
-        for group_id, place in self._by_producer.pop(producer_id, ()):
-            values = self.by_group[group_id][place]
+        for group_id, partition in self._by_producer.pop(producer_id, ()):
+            values = self.by_group[group_id][partition]
             older = list(values)[: list(values).index(producer_id)]
             value = values.pop(producer_id)
             if commit and value is not None:
-                winners.append((group_id, place, value))
+                winners.append((group_id, partition, value))
                 values.update(dict.fromkeys(older))
             if not values:
-                del self.by_group[group_id][place]
+                del self.by_group[group_id][partition]
             if not self.by_group[group_id]:
                 del self.by_group[group_id]
         return winners

@@ -1,4 +1,4 @@
-"""The changes of a coordinator that are not committed yet.  Their answers wait here for the high watermark.
+"""The changes of a coordinator that are not committed yet.  Their responses wait here for the high watermark.
 
     add(records, ...)      queues a change
     take(bytes_max)     -> records of as many changes as one batch holds: the owner appends them ...

@@ -36,7 +36,7 @@ UNKNOWN_TO_OLDER_NODES = {
 
 
 def forward(broker: Broker, request: Any, context: RequestContext, reply: Callable[[Any], None]) -> None:
-    """Send `request` to the active controller, and pass its answer to the client."""
+    """Send `request` to the active controller, and pass its response to the client."""
     api = APIS[request.__api_key__]
     if api.name in UNKNOWN_TO_OLDER_NODES and (older := older_brokers(broker)):
         refusal: Any = api.response()

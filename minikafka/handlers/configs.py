@@ -98,8 +98,8 @@ def topic_configs(broker: Broker, asked: Asked, request: DescribeConfigsRequest)
     for name in wanted(asked, TOPIC_OPTIONS.options):
         option = TOPIC_OPTIONS.options[name]
         value = option.normal(effective.of_topic(asked.resource_name, option).value)
-        told = effective.told_of_topic(asked.resource_name, option)
-        yield config(request, name, value, told, option.type, option.doc)
+        synonyms = effective.told_of_topic(asked.resource_name, option)
+        yield config(request, name, value, synonyms, option.type, option.doc)
 
 
 def group_configs(broker: Broker, asked: Asked, request: DescribeConfigsRequest) -> Iterable[Config]:
@@ -124,11 +124,11 @@ def broker_configs(broker: Broker, asked: Asked, request: DescribeConfigsRequest
         if option is None or (option.secret and name in dynamic):
             yield unknown(request, name, dynamic[name])
             continue
-        told = effective.told_of_broker(name)
+        synonyms = effective.told_of_broker(name)
         if not asked.resource_name:
-            told = [each for each in told if each.source is Source.ALL_BROKERS]
-        value = effective.of_broker(name) if asked.resource_name and name == option.name else told[0].value
-        yield config(request, name, value, told, type_of(option.kind), option.doc, read_only=not option.mutable)
+            synonyms = [each for each in synonyms if each.source is Source.ALL_BROKERS]
+        value = effective.of_broker(name) if asked.resource_name and name == option.name else synonyms[0].value
+        yield config(request, name, value, synonyms, type_of(option.kind), option.doc, read_only=not option.mutable)
 
 
 def unknown(request: DescribeConfigsRequest, name: str, source: Source) -> Config:
@@ -215,9 +215,9 @@ def change(broker: Broker, request: Any, response: Any, context: RequestContext,
         reply(response(responses=refused))
         return
 
-    def answered(answer: Any) -> None:
-        answer.responses += refused
-        reply(answer)
+    def answered(from_controller: Any) -> None:
+        from_controller.responses += refused
+        reply(from_controller)
 
     request.resources = others
     forward(broker, request, context, answered)

@@ -3,7 +3,7 @@
     log 0 .. 9, DeleteRecords before 4  ->  the log starts at 4; readers below it get OFFSET_OUT_OF_RANGE
 
 The leader moves the start of its log at once.  Followers learn the new start with their next fetch, and report their
-own start with the fetch after that.  The answer is the low watermark: the smallest start among the live replicas.  If
+own start with the fetch after that.  The response is the low watermark: the smallest start among the live replicas.  If
 it has reached the client's offset, no live replica serves the older records.  Whole segments are deleted at the next
 retention check.
 
@@ -48,15 +48,15 @@ def delete_records(
         topic = Topic(name=asked.name, partitions=[])
         response.topics.append(topic)
         for each in asked.partitions:
-            answer = Answer(partition_index=each.partition_index, low_watermark=-1)
-            topic.partitions.append(answer)
+            partition_response = Answer(partition_index=each.partition_index, low_watermark=-1)
+            topic.partitions.append(partition_response)
             try:
                 partition = leader_of(broker, asked.name, each.partition_index)
                 start = move_start(partition, each.offset)
             except KafkaError as error:
-                answer.error_code = error.code
+                partition_response.error_code = error.code
                 continue
-            waiting.append((partition, answer, start))
+            waiting.append((partition, partition_response, start))
 
     async def wait() -> None:
         until_ms = broker.now_ms() + request.timeout_ms
@@ -91,20 +91,20 @@ def move_start(partition: Partition, offset: int) -> int:
         raise KafkaError(ErrorCode.OFFSET_OUT_OF_RANGE)
     if partition.log.advance_log_start(start):
         for watcher in list(partition.watchers):
-            watcher.committed(partition)  # so that the next answer to each follower carries the new start
+            watcher.committed(partition)  # so that the next response to each follower carries the new start
     return start
 
 
 def told(broker: Broker, waiting: list[tuple[Partition, Answer, int]]) -> bool:
-    """Put the low watermark of each partition into its answer.  Return whether nothing is left to wait for."""
+    """Put the low watermark of each partition into its response.  Return whether nothing is left to wait for."""
     done = True
-    for partition, answer, start in waiting:
+    for partition, response, start in waiting:
         if not partition.leading:
-            answer.low_watermark, answer.error_code = -1, ErrorCode.NOT_LEADER_OR_FOLLOWER
+            response.low_watermark, response.error_code = -1, ErrorCode.NOT_LEADER_OR_FOLLOWER
             continue
-        answer.low_watermark = low_watermark(broker, partition)
-        late = answer.low_watermark < start
-        answer.error_code = ErrorCode.REQUEST_TIMED_OUT if late else ErrorCode.NONE
+        response.low_watermark = low_watermark(broker, partition)
+        late = response.low_watermark < start
+        response.error_code = ErrorCode.REQUEST_TIMED_OUT if late else ErrorCode.NONE
         done = done and not late
     return done
 

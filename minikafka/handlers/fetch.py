@@ -88,7 +88,7 @@ class Consume:
         self.leader_only = context.api_version < FROM_ANY_REPLICA or self.replica.replica_id >= 0
         self.committed_only = request.isolation_level == READ_COMMITTED
         self.max_bytes = min(request.max_bytes, broker.settings.fetch_max_bytes)
-        self.min_bytes = min(request.min_bytes, self.max_bytes)  # do not wait for more than fits into an answer
+        self.min_bytes = min(request.min_bytes, self.max_bytes)  # do not wait for more than fits into a response
 
     def begin(self) -> None:
         """Answer now if there are enough records, an error or a divergence.  Otherwise wait."""
@@ -105,36 +105,36 @@ class Consume:
         """Read the partitions and try to answer.  Return whether the fetch was answered.
 
         It is answered if there are `min_bytes`, if a partition has an error or a divergence, or if this is the `last`
-        attempt.  An unknown partition is reported in the answer, but does not end the wait for the others.
+        attempt.  An unknown partition is reported in the response, but does not end the wait for the others.
         """
         if not last and self.min_bytes > 1 and self._too_little():
             return False
-        answers, total, unknown, urgent = [], 0, 0, False
+        responses, total, unknown, urgent = [], 0, 0, False
         # Copy the items: a replica's offset may raise the high watermark, which wakes another fetch of this session.
         for key, asked in list(self.wanted.items()):
             room = max(0, self.max_bytes - total) if total else self.max_bytes
-            answer = self._read(key, asked, room, not total)
-            answers.append((key, answer))
-            if answer.records:
-                total += len(answer.records)
-            elif answer.error_code in UNKNOWN:
+            response = self._read(key, asked, room, not total)
+            responses.append((key, response))
+            if response.records:
+                total += len(response.records)
+            elif response.error_code in UNKNOWN:
                 unknown += 1
-            elif answer.error_code or answer.diverging_epoch is not None:
+            elif response.error_code or response.diverging_epoch is not None:
                 urgent = True
-        if not (last or urgent or total >= self.min_bytes or unknown == len(answers)):
+        if not (last or urgent or total >= self.min_bytes or unknown == len(responses)):
             return False
         self.broker.bytes_out += total
-        self.reply(self._response(answers, urgent))
+        self.reply(self._response(responses, urgent))
         return True
 
-    def _response(self, answers: list[tuple[SessionKey, Answer]], urgent: bool) -> FetchResponse:
+    def _response(self, responses: list[tuple[SessionKey, Answer]], urgent: bool) -> FetchResponse:
         session, session_id = self.session, NO_SESSION
         if session is not None:
-            answers = session.news(answers)
+            responses = session.news(responses)
             session_id = session.session_id or self.broker.sessions.open_for_consumer(session, self.broker.now_ms())
         topics: dict[str | bytes, list[Answer]] = {}
-        for (topic, _), answer in answers:
-            topics.setdefault(topic, []).append(answer)
+        for (topic, _), partition_response in responses:
+            topics.setdefault(topic, []).append(partition_response)
         response = FetchResponse(
             session_id=session_id, responses=[self._topic(topic, parts) for topic, parts in topics.items()]
         )
@@ -142,10 +142,10 @@ class Consume:
             self._add_current_leaders(response)
         return response
 
-    def _topic(self, topic: str | bytes, answers: list[Answer]) -> FetchResponse.Topic:
+    def _topic(self, topic: str | bytes, responses: list[Answer]) -> FetchResponse.Topic:
         if isinstance(topic, str):
-            return FetchResponse.Topic(topic=topic, partitions=answers)
-        return FetchResponse.Topic(topic_id=topic, partitions=answers)
+            return FetchResponse.Topic(topic=topic, partitions=responses)
+        return FetchResponse.Topic(topic_id=topic, partitions=responses)
 
     def _refused(self, error: ErrorCode) -> FetchResponse:
         """Return the response that refuses the whole request.  Before version 13, each partition has the error too."""
@@ -153,8 +153,8 @@ class Consume:
         if not self.by_id:
             for topic in self.request.topics:
                 refused = [failed(asked.partition, error) for asked in topic.partitions]
-                for answer in refused:
-                    answer.aborted_transactions = []
+                for partition_response in refused:
+                    partition_response.aborted_transactions = []
                 response.responses.append(FetchResponse.Topic(topic=topic.topic, partitions=refused))
         return response
 
@@ -184,11 +184,11 @@ class Consume:
         return total < self.min_bytes and unknown < len(self.wanted)
 
     def _add_current_leaders(self, response: FetchResponse) -> None:
-        """Name the leader in each answer whose error is in ANOTHER_LEADS.  This saves a Metadata request (KIP-951)."""
+        """Name the leader in each response whose error is in ANOTHER_LEADS.  This saves a Metadata request (KIP-951)."""
         leaders = dict[int, None]()
         for topic in response.responses:
-            for answer in topic.partitions:
-                named = add_current_leader(self.broker, topic.topic_id, answer)
+            for partition_response in topic.partitions:
+                named = add_current_leader(self.broker, topic.topic_id, partition_response)
                 if named is not None:
                     leaders[named] = None
         if self.replica.replica_id < 0:  # replicas know where brokers are
@@ -200,12 +200,12 @@ class Consume:
     def _read(self, key: SessionKey, asked: Asked, room: int, at_least_one: bool) -> Answer:
         partition = self._find(key)
         if partition is None:
-            answer = failed(asked.partition, self._why_not(key))
-            if answer.error_code in UNKNOWN:
-                answer.aborted_transactions = []
-            return answer
+            response = failed(asked.partition, self._why_not(key))
+            if response.error_code in UNKNOWN:
+                response.aborted_transactions = []
+            return response
         copies = self.replica.replica_id >= 0
-        answer = read(
+        response = read(
             partition,
             asked.fetch_offset,
             min(asked.partition_max_bytes, room),
@@ -216,13 +216,13 @@ class Consume:
             leader_only=self.leader_only,
             committed_only=self.committed_only,
         )
-        if copies and not answer.error_code and answer.diverging_epoch is None:
+        if copies and not response.error_code and response.diverging_epoch is None:
             try:
                 id, epoch = self.replica.replica_id, self.replica.replica_epoch
                 partition.follower_fetched(id, epoch, asked.fetch_offset, asked.log_start_offset, self.broker.now_ms())
             except KafkaError as error:
                 return failed(asked.partition, error.code)
-        return answer
+        return response
 
     def _find(self, key: SessionKey) -> Partition | None:
         topic, index = key
@@ -280,7 +280,7 @@ class FollowerFetch:
         self.reply = reply
 
     def begin(self, errors: list[tuple[bytes, Answer]]) -> None:
-        """Answer now or wait.  `errors` are the answers of the partitions that were already refused."""
+        """Answer now or wait.  `errors` are the responses of the partitions that were already refused."""
         self.errors = errors
         new_session = self.request.session_epoch == 0
         if self.attempt(new_session or bool(errors) or self.request.max_wait_ms <= 0):
@@ -294,21 +294,21 @@ class FollowerFetch:
         self.attempt(True)
 
     def attempt(self, last: bool) -> bool:
-        """Answer if there is enough news, or if this is the `last` attempt.  Return whether the fetch was answered."""
-        answers, total = self.session.read_news(self.request.max_bytes)
+        """Answer if enough has changed, or if this is the `last` attempt.  Return whether the fetch was answered."""
+        responses, total = self.session.read_news(self.request.max_bytes)
         worth = total >= min(self.request.min_bytes, self.request.max_bytes) or any(
-            answer.error_code for _, answer in answers
+            response.error_code for _, response in responses
         )
-        if not (last or worth or any(answer.diverging_epoch is not None for _, answer in answers)):
-            self.session.keep(answers)
+        if not (last or worth or any(response.diverging_epoch is not None for _, response in responses)):
+            self.session.keep(responses)
             return False
         if self.session.attempt is not None:
             self.session.attempt = None
             self.broker.deadlines.cancel(self.deadline)
-        self.session.told(answers)
-        answers = self.errors + answers
-        for topic_id, answer in answers:
-            if answer.error_code:
-                add_current_leader(self.broker, topic_id, answer)
-        self.reply(response_of(self.session.session_id, answers))
+        self.session.told(responses)
+        responses = self.errors + responses
+        for topic_id, response in responses:
+            if response.error_code:
+                add_current_leader(self.broker, topic_id, response)
+        self.reply(response_of(self.session.session_id, responses))
         return True

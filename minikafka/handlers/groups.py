@@ -5,7 +5,7 @@
     the others         only the coordinator answers; NOT_COORDINATOR sends the client back to FindCoordinator
 
 Each function here turns a request of any version into the newest form, hands it to the coordinator
-(groups/coordinator.py), and passes the answer back.
+(groups/coordinator.py), and passes the response back.
 
 Source: Kafka `KafkaApis` (`handleFindCoordinatorRequest`, `handleJoinGroupRequest` ...), `GroupCoordinatorService`.
 """
@@ -133,7 +133,7 @@ def join_group(
 ) -> None:
     """Let a member join its group.  Answer when the next generation begins."""
 
-    def answer(response: JoinGroupResponse) -> None:
+    def respond(response: JoinGroupResponse) -> None:
         if context.api_version < NULL_PROTOCOL_SINCE and response.protocol_name is None:
             response.protocol_name = ""
         reply(response)
@@ -141,10 +141,10 @@ def join_group(
     try:
         held = coordinator_of(broker, request.group_id)
     except KafkaError as error:
-        answer(join_refused(error.code, request.member_id))
+        respond(join_refused(error.code, request.member_id))
         return
     caller = Caller(context.client_id or "", context.client_host, context.api_version)
-    held.coordinator.join(request, caller, held.moment(), answer)
+    held.coordinator.join(request, caller, held.moment(), respond)
     held.settle()
 
 
@@ -167,7 +167,7 @@ def sync_group(
 def heartbeat(
     broker: Broker, request: HeartbeatRequest, context: RequestContext, reply: Callable[[HeartbeatResponse], None]
 ) -> None:
-    """Keep a member's session alive.  The answer says whether the member must join again."""
+    """Keep a member's session alive.  The response says whether the member must join again."""
     try:
         held = coordinator_of(broker, request.group_id)
     except KafkaError as error:
@@ -185,7 +185,7 @@ def leave_group(
     if alone:
         request.members = [LeaveGroupRequest.Member(member_id=request.member_id, group_instance_id=None)]
 
-    def answer(response: LeaveGroupResponse) -> None:
+    def respond(response: LeaveGroupResponse) -> None:
         if alone and response.error_code == ErrorCode.NONE:
             response = LeaveGroupResponse(error_code=response.members[0].error_code)
         reply(response)
@@ -193,9 +193,9 @@ def leave_group(
     try:
         held = coordinator_of(broker, request.group_id)
     except KafkaError as error:
-        answer(LeaveGroupResponse(error_code=error.code))
+        respond(LeaveGroupResponse(error_code=error.code))
         return
-    held.coordinator.leave(request, held.moment(), answer)
+    held.coordinator.leave(request, held.moment(), respond)
     held.settle()
 
 
@@ -228,7 +228,7 @@ def list_groups(
 ) -> None:
     """Answer with all groups that this broker coordinates.
 
-    While one of its partitions is still being read, the answer is COORDINATOR_LOAD_IN_PROGRESS.  Partitions that have
+    While one of its partitions is still being read, the response is COORDINATOR_LOAD_IN_PROGRESS.  Partitions that have
     moved to another broker are left out: that broker lists their groups.
     """
     groups: list[ListGroupsResponse.Group] = []

@@ -30,18 +30,18 @@ def offset_for_leader_epoch(
     """Answer for each partition with the largest epoch not above the requested one, and the end offset of that epoch."""
     topics = []
     for topic in request.topics:
-        answers = []
+        responses = []
         for asked in topic.partitions:
-            answer = Answer(error_code=ErrorCode.NONE, partition=asked.partition, leader_epoch=-1, end_offset=-1)
+            response = Answer(error_code=ErrorCode.NONE, partition=asked.partition, leader_epoch=-1, end_offset=-1)
             try:
                 partition = broker.partition_named(topic.topic, asked.partition)
                 partition.check_leader(asked.current_leader_epoch)
                 log = partition.log
-                answer.leader_epoch, answer.end_offset = log.epochs.end_offset_for(
+                response.leader_epoch, response.end_offset = log.epochs.end_offset_for(
                     asked.leader_epoch, log.log_end_offset
                 )
             except KafkaError as error:
-                answer.error_code = error.code
-            answers.append(answer)
-        topics.append(Topic(topic=topic.topic, partitions=answers))
+                response.error_code = error.code
+            responses.append(response)
+        topics.append(Topic(topic=topic.topic, partitions=responses))
     reply(OffsetForLeaderEpochResponse(topics=topics))

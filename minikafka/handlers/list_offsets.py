@@ -42,7 +42,7 @@ def list_offsets(
     asked_for = Counter((topic.name, asked.partition_index) for topic in request.topics for asked in topic.partitions)
     topics: dict[str, list[Answer]] = {}
     for topic in request.topics:
-        answers = topics.setdefault(topic.name, [])
+        responses = topics.setdefault(topic.name, [])
         for asked in topic.partitions:
             times = asked_for.pop((topic.name, asked.partition_index), 0)
             if not times:
@@ -50,9 +50,9 @@ def list_offsets(
             try:
                 if times > 1:
                     raise KafkaError(ErrorCode.INVALID_REQUEST)
-                answers.append(offset_for(broker, topic.name, asked, request, context.api_version))
+                responses.append(offset_for(broker, topic.name, asked, request, context.api_version))
             except KafkaError as error:
-                answers.append(answer(asked.partition_index, error.code))
+                responses.append(answer(asked.partition_index, error.code))
     reply(ListOffsetsResponse(topics=[ListOffsetsResponse.Topic(name=n, partitions=a) for n, a in topics.items()]))
 
 
@@ -63,7 +63,7 @@ def answer(index: int, error: ErrorCode, timestamp: int = -1, offset: int = -1, 
 def offset_for(
     broker: Broker, topic: str, asked: ListOffsetsRequest.Topic.Partition, request: ListOffsetsRequest, version: int
 ) -> Answer:
-    """Return the answer for one partition.  Raises KafkaError."""
+    """Return the response for one partition.  Raises KafkaError."""
     if asked.timestamp < LOWEST_OF_VERSION.get(version, EARLIEST):
         raise KafkaError(ErrorCode.UNSUPPORTED_VERSION)
     partition = broker.partition_named(topic, asked.partition_index)

@@ -1,9 +1,9 @@
-"""DescribeLogDirs: which partitions are in each data folder of this broker, and how large they are.
+"""DescribeLogDirs: which partitions are in each log directory of this broker, and how large they are.
 
     kafka-log-dirs --describe, and the sizes of topics in user interfaces
 
-A folder that can no longer be read is listed with KAFKA_STORAGE_ERROR and no partitions.  Replicas never move between
-folders here, so there are no "future" replicas.  The size and free space of a disk are reported as unknown (-1).
+A log directory that can no longer be read is listed with KAFKA_STORAGE_ERROR and no partitions.  Replicas never move between
+log directories here, so there are no "future" replicas.  The size and free space of a disk are reported as unknown (-1).
 
 Source: KIP-113, KIP-827; Kafka `ReplicaManager.describeLogDirs`.
 """
@@ -32,15 +32,15 @@ def describe_log_dirs(
     context: RequestContext,
     reply: Callable[[DescribeLogDirsResponse], None],
 ) -> None:
-    """Answer with the sizes of the partitions that are asked for, by folder; None asks for all."""
+    """Answer with the sizes of the partitions that are asked for, by log directory; None asks for all."""
     wanted = None
     if request.topics is not None:
         wanted = {(topic.topic, index) for topic in request.topics for index in topic.partitions}
-    reply(DescribeLogDirsResponse(results=[describe(folder, wanted) for folder in broker.folders.folders]))
+    reply(DescribeLogDirsResponse(results=[describe(log_dir, wanted) for log_dir in broker.folders.folders]))
 
 
 def describe(folder: DataFolder, wanted: set[tuple[str, int]] | None) -> LogDir:
-    """Describe one folder, with those of its partitions that are `wanted`."""
+    """Describe one log directory, with those of its partitions that are `wanted`."""
     if not folder.online:
         return LogDir(error_code=ErrorCode.KAFKA_STORAGE_ERROR, log_dir=folder.path, topics=[])
     held = sorted(partition for partition in folder.logs if wanted is None or partition in wanted)

@@ -1,6 +1,6 @@
 """Metadata: the brokers, and the leader of each partition.  It is every client's first request after ApiVersions.
 
-The answer comes from this broker's image, which is a moment behind the controller's.  If it names an old leader, the
+The response comes from this broker's image, which is a moment behind the controller's.  If it names an old leader, the
 client gets NOT_LEADER_OR_FOLLOWER from that broker, and asks again.
 
 `controller_id` names a live broker, not the controller: admin calls go to any broker, which forwards them (KIP-590).
@@ -115,7 +115,7 @@ def asked_once(asked: list[MetadataRequest.Topic]) -> list[MetadataRequest.Topic
 
 
 def absent(name: str | None, error: ErrorCode, topic_id: bytes = ZERO_UUID) -> Topic:
-    """Return the answer for a topic that cannot be described because of `error`."""
+    """Return the response for a topic that cannot be described because of `error`."""
     return Topic(
         error_code=error,
         name=name,

@@ -8,7 +8,7 @@
     ConsumerGroupHeartbeat           UNSUPPORTED_VERSION, with the setting that the consumer needs
 
 Tools and user interfaces send the first four along with others, and give up if an API is not offered.  An Apache Kafka
-without an authorizer and without quotas gives the same answers.  The last two are offered so that the user gets an
+without an authorizer and without quotas gives the same responses.  The last two are offered so that the user gets an
 error: librdkafka would wait in silence for a broker that has the API.
 
 Source: Kafka `AclApis`, `KafkaApis`, `ReplicationControlManager.listPartitionReassignments`.

@@ -61,7 +61,7 @@ def offset_fetch(
     asked = request.groups if several else [as_group(request)]
     fetched: dict[int, FetchedGroup] = {}
 
-    def answer(number: int, group: FetchedGroup) -> None:
+    def respond(number: int, group: FetchedGroup) -> None:
         fetched[number] = group
         if len(fetched) < len(asked):
             return
@@ -76,9 +76,9 @@ def offset_fetch(
         try:
             held = coordinator_of(broker, group.group_id, may_be_empty=True)
         except KafkaError as error:
-            answer(number, FetchedGroup(group_id=group.group_id, error_code=error.code))
+            respond(number, FetchedGroup(group_id=group.group_id, error_code=error.code))
             continue
-        held.coordinator.fetch_offsets(group, request.require_stable, held.moment(), partial(answer, number))
+        held.coordinator.fetch_offsets(group, request.require_stable, held.moment(), partial(respond, number))
         held.settle()
 
 
@@ -93,7 +93,7 @@ def as_group(request: OffsetFetchRequest) -> AskedGroup:
 
 
 def as_single(group: FetchedGroup, asked: AskedGroup, version: int) -> OffsetFetchResponse:
-    """Convert a group's answer to a response older than version 8.  Version 1 has its errors in the partitions."""
+    """Convert a group's response to a response older than version 8.  Version 1 has its errors in the partitions."""
     Topic = OffsetFetchResponse.Topic
     error_code = group.error_code
     if version < GROUP_ERROR_SINCE and error_code != ErrorCode.NONE:

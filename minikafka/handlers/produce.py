@@ -75,9 +75,9 @@ def produce(
         return
     batches = transactional_batches(broker, request, context.api_version)
     producers = {Identity(batch.producer_id, batch.producer_epoch) for batch in batches.values()}
-    places = [(partition.topic, partition.index) for partition in batches]
+    partitions = [(partition.topic, partition.index) for partition in batches]
     if len(producers) != 1:
-        append_all(broker, request, context, reply, dict.fromkeys(places, ErrorCode.INVALID_PRODUCER_ID_MAPPING))
+        append_all(broker, request, context, reply, dict.fromkeys(partitions, ErrorCode.INVALID_PRODUCER_ID_MAPPING))
         return
     add = context.api_version >= ADDS_PARTITIONS_SINCE
     for partition, batch in batches.items():
@@ -85,7 +85,7 @@ def produce(
         partition.log.producers.expect(batch.producer_id, FirstBatch(batch.producer_epoch, sequence, broker.wall_ms()))
 
     def verified(refused: Errors) -> None:
-        append_all(broker, request, context, reply, dict.fromkeys(places, ErrorCode.NONE) | refused)
+        append_all(broker, request, context, reply, dict.fromkeys(partitions, ErrorCode.NONE) | refused)
         context.resume_connection()
 
     verification = Verification(broker, request.transactional_id, producers.pop(), list(batches), add, verified)
@@ -136,7 +136,7 @@ def append_all(
 ) -> None:
     """Append the batches of a request, and answer it.
 
-    verdicts   what the verification has said of each partition; None if the request may not write in a transaction
+    verdicts   the error code of the verification for each partition; None if the request may not write in a transaction
     """
     acks = request.acks
     waiting: WaitingProduce | None = None
@@ -153,7 +153,7 @@ def append_all(
     now_ms, wall_ms = broker.now_ms(), broker.wall_ms()
     topics = []
     for topic, parts in named_once(request.topic_data):
-        answers = []
+        responses = []
         if context.api_version >= WITH_TOPIC_IDS:
             topic_id: bytes | None = topic.topic_id
             known = broker.image.topics.get(topic.topic_id)
@@ -180,25 +180,25 @@ def append_all(
                 elif error.code in SENT_AGAIN and partition is not None:
                     expect_again(partition, records, wall_ms)
                 log_start_offset = partition.log.log_start_offset if partition and tells_log_start(error) else -1
-                answers.append(failed(asked.index, error, log_start_offset))
+                responses.append(failed(asked.index, error, log_start_offset))
                 continue
-            # The batch is written.  Prepare its answer, which may have to wait for the high watermark.
+            # The batch is written.  Prepare its response, which may have to wait for the high watermark.
             base_offset, last_offset, append_time_ms, log_start_offset, _, count = appended
             broker.records_in += count
-            answer = Answer(
+            partition_response = Answer(
                 index=asked.index,
                 base_offset=base_offset,
                 log_append_time_ms=append_time_ms,
                 log_start_offset=log_start_offset,
             )
-            answers.append(answer)
+            responses.append(partition_response)
             if partition.flush_asked:
                 broker.flush_soon(partition)
             if acks == ALL and partition.log.high_watermark <= last_offset:
                 if waiting is None:
                     waiting = WaitingProduce(broker.deadlines, outcome, finish)
-                waiting.wait_for(answer, partition, last_offset + 1)
-        topics.append(Topic(name=topic.name, topic_id=topic.topic_id, partition_responses=answers))
+                waiting.wait_for(partition_response, partition, last_offset + 1)
+        topics.append(Topic(name=topic.name, topic_id=topic.topic_id, partition_responses=responses))
 
     # Answer now, later or never, as `acks` says.
     response = ProduceResponse(responses=topics)
@@ -263,29 +263,32 @@ def first_reason(refused: KafkaError, records: Buffer, version: int) -> KafkaErr
 
 
 def failed(index: int, error: KafkaError, log_start_offset: int) -> Answer:
-    """Return a partition's answer that carries `error`."""
-    answer = Answer(index=index, error_code=error.code, base_offset=-1, log_start_offset=log_start_offset)
-    answer.error_message = text_for_client(error)
+    """Return a partition's response that carries `error`."""
+    response = Answer(index=index, error_code=error.code, base_offset=-1, log_start_offset=log_start_offset)
+    response.error_message = text_for_client(error)
     if isinstance(error, RecordsRefused):
-        answer.record_errors = [
-            Answer.RecordError(batch_index=place, batch_index_error_message=text) for place, text in error.record_errors
+        response.record_errors = [
+            Answer.RecordError(batch_index=position, batch_index_error_message=text)
+            for position, text in error.record_errors
         ]
-    return answer
+    return response
 
 
 def add_current_leaders(broker: Broker, response: ProduceResponse, listener: str) -> None:
-    """Name the leader in each answer that says NOT_LEADER_OR_FOLLOWER, and its address.  This saves the client a Metadata
+    """Name the leader in each response that says NOT_LEADER_OR_FOLLOWER, and its address.  This saves the client a Metadata
     request (KIP-951)."""
     leaders = dict[int, None]()
     for topic in response.responses:
         topic_id = broker.image.topic_ids.get(topic.name) if topic.name else topic.topic_id
-        for answer in topic.partition_responses:
-            if answer.error_code != ErrorCode.NOT_LEADER_OR_FOLLOWER or topic_id is None:
+        for partition_response in topic.partition_responses:
+            if partition_response.error_code != ErrorCode.NOT_LEADER_OR_FOLLOWER or topic_id is None:
                 continue
-            known = broker.image.partition(topic_id, answer.index)
+            known = broker.image.partition(topic_id, partition_response.index)
             if known is not None:
                 leaders[known.leader] = None
-                answer.current_leader = Answer.CurrentLeader(leader_id=known.leader, leader_epoch=known.leader_epoch)
+                partition_response.current_leader = Answer.CurrentLeader(
+                    leader_id=known.leader, leader_epoch=known.leader_epoch
+                )
     response.node_endpoints = [
         ProduceResponse.NodeEndpoint(node_id=each.node_id, host=each.host, port=each.port, rack=each.rack)
         for each in broker.endpoints(leaders, listener)
@@ -296,5 +299,5 @@ tell_leaders = add_current_leaders  # the former name
 
 
 def outcome(answer: Answer, error: ErrorCode) -> None:
-    """Write the outcome for one partition into its answer.  The offset stays there, because the records are in the log."""
+    """Write the outcome for one partition into its response.  The offset stays there, because the records are in the log."""
     answer.error_code = error

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 FETCH_AHEAD = 0.9
 """The next block is requested when this fraction of the current block is used."""
-ANSWER_S = 5.0
+ANSWER_S = 5.0  # the timeout of a request to the controller
 NONE = -1  # the id and the epoch of a producer that has none yet
 
 
@@ -67,13 +67,13 @@ class ProducerIds:
         broker = self.broker
         request = AllocateProducerIdsRequest(broker_id=broker.me, broker_epoch=broker.lifecycle.epoch)
         try:
-            answer = await broker.admin.call(request, ANSWER_S, try_s=1.0)
+            response = await broker.admin.call(request, ANSWER_S, try_s=1.0)
         except ControllerUnavailable:
             return
         finally:
             self._asking = False
-        if answer.error_code == ErrorCode.NONE:
-            self._ahead = answer.producer_id_start, answer.producer_id_len
+        if response.error_code == ErrorCode.NONE:
+            self._ahead = response.producer_id_start, response.producer_id_len
 
 
 def init_producer_id(
@@ -84,7 +84,7 @@ def init_producer_id(
 ) -> None:
     """Answer with a new producer id and epoch 0.
 
-    While the broker waits for a block, the answer is COORDINATOR_LOAD_IN_PROGRESS, and the client retries.  A request
+    While the broker waits for a block, the response is COORDINATOR_LOAD_IN_PROGRESS, and the client retries.  A request
     that has only one of id and epoch gets INVALID_REQUEST.
     """
     if (request.producer_id == NONE) != (request.producer_epoch == NONE):

@@ -2,12 +2,12 @@
 
     | null id | acks | timeout | 1 topic | name | 1 partition | index | records ... | no tags, three times |
 
-In Python, a batch of one record costs the broker as much as a batch of a thousand.  Half of that cost goes into message
-objects: request, topic, partition, and the same again for the answer.  This path creates none of them.  It reads a few
-numbers straight from the frame, and packs four numbers into a fixed answer.  That saves two fifths of the time.
+In Python, a batch of one record costs the broker as much as a batch of a thousand.  Much of that cost goes into message
+objects: request, topic, partition, and the same again for the response.  This path creates none of them.  It reads a few
+numbers straight from the frame, and packs four numbers into a fixed response.
 
 Everything else is left to produce.py, which uses the declared messages: several partitions, errors, and records that
-wait for replicas.  A test compares the answers of both paths byte by byte.
+wait for replicas.  A test compares the responses of both paths byte by byte.
 """
 
 from __future__ import annotations
@@ -38,13 +38,13 @@ NO_TAGS = b"\0\0\0"  # of the partition, of the topic, of the request
 BEFORE_NAME = Struct(">iixB")  # size, correlation id, no tags, one topic
 OUTCOME = Struct(">Bihqqq")  # one partition: index, no error, base offset, append time, log start
 AFTER = b"\x01\x00\x00\x00\x00\x00\x00\x00\x00"  # no record errors, no message, no tags twice, no throttling, no tags
-FIXED = 6 + OUTCOME.size + len(AFTER)  # the size of the answer without the topic's name
+FIXED = 6 + OUTCOME.size + len(AFTER)  # the size of the response without the topic's name
 
 
 def quick_produce(
     broker: Broker, frame: bytes | bytearray, position: int, correlation_id: int, version: int = 9
 ) -> bytes | None:
-    """Handle the Produce whose body begins at `position`.  Return the encoded answer, or None for the general path.
+    """Handle the Produce whose body begins at `position`.  Return the encoded response, or None for the general path.
 
     All checks come before the append.  If None were returned after it, the batch would be appended twice.
     """
@@ -55,7 +55,7 @@ def quick_produce(
         end_of_topic = start + (TOPIC_ID_BYTES if by_id else name_length)
         partitions, index = PART.unpack_from(frame, end_of_topic)
         size, begin = read_unsigned_varint(frame, end_of_topic + PART.size)
-    except (StructError, IndexError, WireError):  # a valid request of another shape has other fields at these places
+    except (StructError, IndexError, WireError):  # a valid request of another shape has other fields at these positions
         return None
     end = begin + size - 1
     # The usual shape has no transactional id, one topic, one partition, a one-byte name length, and no tags.
@@ -66,7 +66,7 @@ def quick_produce(
         return None
     topic = frame[start:end_of_topic]
     partition = find_by_id(broker, bytes(topic), index) if by_id else find(broker, topic[1:], index)
-    # The answer must be ready right after the append: acks=1, or acks=all with nothing to wait for.
+    # The response must be ready right after the append: acks=1, or acks=all with nothing to wait for.
     if partition is None or (acks != 1 and (acks != -1 or not commits_at_once(partition))):
         return None
     try:

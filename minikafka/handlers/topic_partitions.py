@@ -1,4 +1,4 @@
-"""DescribeTopicPartitions: topics in pages, for clusters whose metadata does not fit into one answer.
+"""DescribeTopicPartitions: topics in pages, for clusters whose metadata does not fit into one response.
 
     topics a (2 partitions) and b (3), at most 4 in a page
     -> a-0 a-1 b-0 b-1, next: b from 2
@@ -99,7 +99,7 @@ def described(image: MetadataImage, index: int, registration: PartitionRegistrat
 
 
 def absent(name: str) -> Topic:
-    """Return the answer for a topic that does not exist.  An illegal name gets INVALID_TOPIC_EXCEPTION."""
+    """Return the response for a topic that does not exist.  An illegal name gets INVALID_TOPIC_EXCEPTION."""
     error = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
     try:
         check_name(name)

@@ -169,15 +169,15 @@ def add_offsets_to_txn(
     """Add a group's partition of __consumer_offsets to a transaction.  That topic need not exist yet."""
     topic = broker.image.topic(GROUP_OFFSETS)
     count = len(topic.partitions) if topic is not None else broker.settings.offsets_topic_num_partitions
-    places = [(GROUP_OFFSETS, partition_for(request.group_id, count))]
+    partitions = [(GROUP_OFFSETS, partition_for(request.group_id, count))]
     producer = Identity(request.producer_id, request.producer_epoch)
 
-    def answer(outcome: Outcome) -> None:
+    def respond(outcome: Outcome) -> None:
         error = outcome if isinstance(outcome, ErrorCode) else ErrorCode.NONE
         reply(AddOffsetsToTxnResponse(error_code=known_error(error, context)))
 
-    rule = partial(rules.add_partitions, producer=producer, places=places, wall_ms=broker.wall_ms())
-    broker.transactions.request(request.transactional_id, rule, answer)
+    rule = partial(rules.add_partitions, producer=producer, places=partitions, wall_ms=broker.wall_ms())
+    broker.transactions.request(request.transactional_id, rule, respond)
 
 
 def txn_offset_commit(
@@ -249,7 +249,7 @@ def as_offset_commit(request: TxnOffsetCommitRequest) -> OffsetCommitRequest:
 
 
 def as_txn_response(response: OffsetCommitResponse) -> TxnOffsetCommitResponse:
-    """Return the answer to TxnOffsetCommit with the same errors."""
+    """Return the response to TxnOffsetCommit with the same errors."""
     Topic = TxnOffsetCommitResponse.Topic
     topics = []
     for topic in response.topics:
@@ -264,7 +264,7 @@ def as_txn_response(response: OffsetCommitResponse) -> TxnOffsetCommitResponse:
 def end_txn(
     broker: Broker, request: EndTxnRequest, context: RequestContext, reply: Callable[[EndTxnResponse], None]
 ) -> None:
-    """Commit or abort.  The answer comes when the decision is committed; the markers follow."""
+    """Commit or abort.  The response comes when the decision is committed; the markers follow."""
     producer = Identity(request.producer_id, request.producer_epoch)
 
     def rule(current: Transaction | None) -> Transaction:
@@ -274,14 +274,14 @@ def end_txn(
             )
         return rules.end(current, producer, request.committed)
 
-    def answer(outcome: Outcome) -> None:
+    def respond(outcome: Outcome) -> None:
         if isinstance(outcome, ErrorCode):
             reply(EndTxnResponse(error_code=known_error(outcome, context)))
         else:
             producer_id, epoch = outcome.next_producer
             reply(EndTxnResponse(producer_id=producer_id, producer_epoch=epoch))
 
-    broker.transactions.request(request.transactional_id, rule, answer)
+    broker.transactions.request(request.transactional_id, rule, respond)
 
 
 def write_txn_markers(
@@ -293,16 +293,16 @@ def write_txn_markers(
     """Write markers into partitions that this broker leads.  Answer when each is committed or refused."""
     Result = WriteTxnMarkersResponse.Marker
     response = WriteTxnMarkersResponse(markers=[])
-    unanswered = sum(len(topic.partition_indexes) for asked in request.markers for topic in asked.topics)
+    pending = sum(len(topic.partition_indexes) for asked in request.markers for topic in asked.topics)
 
     def written(result: WriteTxnMarkersResponse.Marker.Topic, index: int, error: ErrorCode) -> None:
-        nonlocal unanswered
+        nonlocal pending
         result.partitions.append(Result.Topic.Partition(partition_index=index, error_code=error))
-        unanswered -= 1
-        if not unanswered:
+        pending -= 1
+        if not pending:
             reply(response)
 
-    if not unanswered:
+    if not pending:
         reply(response)
         return
     for asked in request.markers:

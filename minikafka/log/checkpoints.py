@@ -1,4 +1,4 @@
-"""The small text files of a data folder: what a broker knows about its logs before it opens one.
+"""The small text files of a log directory: what a broker knows about its logs before it opens one.
 
     recovery-point-offset-checkpoint     up to where each log is durable
     replication-offset-checkpoint        high watermarks
@@ -8,7 +8,7 @@
 
 A checkpoint holds its version (0), the number of entries, and one line "topic partition offset" for each entry.
 
-    meta.properties         node.id, cluster.id, directory.id: the owner of this folder
+    meta.properties         node.id, cluster.id, directory.id: the owner of this log directory
     .kafka_cleanshutdown    {"version":0,"brokerEpoch":1684}: the last stop was clean; removed at the start
     <topic>-<n>/partition.metadata       version: 0, topic_id: <base64>
 
@@ -78,7 +78,7 @@ def read_offsets(disk: Disk, path: str) -> Offsets:
     return offsets
 
 
-# -- the owner of the folder ------------------------------------------------------------------------------------------
+# -- the owner of the log directory -----------------------------------------------------------------------------------
 
 
 def write_meta_properties(disk: Disk, folder: str, properties: Mapping[str, str]) -> None:
@@ -91,7 +91,7 @@ def write_meta_properties(disk: Disk, folder: str, properties: Mapping[str, str]
 
 
 def read_meta_properties(disk: Disk, folder: str) -> dict[str, str] | None:
-    """Return the entries of meta.properties, or None if the folder has not been formatted."""
+    """Return the entries of meta.properties, or None if the log directory has not been formatted."""
     try:
         content = disk.read(join(folder, META_PROPERTIES)).decode()
     except FileNotFoundError:
@@ -130,7 +130,7 @@ def read_clean_shutdown(disk: Disk, folder: str) -> int | None:
     return -1
 
 
-# -- a partition's folder ---------------------------------------------------------------------------------------------
+# -- a partition's directory ------------------------------------------------------------------------------------------
 
 
 def write_partition_metadata(disk: Disk, path: str, topic_id: bytes) -> None:
@@ -167,5 +167,5 @@ def made_by_kafka(disk: Disk, path: str) -> bool:
 
 
 def deleted_folder(folder: str, uuid: bytes) -> str:
-    """Return the path that the folder of a deleted partition has until it is removed."""
+    """Return the path that the directory of a deleted partition has until it is removed."""
     return renamed(folder, uuid, DELETED)

@@ -31,8 +31,8 @@ logger = logging.getLogger("minikafka.log")
 CLOSED_LOGS, DAMAGED_LOGS = "closed-logs", "damaged-logs"
 UNKNOWN = -1
 
-Place = tuple[str, int]
-"""Topic and partition."""
+TopicPartition = tuple[str, int]
+"""The name of a topic, and the index of one of its partitions."""
 
 
 class DamagedLog(Exception):
@@ -86,13 +86,17 @@ def derived_crc(disk: Disk, folder: str) -> int:
     return crc32(b"".join(disk.read(join(folder, name)) for name in names))
 
 
-def write_closed_logs(disk: Disk, path: str, logs: Mapping[Place, ClosedLog], broker_epoch: int = UNKNOWN) -> None:
+def write_closed_logs(
+    disk: Disk, path: str, logs: Mapping[TopicPartition, ClosedLog], broker_epoch: int = UNKNOWN
+) -> None:
     """Replace the file at `path` durably.  Raises OSError."""
-    line = json.dumps({"brokerEpoch": broker_epoch, "logs": [[*place, *log] for place, log in logs.items()]}).encode()
+    line = json.dumps(
+        {"brokerEpoch": broker_epoch, "logs": [[*partition, *log] for partition, log in logs.items()]}
+    ).encode()
     replace_file(disk, path, b"%s\n%d\n" % (line, crc32(line)))
 
 
-def read_closed_logs(disk: Disk, path: str, broker_epoch: int = UNKNOWN) -> dict[Place, ClosedLog] | None:
+def read_closed_logs(disk: Disk, path: str, broker_epoch: int = UNKNOWN) -> dict[TopicPartition, ClosedLog] | None:
     """Return the entries of a file, or None if it is missing, damaged or of another broker epoch.  Raises OSError."""
     if not disk.exists(path):
         return None

@@ -11,7 +11,7 @@ import logging
 from posixpath import basename
 from typing import TYPE_CHECKING
 
-from minikafka.log.closed_logs import DamagedLog, Place
+from minikafka.log.closed_logs import DamagedLog, TopicPartition
 from minikafka.log.folder_names import STRAY, renamed
 from minikafka.log.loading import Damage, LoadedFolders
 from minikafka.log.partition_log import LogSettings, PartitionLog
@@ -27,11 +27,11 @@ logger = logging.getLogger("minikafka.log")
 class DamagedLogs(LoadedFolders):
     """The part of `DataFolders` that decides about damaged logs."""
 
-    def _give_up(self, damage: Damage, place: Place, topic_id: bytes, led_elsewhere: bool) -> None:
+    def _give_up(self, damage: Damage, partition: TopicPartition, topic_id: bytes, led_elsewhere: bool) -> None:
         """Set a damaged log aside, or open what is left of it.  Raises KAFKA_STORAGE_ERROR if it must wait."""
         name = basename(damage.path)
         if damage.closed.topic_id not in ("", topic_id.hex()):
-            self._set_damaged_aside(damage, f"it belongs to an earlier topic named {place[0]}")
+            self._set_damaged_aside(damage, f"it belongs to an earlier topic named {partition[0]}")
         elif led_elsewhere:
             self._set_damaged_aside(damage, "it is damaged, and is copied again from its leader")
         elif {name, "*"}.isdisjoint(self.settings.mini_accept_damaged_logs):
@@ -43,40 +43,40 @@ class DamagedLogs(LoadedFolders):
             )
         else:
             logger.warning("%s goes on with what is left, as mini.accept.damaged.logs asks", name)
-            self._open_remains(damage, place)
+            self._open_remains(damage, partition)
 
-    def _open_remains(self, damage: Damage, place: Place) -> None:
-        """Open what is left of a damaged log, if its folder is there.  Raises KAFKA_STORAGE_ERROR."""
+    def _open_remains(self, damage: Damage, partition: TopicPartition) -> None:
+        """Open what is left of a damaged log, if its directory is there.  Raises KAFKA_STORAGE_ERROR."""
         try:
             if self.disk.exists(damage.path):
                 salvage(self.files, damage.path, damage.closed)
-                self._open(damage.folder, place, self._topic_id_of(damage.path), LogSettings(), clean=True)
+                self._open(damage.log_dir, partition, self._topic_id_of(damage.path), LogSettings(), clean=True)
         except OSError as error:
-            self._offline(damage.folder, error)
+            self._offline(damage.log_dir, error)
         except DamagedLog as error:
             raise KafkaError(ErrorCode.KAFKA_STORAGE_ERROR, f"{damage.path} cannot be read: {error}") from None
-        if not damage.folder.online:
+        if not damage.log_dir.online:
             raise KafkaError(ErrorCode.KAFKA_STORAGE_ERROR, "its log directory is offline")
 
     def _set_damaged_aside(self, damage: Damage, why: str) -> None:
-        """Keep the folder of a damaged log under another name, if it is there.  Raises KAFKA_STORAGE_ERROR."""
+        """Keep the directory of a damaged log under another name, if it is there.  Raises KAFKA_STORAGE_ERROR."""
         try:
             if self.disk.exists(damage.path):
                 path = renamed(damage.path, self.random.randbytes(16), STRAY)
                 self.disk.rename(damage.path, path)
                 logger.warning("%s is set aside and kept as %s: %s", damage.path, path, why)
         except OSError as error:
-            self._offline(damage.folder, error)
+            self._offline(damage.log_dir, error)
             raise KafkaError(ErrorCode.KAFKA_STORAGE_ERROR, "its log directory is offline") from error
 
-    def _forget_damage(self, place: Place, successor: PartitionLog | None = None) -> None:
+    def _forget_damage(self, partition: TopicPartition, successor: PartitionLog | None = None) -> None:
         """Note durably that a log is no longer damaged.  Its `successor` and the recovery points are durable first."""
-        folder = self.damaged.pop(place).folder
-        del folder.damaged[place]
+        log_dir = self.damaged.pop(partition).log_dir
+        del log_dir.damaged[partition]
         try:
             if successor is not None:
                 successor.fsync_folder()
-            folder.replace_recovery_points()
-            folder.write_damaged()
+            log_dir.replace_recovery_points()
+            log_dir.write_damaged()
         except OSError as error:
-            self._offline(folder, error)
+            self._offline(log_dir, error)

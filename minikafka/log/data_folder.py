@@ -1,17 +1,17 @@
-"""One data folder of a broker (log.dirs): its lock, its identity and its checkpoints.
+"""One log directory of a broker (log.dirs): its lock, its identity and its checkpoints.
 
-    <folder>/meta.properties                    node.id, directory.id, cluster.id: folder_identity.py
-    <folder>/.lock                              one process at a time
-    <folder>/<topic>-<partition>/               a log: see partition_log.py; other names: folder_names.py
-    <folder>/replication-offset-checkpoint      high watermarks, every 5 s
-    <folder>/recovery-point-offset-checkpoint   up to where logs are durable, every minute
-    <folder>/log-start-offset-checkpoint
-    <folder>/cleaner-offset-checkpoint          up to where logs are compacted
-    <folder>/delete-horizon-checkpoint          when they must be compacted again
-    <folder>/.kafka_cleanshutdown               the last stop was clean; holds the broker's epoch
-    <folder>/closed-logs, damaged-logs          what the logs held at that stop: closed_logs.py
+    <log dir>/meta.properties                    node.id, directory.id, cluster.id: folder_identity.py
+    <log dir>/.lock                              one process at a time
+    <log dir>/<topic>-<partition>/               a log: see partition_log.py; other names: folder_names.py
+    <log dir>/replication-offset-checkpoint      high watermarks, every 5 s
+    <log dir>/recovery-point-offset-checkpoint   up to where logs are durable, every minute
+    <log dir>/log-start-offset-checkpoint
+    <log dir>/cleaner-offset-checkpoint          up to where logs are compacted
+    <log dir>/delete-horizon-checkpoint          when they must be compacted again
+    <log dir>/.kafka_cleanshutdown               the last stop was clean; holds the broker's epoch
+    <log dir>/closed-logs, damaged-logs          what the logs held at that stop: closed_logs.py
 
-Next: data_folders.py manages all folders together.
+Next: folder_set.py manages all log directories together.
 """
 
 from __future__ import annotations
@@ -36,7 +36,14 @@ from minikafka.log.checkpoints import (
     read_offsets,
     write_meta_properties,
 )
-from minikafka.log.closed_logs import CLOSED_LOGS, DAMAGED_LOGS, ClosedLog, Place, read_closed_logs, write_closed_logs
+from minikafka.log.closed_logs import (
+    CLOSED_LOGS,
+    DAMAGED_LOGS,
+    ClosedLog,
+    TopicPartition,
+    read_closed_logs,
+    write_closed_logs,
+)
 from minikafka.log.folder_identity import FolderError, Meta, read_identity
 from minikafka.log.partition_log import PartitionLog
 from minikafka.wire.types import uuid_bytes, uuid_text
@@ -45,11 +52,11 @@ logger = logging.getLogger("minikafka.log")
 
 
 class DataFolder:
-    """One folder of log.dirs.  Its methods raise OSError; data_folders.py decides what a failing disk means.
+    """One entry of log.dirs.  Its methods raise OSError; folder_set.py decides what a failing disk means.
 
     online     False from the first I/O error on
     left_by    the broker epoch at the last stop; None if that stop was not clean
-    meta       what meta.properties says; empty for a folder that could not be read at the start
+    meta       what meta.properties says; empty for a log directory that could not be read at the start
     logs       by topic and partition
     damaged    the logs that could not be opened, as they should be
     """
@@ -63,21 +70,23 @@ class DataFolder:
         self.lock: Lock | None = None
         self.writing = asyncio.Lock()  # one checkpoint at a time: two writers would share a temporary file
         self.logs: dict[tuple[str, int], PartitionLog] = {}
-        self.damaged: dict[Place, ClosedLog] = {}
+        self.damaged: dict[TopicPartition, ClosedLog] = {}
         self.watermarks: Offsets = {}
         self.recovery_points: Offsets = {}
         self.starts: Offsets = {}
         self.cleaned: Offsets = {}
         self.horizons_ms: Offsets = {}
-        self._outdated: set[Place] = set()  # the logs that have left, but may still have offsets in the checkpoints
+        self._outdated: set[TopicPartition] = (
+            set()
+        )  # the logs that have left, but may still have offsets in the checkpoints
 
     @property
     def id(self) -> bytes:
-        """The directory.id, which names the folder in the metadata log; empty if it could not be read at the start."""
+        """The directory.id, which names the log directory in the metadata log; empty if it could not be read at the start."""
         return uuid_bytes(self.meta["directory.id"]) if self.meta else b""
 
     def take(self, node_id: int) -> None:
-        """Create the folder if it is missing, lock it, and read its identity.  Raises FolderError, OSError."""
+        """Create the log directory if it is missing, lock it, and read its identity.  Raises FolderError, OSError."""
         self.disk.mkdir(self.path)
         try:
             self.lock = self.disk.lock(join(self.path, ".lock"))
@@ -93,13 +102,13 @@ class DataFolder:
             write_meta_properties(self.disk, self.path, self.meta)
 
     def join_cluster(self, cluster_id: str) -> None:
-        """Record the cluster id in meta.properties, unless the folder already has one."""
+        """Record the cluster id in meta.properties, unless the log directory already has one."""
         if not self.meta.get("cluster.id"):
             self.meta["cluster.id"] = cluster_id
             write_meta_properties(self.disk, self.path, self.meta)
 
     def release(self) -> None:
-        """Unlock the folder."""
+        """Unlock the log directory."""
         if self.lock is not None:
             self.lock.close()
             self.lock = None
@@ -114,16 +123,19 @@ class DataFolder:
         self.cleaned = self._checkpoint(CLEANER)
         self.horizons_ms = self._checkpoint(DELETE_HORIZON)
 
-    def closed_logs(self) -> dict[Place, ClosedLog]:
+    def closed_logs(self) -> dict[TopicPartition, ClosedLog]:
         """Return what the logs held when they were closed cleanly, except for those that never had a record."""
-        found: dict[Place, ClosedLog] | None = {}
+        found: dict[TopicPartition, ClosedLog] | None = {}
         if self.left_by is not None:
             found = read_closed_logs(self.disk, join(self.path, CLOSED_LOGS), self.left_by)
         if found is None:  # a clean stop has made each log durable up to its end
-            found = {place: ClosedLog(self.starts.get(place, 0), end) for place, end in self.recovery_points.items()}
-        return {place: closed for place, closed in found.items() if closed.end_offset}
+            found = {
+                partition: ClosedLog(self.starts.get(partition, 0), end)
+                for partition, end in self.recovery_points.items()
+            }
+        return {partition: closed for partition, closed in found.items() if closed.end_offset}
 
-    def read_damaged(self) -> dict[Place, ClosedLog]:
+    def read_damaged(self) -> dict[TopicPartition, ClosedLog]:
         """Return the logs that an earlier start found damaged."""
         return read_closed_logs(self.disk, join(self.path, DAMAGED_LOGS)) or {}
 
@@ -185,14 +197,14 @@ class DataFolder:
         replace_file(self.disk, path, offsets_text(self.recovery_points), temporary=f"{RECOVERY_POINT}.cut.new")
 
     def forget(self, partition: tuple[str, int]) -> None:
-        """Forget a partition whose log has left this folder."""
+        """Forget a partition whose log has left this log directory."""
         del self.logs[partition]
         if self.recovery_points.get(partition) or self.starts.get(partition):
             self._outdated.add(partition)
         for offsets in (self.watermarks, self.recovery_points, self.starts):
             offsets.pop(partition, None)
 
-    def make_room_for(self, partition: Place) -> None:
+    def make_room_for(self, partition: TopicPartition) -> None:
         """Remove the offsets of an earlier log of this name from the checkpoints, before a new log is created.
 
         Otherwise a start after a crash would empty the new log, because it ends below the old log start offset.

@@ -40,7 +40,7 @@ logger = logging.getLogger("minikafka.log")
 
 
 class DataFolders(LogRemoval, DamagedLogs, LogFlushing):
-    """All data folders of one broker, and the logs in them."""
+    """All log directories of one broker, and the logs in them."""
 
     def open_or_create(
         self,
@@ -53,11 +53,11 @@ class DataFolders(LogRemoval, DamagedLogs, LogFlushing):
     ) -> PartitionLog:
         """Return the log of a partition that has a replica on this broker.  Create the log if there is none.
 
-        directory      the id of the log's folder in the metadata; zeros or empty if it has not been reported yet
+        directory      the id of its log directory in the metadata; zeros or empty if it has not been reported yet
         led_elsewhere  another broker leads the partition, so the records of a missing log can be copied from there
 
-        Raises KAFKA_STORAGE_ERROR if no folder is left, or if the log's folder is offline or missing.  An empty log in
-        another folder would be mistaken for the replica that the controller believes to be in sync.
+        Raises KAFKA_STORAGE_ERROR if no log directory is left, or if its own is offline or missing.  An empty log in
+        another log directory would be mistaken for the replica that the controller believes to be in sync.
         It is also raised for a damaged log that cannot be copied, unless `mini.accept.damaged.logs` names it.
         """
         damage = self.damaged.get((topic, index))
@@ -85,19 +85,19 @@ class DataFolders(LogRemoval, DamagedLogs, LogFlushing):
                 f"it is in the log directory with id {uuid_text(directory)}, and none of log.dirs has that id: "
                 "is a disk missing?",
             )
-        while online := self._online():  # a folder that fails now is not tried again
-            least_used = min(online, key=lambda folder: len(folder.logs))
+        while online := self._online():  # a log directory that fails now is not tried again
+            least_used = min(online, key=lambda log_dir: len(log_dir.logs))
             made = self._open(least_used, (topic, index), topic_id, settings)
             if made is not None:
                 return made
         raise KafkaError(ErrorCode.KAFKA_STORAGE_ERROR, "no log directory is left")
 
     def _find(self, topic: str, index: int, topic_id: bytes, directory: bytes) -> PartitionLog | None:
-        """Return the partition's log from any folder, and set aside other logs with the same name.
+        """Return the partition's log from any log directory, and set aside other logs with the same name.
 
         A log that has lost its partition.metadata has no topic id, so it is matched by name.
         """
-        found = [log for folder in self.folders if (log := folder.logs.get((topic, index))) is not None]
+        found = [log for log_dir in self.folders if (log := log_dir.logs.get((topic, index))) is not None]
         fitting = [log for log in found if self._topic_ids[log] in (None, topic_id)]
         fitting.sort(key=lambda log: self._rank(log, topic_id, directory))
         chosen = fitting.pop() if fitting else None
@@ -111,7 +111,7 @@ class DataFolders(LogRemoval, DamagedLogs, LogFlushing):
             try:
                 write_partition_metadata(self.disk, join(chosen.folder, PARTITION_METADATA), topic_id)
             except OSError as error:
-                self._offline(self._folder_of[chosen], error)
+                self._offline(self._log_dir_of[chosen], error)
         return chosen
 
     def _rank(self, log: PartitionLog, topic_id: bytes, directory: bytes) -> tuple[bool, bool, int, int]:
@@ -119,17 +119,17 @@ class DataFolders(LogRemoval, DamagedLogs, LogFlushing):
 
         A log in the log directory that the metadata names comes first.  Among the others, the newest records win.
         """
-        named_in_metadata = self._folder_of[log].id == directory
+        named_in_metadata = self._log_dir_of[log].id == directory
         return named_in_metadata, self._topic_ids[log] == topic_id, log.epochs.latest, log.log_end_offset
 
     def set_strays_aside(self, image: MetadataImage) -> None:
         """Set aside, after a start, the logs of partitions that do not exist or have no replica on this broker.
 
-        Their topics may have been deleted while this broker was down.  But a folder may also have been copied here by
+        Their topics may have been deleted while this broker was down.  But a log may also have been copied here by
         hand, or the metadata may belong to another cluster.  Deleted records could not be brought back.
         """
-        for folder in self.folders:
-            for (topic, index), log in list(folder.logs.items()):
+        for log_dir in self.folders:
+            for (topic, index), log in list(log_dir.logs.items()):
                 topic_id = self._topic_ids[log] or image.topic_ids.get(topic)
                 registration = image.partition(topic_id, index) if topic_id is not None else None
                 if registration is None:

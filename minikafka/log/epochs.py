@@ -67,7 +67,7 @@ class LeaderEpochs:
             self.dirty = True
 
     def end_offset_for(self, epoch: int, log_end_offset: int) -> tuple[int, int]:
-        """Return the largest known epoch up to `epoch`, and its end offset: the answer to OffsetForLeaderEpoch.
+        """Return the largest known epoch up to `epoch`, and its end offset: the response to OffsetForLeaderEpoch.
 
         If `epoch` is above all known epochs, return (-1, -1).  If it is below all, return `epoch` and the log's start.
         """
@@ -77,15 +77,15 @@ class LeaderEpochs:
             return epoch, log_end_offset
         if epoch > self.latest:
             return UNKNOWN, UNKNOWN
-        place = bisect_right(self.entries, epoch, key=lambda entry: entry[0])
-        if place == 0:
+        index = bisect_right(self.entries, epoch, key=lambda entry: entry[0])
+        if index == 0:
             return epoch, self.entries[0][1]
-        return self.entries[place - 1][0], self.entries[place][1]
+        return self.entries[index - 1][0], self.entries[index][1]
 
     def epoch_of(self, offset: int) -> int:
         """Return the epoch of the batch at `offset`, or -1 if the offset is before the first entry."""
-        place = bisect_right(self.entries, offset, key=lambda entry: entry[1])
-        return self.entries[place - 1][0] if place else UNKNOWN
+        index = bisect_right(self.entries, offset, key=lambda entry: entry[1])
+        return self.entries[index - 1][0] if index else UNKNOWN
 
     def truncate_from_end(self, end_offset: int) -> None:
         """Drop the epochs that begin at or after `end_offset`, the new end of the log.
@@ -99,9 +99,9 @@ class LeaderEpochs:
 
     def truncate_from_start(self, start_offset: int) -> None:
         """Drop the epochs that end before `start_offset`, the new start of the log."""
-        place = bisect_right(self.entries, start_offset, key=lambda entry: entry[1])
-        if place and self.entries[place - 1][1] < start_offset:
-            self._set([(self.entries[place - 1][0], start_offset), *self.entries[place:]])
+        index = bisect_right(self.entries, start_offset, key=lambda entry: entry[1])
+        if index and self.entries[index - 1][1] < start_offset:
+            self._set([(self.entries[index - 1][0], start_offset), *self.entries[index:]])
             self.write()
 
     def clear(self) -> None:
@@ -124,7 +124,7 @@ class LeaderEpochs:
         self._disk.rename(aside, self.path)
 
     async def flush(self) -> None:
-        """Make the file's content durable.  The caller must sync the folder to make its name durable too."""
+        """Make the file's content durable.  The caller must sync the directory to make its name durable too."""
         self._flushes += 1
         entries, aside = self.entries, f"{self.path}.{self._flushes}.new"
         file = self._disk.open(aside, "w")

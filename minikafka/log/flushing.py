@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 logger = logging.getLogger("minikafka.log")
 
 CLOSERS = 16
-"""How many logs of one folder are flushed concurrently when the broker stops."""
+"""How many logs of one log directory are flushed concurrently when the broker stops."""
 
 
 class LogFlushing(LoadedFolders):
@@ -38,8 +38,8 @@ class LogFlushing(LoadedFolders):
 
         One file is synced at a time.  This leaves the other fsync threads to the requests that wait for them.
         """
-        for log in [log for log in self._folder_of if log.rolled]:
-            if log in self._folder_of:  # it may have been deleted meanwhile
+        for log in [log for log in self._log_dir_of if log.rolled]:
+            if log in self._log_dir_of:  # it may have been deleted meanwhile
                 try:
                     await log.flush(full_only=True)
                 except KafkaError:
@@ -51,20 +51,20 @@ class LogFlushing(LoadedFolders):
         Recovery trusts all records below the recovery point.  If the log now ends below that point, new records would be
         trusted although they are not durable.  So the checkpoint gets the lower point at once.  This is rare.
         """
-        folder = self._folder_of.get(log)
-        if folder is not None and folder.online:
+        log_dir = self._log_dir_of.get(log)
+        if log_dir is not None and log_dir.online:
             try:
-                folder.lower_recovery_points()
+                log_dir.lower_recovery_points()
             except OSError as error:
-                self._offline(folder, error)
+                self._offline(log_dir, error)
 
     async def checkpoint_cleaner(self) -> None:
         """Write the cleaner's checkpoints, which hold the first dirty offset of each compacted log."""
-        for folder in self._online():
+        for log_dir in self._online():
             try:
-                await folder.checkpoint_cleaner()
+                await log_dir.checkpoint_cleaner()
             except OSError as error:
-                self._offline(folder, error)
+                self._offline(log_dir, error)
 
     async def close(self) -> None:
         """Flush the logs, write snapshots and checkpoints, and finally mark the stop as clean."""
@@ -74,26 +74,26 @@ class LogFlushing(LoadedFolders):
         self.files.close_all()
 
     async def _close_logs(self) -> None:
-        for folder in self._online():
-            waiting = iter(list(folder.logs.values()))
-            await asyncio.gather(*(self._close_all(folder, waiting) for _ in range(CLOSERS)))
+        for log_dir in self._online():
+            waiting = iter(list(log_dir.logs.values()))
+            await asyncio.gather(*(self._close_all(log_dir, waiting) for _ in range(CLOSERS)))
         await self.checkpoint_recovery_points()
         await self.checkpoint_high_watermarks()
         await self.checkpoint_cleaner()
-        for folder in self._online():
+        for log_dir in self._online():
             if self._broker_epoch >= 0:
-                closed = {place: describe(log, self._topic_ids[log]) for place, log in folder.logs.items()}
-                write_closed_logs(self.disk, join(folder.path, CLOSED_LOGS), closed, self._broker_epoch)
-                mark_clean_shutdown(self.disk, folder.path, self._broker_epoch)
+                closed = {partition: describe(log, self._topic_ids[log]) for partition, log in log_dir.logs.items()}
+                write_closed_logs(self.disk, join(log_dir.path, CLOSED_LOGS), closed, self._broker_epoch)
+                mark_clean_shutdown(self.disk, log_dir.path, self._broker_epoch)
 
-    async def _close_all(self, folder: DataFolder, waiting: Iterator[PartitionLog]) -> None:
+    async def _close_all(self, log_dir: DataFolder, waiting: Iterator[PartitionLog]) -> None:
         """Flush and close logs from `waiting`, at most one in each turn.  Several tasks share that iterator."""
         for log in waiting:
-            if not folder.online:
+            if not log_dir.online:
                 return
             try:
                 await log.flush()
                 log.close(self.clock.now_ms())
             except KafkaError as error:
-                self._offline(folder, log.offline or OSError(str(error)))
+                self._offline(log_dir, log.offline or OSError(str(error)))
             await asyncio.sleep(0)

@@ -1,13 +1,13 @@
-"""The owner of the data in log.dirs: what meta.properties says, and whether the folders of one node fit together.
+"""The owner of the data in log.dirs: what meta.properties says, and whether the log directories of one node fit together.
 
     version=1
     node.id=1                              the node that wrote it
-    directory.id=KaeLvhYF-JDZp-Wb7__0Eg    the id of this folder: the metadata log names it for each replica
+    directory.id=KaeLvhYF-JDZp-Wb7__0Eg    the id of this log directory: the metadata log names it for each replica
     cluster.id=MkU3OEVBNTcwNTJENDM2Qk      written when the broker has joined its cluster for the first time
 
-All folders are read and compared before anything is written, so a refused start leaves them unchanged.  The most
+All log directories are read and compared before anything is written, so a refused start leaves them unchanged.  The most
 important check is for the metadata log.  A controller that has lost this log would start a new cluster, which knows
-none of the topics in the folders.
+none of the topics in the log directories.
 
 Source: Kafka `MetaPropertiesEnsemble`, `KafkaRaftServer.initializeLogDirs`; KIP-858.
 """
@@ -25,13 +25,13 @@ KAFKAS_METADATA_FOLDER = "__cluster_metadata-0"
 
 
 class FolderError(Exception):
-    """The data folders cannot be used as they are.  The message says why, and what to do."""
+    """The log directories cannot be used as they are.  The message says why, and what to do."""
 
 
 def read_identity(disk: Disk, folder: str, node_id: int) -> Meta:
-    """Return the entries of meta.properties in `folder`; a new folder has none.  Raises FolderError, OSError.
+    """Return the entries of meta.properties in `folder`; a new log directory has none.  Raises FolderError, OSError.
 
-    A folder from a Kafka before 3.7 has no directory.id, and gets one later.
+    A log directory from a Kafka before 3.7 has no directory.id, and gets one later.
     """
     path = join(folder, META_PROPERTIES)
     try:
@@ -52,11 +52,11 @@ def read_identity(disk: Disk, folder: str, node_id: int) -> Meta:
 
 
 def check_together(metas: Mapping[str, Meta], cluster_id: str) -> str:
-    """Compare what the folders say with each other and with the setting `cluster.id`, which may be empty.
+    """Compare what the log directories say with each other and with the setting `cluster.id`, which may be empty.
 
-    metas   by the path of the folder
+    metas   by the path of the log directory
 
-    Returns the id of the cluster that the folders belong to, or "" when none of them has joined one.  Raises FolderError.
+    Returns the id of the cluster that they belong to, or "" when none of them has joined one.  Raises FolderError.
     """
     known = ""
     directories: dict[str, str] = {}
@@ -78,10 +78,10 @@ def check_together(metas: Mapping[str, Meta], cluster_id: str) -> str:
 
 
 def check_metadata_log(disk: Disk, metadata_folder: str, found: bool, folders: Mapping[str, Meta]) -> None:
-    """Refuse a controller that has lost the metadata log of the cluster that its folders belong to.
+    """Refuse a controller that has lost the metadata log of the cluster that its log directories belong to.
 
     found    whether there is a log in `metadata_folder`
-    folders  what the folders of log.dirs say, by their paths
+    folders  what the log directories say, by their paths
 
     Raises FolderError, OSError.
     """

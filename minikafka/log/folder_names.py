@@ -1,12 +1,12 @@
-"""The names of the folders inside a data folder, and what they mean.
+"""The names of the partition directories inside a log directory, and what they mean.
 
     orders-0                        the log of partition 0 of topic "orders"
     orders-0.<32 hex>-delete        the log of a deleted topic: its files are removed a little later
     orders-0.<32 hex>-stray         not known to the cluster when the broker started: set aside, and never removed
-    orders-0.<32 hex>-future        a copy that Apache Kafka was making in another folder: left alone
+    orders-0.<32 hex>-future        a copy that Apache Kafka was making in another log directory: left alone
     __cluster_metadata-0            the metadata log of an Apache Kafka: left alone
 
-A folder with any other name is not ours, and is left alone too.
+A subdirectory with any other name is not ours, and is left alone too.
 
 Source: Kafka `UnifiedLog.parseTopicPartitionName`, `logDeleteDirName`, `logStrayDirName`.
 """
@@ -23,7 +23,7 @@ ON_ITS_WAY_OUT = re.compile(r".+\.[0-9a-f]{32}-delete")
 
 
 def partition_of(name: str) -> tuple[str, int] | None:
-    """Return the topic and the partition for a folder name, or None if the folder has no log to open."""
+    """Return the topic and the partition for a directory name, or None if the directory has no log to open."""
     found = PARTITION.fullmatch(name)
     if found is None or found[1] == KAFKAS_METADATA_TOPIC:
         return None
@@ -31,12 +31,12 @@ def partition_of(name: str) -> tuple[str, int] | None:
 
 
 def is_deleted(name: str) -> bool:
-    """Return whether a folder with this name holds a deleted log that waits to be removed."""
+    """Return whether a directory with this name holds a deleted log that waits to be removed."""
     return ON_ITS_WAY_OUT.fullmatch(name) is not None
 
 
 def renamed(folder: str, uuid: bytes, suffix: str) -> str:
-    """Return the path that the folder of a partition gets when its log is deleted or set aside.
+    """Return the path that the directory of a partition gets when its log is deleted or set aside.
 
     suffix   DELETED or STRAY
 

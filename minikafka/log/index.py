@@ -108,7 +108,7 @@ class SparseIndex:
             del self._growing[count * self.ENTRY.size :]
             self._written = -1
 
-    def _places_below(self, column: int, limit: int) -> tuple[int, tuple[int, int] | None]:
+    def _entries_below(self, column: int, limit: int) -> tuple[int, tuple[int, int] | None]:
         """Return how many entries have at most `limit` in the ascending `column`, and the last such entry."""
         entries, size, unpack = self.entries(), self.ENTRY.size, self.ENTRY.unpack_from
         low, high = 0, len(entries) // size
@@ -140,17 +140,17 @@ class OffsetIndex(SparseIndex):
 
     def lookup(self, offset: int) -> int:
         """Return the position of the last indexed batch that ends at or before `offset`, or 0 if there is none."""
-        _, entry = self._places_below(0, offset - self.base_offset)
+        _, entry = self._entries_below(0, offset - self.base_offset)
         return entry[1] if entry else 0
 
     def batch_at(self, position: int) -> int:
         """Return the position of the last indexed batch that begins at or before `position`, or 0 if there is none."""
-        _, entry = self._places_below(1, position)
+        _, entry = self._entries_below(1, position)
         return entry[1] if entry else 0
 
     def truncate_to(self, offset: int) -> None:
         """Drop the entries of `offset` and above."""
-        self._keep(self._places_below(0, offset - self.base_offset - 1)[0])
+        self._keep(self._entries_below(0, offset - self.base_offset - 1)[0])
 
     def check(self, log_size: int) -> None:
         """Raise BadIndex if the last entries do not ascend, or point beyond the log's end."""
@@ -174,12 +174,12 @@ class TimeIndex(SparseIndex):
 
     def lookup(self, timestamp_ms: int) -> int:
         """Return an offset before which all records are older than `timestamp_ms`; at least the base offset."""
-        _, entry = self._places_below(0, timestamp_ms - 1)
+        _, entry = self._entries_below(0, timestamp_ms - 1)
         return self.base_offset + (entry[1] if entry else 0)
 
     def truncate_to(self, offset: int) -> None:
         """Drop the entries of `offset` and above."""
-        self._keep(self._places_below(1, offset - self.base_offset - 1)[0])
+        self._keep(self._entries_below(1, offset - self.base_offset - 1)[0])
 
     def check(self) -> None:
         """Raise BadIndex if the last entries do not ascend."""

@@ -1,4 +1,4 @@
-"""Temporary files that a crash left in the folder of a log: they are removed, or their job is finished.
+"""Temporary files that a crash left in the directory of a log: they are removed, or their job is finished.
 
     00000000000000000107.log.deleted    deleted, and to be removed a little later       removed
     00000000000000000107.log.cleaned    the log cleaner was writing it                  removed

@@ -1,4 +1,4 @@
-"""The start of a broker: every log in its data folders is opened, and compared with what the last stop left.
+"""The start of a broker: every log in its log directories is opened, and compared with what the last stop left.
 
     the log is as it was, or longer      it is opened
     it is shorter, damaged or missing    it is not opened, and its files stay as they are; damaged_logs.py decides later
@@ -22,7 +22,7 @@ from typing import Any, NamedTuple
 
 from durable.disk import Disk
 from minikafka.log.checkpoints import read_partition_metadata, take_clean_shutdown
-from minikafka.log.closed_logs import ClosedLog, DamagedLog, Place
+from minikafka.log.closed_logs import ClosedLog, DamagedLog, TopicPartition
 from minikafka.log.data_folder import DataFolder
 from minikafka.log.folder_identity import FolderError
 from minikafka.log.folder_names import STRAY, is_deleted, partition_of
@@ -41,14 +41,14 @@ PARTITION_METADATA = "partition.metadata"
 class Damage(NamedTuple):
     """A log that could not be opened: where it is or was, what it should hold, and what is wrong."""
 
-    folder: DataFolder
+    log_dir: DataFolder
     path: str
     closed: ClosedLog
     reason: str
 
 
 class LoadedFolders(FolderSet):
-    """The data folders of a broker, with the logs that its start finds in them.
+    """The log directories of a broker, with the logs that its start finds in them.
 
     damaged   the logs that have lost records, by topic and partition
     """
@@ -59,117 +59,121 @@ class LoadedFolders(FolderSet):
         disk: Disk,
         clock: Clock,
         random: Random,
-        on_failed: Callable[[DataFolder], None] = lambda folder: None,
+        on_failed: Callable[[DataFolder], None] = lambda log_dir: None,
     ) -> None:
-        """Set up the folders.  `on_failed` is called once for each folder that goes offline."""
+        """Set up the log directories.  `on_failed` is called once for each one that goes offline."""
         super().__init__(settings, disk, random, on_failed)
         self.clock = clock
         self.files = OpenFiles(disk)
-        self.damaged: dict[Place, Damage] = {}
+        self.damaged: dict[TopicPartition, Damage] = {}
         self._loaded = False
-        self._folder_of: dict[PartitionLog, DataFolder] = {}
+        self._log_dir_of: dict[PartitionLog, DataFolder] = {}
         self._topic_ids: dict[PartitionLog, bytes | None] = {}
-        self._doomed: list[tuple[int, str]] = []  # (when, folder) of deleted logs
-        self._unreadable: dict[Place, str] = {}
+        self._to_remove: list[tuple[int, str]] = []  # (when, path) of deleted logs
+        self._unreadable: dict[TopicPartition, str] = {}
         """The logs that are undamaged but cannot be read by this broker, each with the reason."""
 
     async def load(self) -> None:
-        """Open every log that is there, a few milliseconds at a time.  Raises FolderError when no folder can be read."""
-        # Find out what each folder holds, and what it should hold.
-        found: list[tuple[DataFolder, Place]] = []
-        expected: dict[tuple[DataFolder, Place], ClosedLog] = {}
-        for folder in self._online():
+        """Open every log that is there, a few milliseconds at a time.  Raises FolderError if no disk can be read."""
+        # Find out what each log directory holds, and what it should hold.
+        found: list[tuple[DataFolder, TopicPartition]] = []
+        expected: dict[tuple[DataFolder, TopicPartition], ClosedLog] = {}
+        for log_dir in self._online():
             try:
-                folder.read_checkpoints()
-                logs = folder.closed_logs() | folder.read_damaged()
-                expected |= {(folder, place): closed for place, closed in logs.items()}
-                found += [(folder, place) for place in self._list(folder)]
+                log_dir.read_checkpoints()
+                logs = log_dir.closed_logs() | log_dir.read_damaged()
+                expected |= {(log_dir, partition): closed for partition, closed in logs.items()}
+                found += [(log_dir, partition) for partition in self._list(log_dir)]
             except OSError as error:
-                self._offline(folder, error)
-        # Open the logs.  A log that is not in its folder may have been moved to another one by hand.
+                self._offline(log_dir, error)
+        # Open the logs.  A log that is not in its log directory may have been moved to another one by hand.
         there, turns = set(found), Turns()
-        gone = {place: (folder, closed) for (folder, place), closed in expected.items() if (folder, place) not in there}
-        for folder, place in found:
-            moved = gone.pop(place)[1] if place in gone else None
-            if folder.online:
-                self._load(folder, place, expected.get((folder, place), moved))
+        gone = {
+            partition: (log_dir, closed)
+            for (log_dir, partition), closed in expected.items()
+            if (log_dir, partition) not in there
+        }
+        for log_dir, partition in found:
+            moved = gone.pop(partition)[1] if partition in gone else None
+            if log_dir.online:
+                self._load(log_dir, partition, expected.get((log_dir, partition), moved))
             await turns.give()
-        for place, (folder, closed) in gone.items():
-            self._note_damage(folder, place, closed, "the folder is missing")
+        for partition, (log_dir, closed) in gone.items():
+            self._note_damage(log_dir, partition, closed, "the folder is missing")
         # Write down what was found, before the marker goes and anything is appended.
-        for folder in self._online():
-            self._warn_of_short_logs(folder)
-            await self._keep_recovery_points(folder)
+        for log_dir in self._online():
+            self._warn_of_short_logs(log_dir)
+            await self._keep_recovery_points(log_dir)
             try:
-                folder.write_damaged()
-                take_clean_shutdown(self.disk, folder.path)
+                log_dir.write_damaged()
+                take_clean_shutdown(self.disk, log_dir.path)
             except OSError as error:
-                self._offline(folder, error)
+                self._offline(log_dir, error)
         if self.none_left:
             raise FolderError("none of log.dirs can be read")
         self._loaded = True
 
-    def _list(self, folder: DataFolder) -> list[Place]:
-        """Return the partitions that have a log in `folder`, and note the deleted logs for removal.  Raises OSError."""
-        places = []
-        for name in self.disk.listdir(folder.path):
-            path = join(folder.path, name)
+    def _list(self, log_dir: DataFolder) -> list[TopicPartition]:
+        """Return the partitions that have a log in `log_dir`, and note the deleted logs for removal.  Raises OSError."""
+        partitions = []
+        for name in self.disk.listdir(log_dir.path):
+            path = join(log_dir.path, name)
             if is_deleted(name):
-                self._doomed.append((self.clock.now_ms(), path))
+                self._to_remove.append((self.clock.now_ms(), path))
             elif name.endswith(STRAY):
                 logger.warning("%s was set aside at an earlier start, and is kept", path)
-            elif (place := partition_of(name)) is not None and self._is_folder(path):
-                places.append(place)
-        return places
+            elif (partition := partition_of(name)) is not None and self._is_directory(path):
+                partitions.append(partition)
+        return partitions
 
-    def _load(self, folder: DataFolder, place: Place, closed: ClosedLog | None) -> None:
+    def _load(self, log_dir: DataFolder, partition: TopicPartition, closed: ClosedLog | None) -> None:
         """Open one log that should hold `closed`, or note why it cannot be opened."""
-        topic_id = self._topic_id_of(path_of(folder, place))
+        topic_id = self._topic_id_of(path_of(log_dir, partition))
         try:
             if closed is not None:
                 if topic_id is not None and closed.topic_id not in ("", topic_id.hex()):
                     raise DamagedLog(f"its {PARTITION_METADATA} names another topic than at the last stop")
-                folder.starts[place] = closed.start_offset
-            self._open(folder, place, topic_id, LogSettings(), closed, clean=closed is not None)
+                log_dir.starts[partition] = closed.start_offset
+            self._open(log_dir, partition, topic_id, LogSettings(), closed, clean=closed is not None)
         except DamagedLog as error:
-            closed = closed or ClosedLog(folder.starts.get(place, 0), folder.recovery_points.get(place, 0))
+            closed = closed or ClosedLog(log_dir.starts.get(partition, 0), log_dir.recovery_points.get(partition, 0))
             if topic_id is not None and not closed.topic_id:
                 closed = closed._replace(topic_id=topic_id.hex())
-            self._note_damage(folder, place, closed, str(error))
+            self._note_damage(log_dir, partition, closed, str(error))
         except KafkaError as error:
             logger.error("%s", error)
-            self._unreadable[place] = str(error)
+            self._unreadable[partition] = str(error)
 
-    def _note_damage(self, folder: DataFolder, place: Place, closed: ClosedLog, reason: str) -> None:
-        folder.damaged[place] = closed
-        self.damaged[place] = damage = Damage(folder, path_of(folder, place), closed, reason)
+    def _note_damage(self, log_dir: DataFolder, partition: TopicPartition, closed: ClosedLog, reason: str) -> None:
+        log_dir.damaged[partition] = closed
+        self.damaged[partition] = damage = Damage(log_dir, path_of(log_dir, partition), closed, reason)
         self.previous_epoch = -1
         logger.error("%s has lost records: %s", damage.path, reason)
 
-    def _warn_of_short_logs(self, folder: DataFolder) -> None:
+    def _warn_of_short_logs(self, log_dir: DataFolder) -> None:
         """Warn of the logs that end below their recovery points after a crash."""
-        for place, durable in folder.recovery_points.items():
-            ends = [each.logs[place].log_end_offset for each in self.folders if place in each.logs]
-            if max(ends, default=0) < durable and place not in self.damaged and place not in self._unreadable:
+        for partition, durable in log_dir.recovery_points.items():
+            ends = [each.logs[partition].log_end_offset for each in self.folders if partition in each.logs]
+            if max(ends, default=0) < durable and partition not in self.damaged and partition not in self._unreadable:
                 logger.warning(
                     "%s was durable up to offset %d, but ends at %d: records are lost, unless the topic was deleted",
-                    path_of(folder, place), durable, max(ends, default=0),
+                    path_of(log_dir, partition), durable, max(ends, default=0),
                 )  # fmt: skip
 
-    async def _keep_recovery_points(self, folder: DataFolder) -> None:
+    async def _keep_recovery_points(self, log_dir: DataFolder) -> None:
         """Checkpoint the recovery points at once if loading has raised any.
 
         After a clean stop every log is trusted, even one that was copied here by hand.  The checkpoint keeps these logs
         trusted if the next stop is not clean.
         """
-        points = folder.recovery_points
-        if folder.online and any(log.recovery_point > points.get(key, 0) for key, log in folder.logs.items()):
+        points = log_dir.recovery_points
+        if log_dir.online and any(log.recovery_point > points.get(key, 0) for key, log in log_dir.logs.items()):
             try:
-                await folder.checkpoint_recovery_points()
+                await log_dir.checkpoint_recovery_points()
             except OSError as error:
-                self._offline(folder, error)
+                self._offline(log_dir, error)
 
-    def _is_folder(self, path: str) -> bool:
+    def _is_directory(self, path: str) -> bool:
         try:
             self.disk.listdir(path)
         except (NotADirectoryError, FileNotFoundError):
@@ -186,58 +190,58 @@ class LoadedFolders(FolderSet):
 
     def _open(
         self,
-        folder: DataFolder,
+        log_dir: DataFolder,
         partition: tuple[str, int],
         topic_id: bytes | None,
         settings: LogSettings,
         closed: ClosedLog | None = None,
         clean: bool = False,
     ) -> PartitionLog | None:
-        """Open or create a log in `folder`.  Return None if the folder fails.  Raises KafkaError, DamagedLog.
+        """Open or create a log in `log_dir`.  Return None if the log directory fails.  Raises KafkaError, DamagedLog.
 
         closed  what the log must hold
         clean   the log was closed cleanly, even if the last stop of the broker was not clean
         """
         try:
-            folder.make_room_for(partition)
+            log_dir.make_room_for(partition)
             log = PartitionLog.open(
                 self.disk,
-                path_of(folder, partition),
+                path_of(log_dir, partition),
                 topic_id=topic_id,
                 settings=settings,
                 now_ms=self.clock.now_ms(),
-                clean=clean or folder.left_by is not None,
-                recovery_point=folder.recovery_points.get(partition, 0),
-                log_start_offset=folder.starts.get(partition, 0),
+                clean=clean or log_dir.left_by is not None,
+                recovery_point=log_dir.recovery_points.get(partition, 0),
+                log_start_offset=log_dir.starts.get(partition, 0),
                 files=self.files,
                 random=self.random,
                 closed=closed,
             )
         except OSError as error:
-            self._offline(folder, error)
+            self._offline(log_dir, error)
             return None
-        log.high_watermark = max(log.log_start_offset, min(folder.watermarks.get(partition, 0), log.log_end_offset))
+        log.high_watermark = max(log.log_start_offset, min(log_dir.watermarks.get(partition, 0), log.log_end_offset))
         # The cleaner's checkpoint is ignored if it is beyond the closed segments: it was written for an earlier log.
-        if 0 < (cleaned := folder.cleaned.get(partition, 0)) <= log.active.base_offset:
+        if 0 < (cleaned := log_dir.cleaned.get(partition, 0)) <= log.active.base_offset:
             log.first_dirty_offset = cleaned
-            log.delete_horizon_ms = folder.horizons_ms.get(partition, 0)  # if it is unknown, a cleaning finds it
-        folder.logs[partition] = log
-        self._folder_of[log] = folder
+            log.delete_horizon_ms = log_dir.horizons_ms.get(partition, 0)  # if it is unknown, a cleaning finds it
+        log_dir.logs[partition] = log
+        self._log_dir_of[log] = log_dir
         self._topic_ids[log] = topic_id
         return log
 
     def went_offline(self, log: PartitionLog) -> None:
-        """Take the folder of `log` offline: its disk has failed, so nothing in it can be trusted."""
-        folder = self._folder_of.get(log)
-        if folder is not None and folder.online:
-            self._offline(folder, log.offline or OSError("unknown"))
+        """Take the log directory of `log` offline: its disk has failed, so nothing in it can be trusted."""
+        log_dir = self._log_dir_of.get(log)
+        if log_dir is not None and log_dir.online:
+            self._offline(log_dir, log.offline or OSError("unknown"))
 
     def directory_of(self, log: PartitionLog) -> bytes | None:
-        """Return the id of the folder that holds `log`, or None if the log was deleted."""
-        folder = self._folder_of.get(log)
-        return folder.id if folder is not None else None
+        """Return the id of the log directory that holds `log`, or None if the log was deleted."""
+        log_dir = self._log_dir_of.get(log)
+        return log_dir.id if log_dir is not None else None
 
 
-def path_of(folder: DataFolder, place: Place) -> str:
-    """Return the path of a partition's log in `folder`."""
-    return join(folder.path, f"{place[0]}-{place[1]}")
+def path_of(log_dir: DataFolder, partition: TopicPartition) -> str:
+    """Return the path of a partition's log in `log_dir`."""
+    return join(log_dir.path, f"{partition[0]}-{partition[1]}")

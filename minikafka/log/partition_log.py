@@ -86,7 +86,7 @@ class Appended(NamedTuple):
 
 
 class PartitionLog(SegmentedLog):
-    """The log of one partition in one folder.  Its owner decides when to flush and when to apply retention.
+    """The log of one partition in one directory.  Its owner decides when to flush and when to apply retention.
 
     high_watermark   set by the owner; retention and the last stable offset use it, but `read` does not
     offline          the error with which the disk failed; from then on, calls raise KAFKA_STORAGE_ERROR
@@ -119,7 +119,7 @@ class PartitionLog(SegmentedLog):
         random: Random | None = None,
         closed: ClosedLog | None = None,
     ) -> PartitionLog:
-        """Open the log in `folder`, and create the folder if it is missing.
+        """Open the log in `folder`, and create the directory if it is missing.
 
         clean           the last stop was clean, so the files are trusted
         recovery_point  after an unclean stop, the log above this offset is checked and truncated at the first bad batch
@@ -127,7 +127,7 @@ class PartitionLog(SegmentedLog):
         random          for `segment.jitter.ms`
         closed          what the log held at its clean stop; if it holds less now, its records are left as they are
 
-        Raises OSError, DamagedLog, and INCONSISTENT_TOPIC_ID if the folder belongs to another topic with the same name.
+        Raises OSError, DamagedLog, and INCONSISTENT_TOPIC_ID if the directory belongs to another topic with the same name.
         """
         log = cls(files if files is not None else OpenFiles(disk), folder, settings, random)
         recovery.open_log(log, topic_id, now_ms, clean, recovery_point, log_start_offset, closed)
@@ -270,10 +270,10 @@ class PartitionLog(SegmentedLog):
         """Split `batches` where a segment would become too large.  Each run is one write; usually there is one."""
         room = self.settings.segment_bytes - self.active.size
         start = used = 0
-        for place, (_, batch) in enumerate(batches):
-            if used + batch.size > room and place > start:
-                yield batches[start:place]
-                room, start, used = self.settings.segment_bytes, place, 0
+        for index, (_, batch) in enumerate(batches):
+            if used + batch.size > room and index > start:
+                yield batches[start:index]
+                room, start, used = self.settings.segment_bytes, index, 0
             used += batch.size
         if batches:
             yield batches[start:]
@@ -300,10 +300,10 @@ class PartitionLog(SegmentedLog):
         self, segment: Segment, position: int, size: int, base_offset: int, batch: Batch, records: Buffer
     ) -> None:
         """Update the indexes, the log's end and the producers for a written batch.  `records` begins with it."""
-        places = self.places
-        if len(places) >= PLACES_MAX:
-            places.clear()
-        places[base_offset] = position
+        positions = self.places
+        if len(positions) >= PLACES_MAX:
+            positions.clear()
+        positions[base_offset] = position
         last_offset = base_offset + batch.last_offset_delta
         segment.note(position, size, last_offset, batch.max_timestamp)
         self.log_end_offset = last_offset + 1

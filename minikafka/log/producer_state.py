@@ -2,7 +2,7 @@
 
 An idempotent producer numbers its records per partition.  The log keeps each producer's epoch and last five batches:
 
-    the same sequences as one of the five   a retry whose answer was lost: success with the old offset, nothing appended
+    the same sequences as one of the five   a retry whose response was lost: success with the old offset, nothing appended
     the next sequence                       append
     anything else                           OUT_OF_ORDER_SEQUENCE_NUMBER: a batch in between is missing
     an older epoch                          INVALID_PRODUCER_EPOCH: another process has taken over the producer id

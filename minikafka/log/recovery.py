@@ -12,7 +12,7 @@ before the point moved.  Above it, a power failure may have lost the tail of any
 next one begins, the log has a hole, and the segments after the hole are removed.
 
 Compaction leaves such gaps too, and then nothing may be removed.  A log counts as compacted if Kafka created its
-folder, or if a segment has a gap inside, which a power failure cannot cause.  (Kafka never looks for holes.)  Holes in
+directory, or if a segment has a gap inside, which a power failure cannot cause.  (Kafka never looks for holes.)  Holes in
 a compacted log are still found, because a segment that this broker rolls has an `.unflushed` file until it is durable.
 No cleaner has touched such a segment, so it must reach the next one.
 
@@ -61,7 +61,7 @@ def open_log(
     log_start_offset: int,
     closed: ClosedLog | None = None,
 ) -> None:
-    """Fill `log` from its folder.  Raises OSError, KafkaError, DamagedLog."""
+    """Fill `log` from its directory.  Raises OSError, KafkaError, DamagedLog."""
     try:
         _open_log(log, topic_id, now_ms, clean, recovery_point, log_start_offset, closed)
     except (BadBatch, DamagedLog) as error:
@@ -82,7 +82,7 @@ def _open_log(
     log_start_offset: int,
     closed: ClosedLog | None,
 ) -> None:
-    # Prepare the folder and read its small files.
+    # Prepare the directory and read its small files.
     if not log.disk.exists(log.folder):
         log.disk.mkdir(log.folder, durable=False)
         log.folder_made = True
@@ -163,10 +163,10 @@ def _load_segments(
     closed   if given, a bad batch before its end offset raises BadBatch instead of ending the log
     """
     doubted = False
-    for place, base_offset in enumerate(bases):
+    for index, base_offset in enumerate(bases):
         segment = log.new_segment(base_offset, now_ms)
-        last = place == len(bases) - 1
-        next_base = durable if last else bases[place + 1]
+        last = index == len(bases) - 1
+        next_base = durable if last else bases[index + 1]
         whole, end_offset = True, None
         # Check a segment that may not be durable, and trust the others.  A segment that ends exactly at the recovery
         # point may have been rolled after the flush, so its indexes may not be durable.
@@ -192,7 +192,7 @@ def _load_segments(
                 gaps = gaps or _is_compacted(log, bases, now_ms)
                 whole = gaps and end_offset < next_base and not log.disk.exists(segment.unflushed_path)
             if not whole:
-                for base in bases[place + 1 :]:
+                for base in bases[index + 1 :]:
                     logger.warning("%s: the segment at %d follows a hole at %d: removed", log.name, base, end_offset)
                     log.drop(log.new_segment(base, now_ms))
                 log.fsync_folder()  # otherwise a power failure could bring them back after new appends

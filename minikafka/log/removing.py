@@ -29,10 +29,10 @@ class LogRemoval(LoadedFolders):
     """The part of `DataFolders` that deletes logs and old segments, and sets logs aside."""
 
     def delete(self, log: PartitionLog) -> None:
-        """Rename the folder of a deleted or moved replica.  `sweep` removes it after file.delete.delay.ms."""
+        """Rename the directory of a deleted or moved replica.  `sweep` removes it after file.delete.delay.ms."""
         path = self._take_out(log, DELETED)
         if path:
-            self._doomed.append((self.clock.now_ms() + log.settings.file_delete_delay_ms, path))
+            self._to_remove.append((self.clock.now_ms() + log.settings.file_delete_delay_ms, path))
 
     def set_aside(self, log: PartitionLog, why: str) -> None:
         """Keep a log that the cluster does not know under another name, so that an operator can inspect it."""
@@ -41,24 +41,24 @@ class LogRemoval(LoadedFolders):
             logger.warning("%s is set aside and kept as %s: %s", log.folder, path, why)
 
     def _take_out(self, log: PartitionLog, suffix: str) -> str:
-        """Rename the folder of a log that is no longer used.  Return the new path, or "" if renaming failed."""
-        folder = self._folder_of.pop(log)
+        """Rename the directory of a log that is no longer used.  Return the new path, or "" if renaming failed."""
+        log_dir = self._log_dir_of.pop(log)
         self._topic_ids.pop(log)
-        folder.forget(next(key for key, each in folder.logs.items() if each is log))
+        log_dir.forget(next(key for key, each in log_dir.logs.items() if each is log))
         path = renamed(log.folder, self.random.randbytes(16), suffix)
         try:
             log.let_go()
             self.disk.rename(log.folder, path)
         except OSError as error:
-            self._offline(folder, error)
+            self._offline(log_dir, error)
             return ""
         return path
 
     def sweep(self) -> None:
-        """Remove the folders of deleted logs whose delay has passed."""
+        """Remove the directories of deleted logs whose delay has passed."""
         now_ms = self.clock.now_ms()
-        due = [path for when, path in self._doomed if when <= now_ms]
-        self._doomed = [(when, path) for when, path in self._doomed if when > now_ms]
+        due = [path for when, path in self._to_remove if when <= now_ms]
+        self._to_remove = [(when, path) for when, path in self._to_remove if when > now_ms]
         for path in due:
             try:
                 for name in self.disk.listdir(path):
@@ -75,7 +75,7 @@ class LogRemoval(LoadedFolders):
         turns = Turns()
         for partition in partitions:
             log, now_ms = partition.log, self.clock.now_ms()
-            if log not in self._folder_of:
+            if log not in self._log_dir_of:
                 continue  # the log was deleted while this loop was paused
             try:
                 log.roll_if_due(now_ms)

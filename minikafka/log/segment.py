@@ -1,4 +1,4 @@
-"""A segment: one file of batches back to back, with the indexes that find a place in it.
+"""A segment: one file of batches back to back, with the indexes that find a position in it.
 
     00000000000000368769.log         368769 is the base offset: no batch in it begins below
     00000000000000368769.index       offset -> position, every 4 KiB                       index.py
@@ -113,7 +113,7 @@ class Segment:
     def limit_indexes(self, interval_bytes: int, bytes_max: int) -> None:
         """Set the interval and the maximum size of the indexes.  A log is opened before its settings are known."""
         self.index_interval_bytes = interval_bytes
-        self.entries_max = bytes_max // TIME_ENTRY.size - 1  # the last place is for the entry at the roll
+        self.entries_max = bytes_max // TIME_ENTRY.size - 1  # the last slot is for the entry at the roll
 
     def create(self) -> None:
         """Create the file and make the segment active.  Raises OSError."""

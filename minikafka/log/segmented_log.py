@@ -2,7 +2,7 @@
 
     |  segment 0  |  segment 368769  |  segment 737337 ...        |
     |   full: read by views, to be fsynced once, then deleted     | active: written, read by pread
-                                                    places: where its newest batches begin
+                                                    cached: where its newest batches begin
 
 This half of a log knows files and offsets.  Its subclass in partition_log.py knows what a batch means: producers,
 epochs, and who may write it.  Methods raise OSError, and the subclass decides what a failing disk means.
@@ -43,7 +43,7 @@ NOTHING = Slice(b"")
 
 
 class Mark(NamedTuple):
-    """A place in the log."""
+    """A position in the log."""
 
     offset: int
     segment: Segment
@@ -51,7 +51,7 @@ class Mark(NamedTuple):
 
 
 class SegmentedLog:
-    """The segments in one folder.
+    """The segments in one directory.
 
     segments         from the oldest to the active one
     log_end_offset   the next offset to be given
@@ -67,13 +67,13 @@ class SegmentedLog:
         self.first_dirty_offset = 0  # the cleaner has compacted what is below
         self.delete_horizon_ms = FOREVER  # when the tombstones and markers that it has kept may all be removed
         self.unsynced: list[Segment] = []  # full, but not durable
-        self.names_changed = False  # the names in the folder may not be durable
-        self.folder_made = False  # this process created the folder, and its name is not durable yet
+        self.names_changed = False  # the names in the directory may not be durable
+        self.folder_made = False  # this process created the directory, and its name is not durable yet
         self.places: dict[int, int] = {}  # base offset -> position in the active segment, of its newest batches
         self._random = random
         self._jitter_ms = 0
         self._truncations = 0
-        self._doomed: list[tuple[int, list[str]]] = []  # (when, files) of deleted segments
+        self._to_remove: list[tuple[int, list[str]]] = []  # (when, files) of deleted segments
 
     @property
     def disk(self) -> Disk:
@@ -140,7 +140,7 @@ class SegmentedLog:
     def roll(self, now_ms: int) -> None:
         """Retire the active segment and start a new one at the log's end.  Raises OSError.
 
-        The folder is synced first, unless a flush has done so: no segment may survive a crash without its predecessor.
+        The directory is synced first, unless a flush has done so: no segment may survive a crash without its predecessor.
         """
         if self.settings.compact or self.first_dirty_offset:  # recovery must not mistake a lost tail for compaction
             self.disk.open(self.active.unflushed_path, "w").close()
@@ -170,8 +170,8 @@ class SegmentedLog:
         active, segments = self.active, self.segments
         if offset < active.base_offset:
             first = max(bisect_right(segments, offset, key=lambda segment: segment.base_offset) - 1, 0)
-            for place in range(first, len(segments) - 1):
-                yield segments[place], segments[place + 1].base_offset
+            for index in range(first, len(segments) - 1):
+                yield segments[index], segments[index + 1].base_offset
         yield active, self.log_end_offset
 
     def _position(self, segment: Segment, offset: int) -> int:
@@ -268,7 +268,7 @@ class SegmentedLog:
         self.segments[first : first + count] = [cleaned]
 
     def _doom(self, segment: Segment, when_ms: int) -> None:
-        doomed = []
+        renamed = []
         paths = segment.names()
         snapshot = self.snapshot_path(segment.base_offset)
         if self.disk.exists(snapshot):
@@ -276,20 +276,20 @@ class SegmentedLog:
         for path in paths:
             self.files.close(path)
             self.disk.rename(path, path + DELETED)
-            doomed.append(path + DELETED)
-        self._doomed.append((when_ms, doomed))
+            renamed.append(path + DELETED)
+        self._to_remove.append((when_ms, renamed))
         self.names_changed = True
 
     def let_go(self) -> None:
-        """Close the log's files without a sync, because the folder is about to be renamed or is lost."""
+        """Close the log's files without a sync, because the directory is about to be renamed or is lost."""
         self._truncations += 1  # this ends a running sync, whose paths may soon belong to a new log
         for segment in self.segments:
             segment.let_go()
 
     def remove_doomed(self, now_ms: int) -> None:
         """Unlink the files of segments that were deleted long enough ago."""
-        while self._doomed and self._doomed[0][0] <= now_ms:
-            for path in self._doomed.pop(0)[1]:
+        while self._to_remove and self._to_remove[0][0] <= now_ms:
+            for path in self._to_remove.pop(0)[1]:
                 with suppress(FileNotFoundError):
                     self.disk.unlink(path)
 
@@ -341,7 +341,7 @@ class SegmentedLog:
         self.recovery_point = self.log_end_offset
 
     def fsync_folder(self) -> None:
-        """Make the names in the log's folder durable, and the name of the folder itself."""
+        """Make the names in the log's directory durable, and the name of the directory itself."""
         self.disk.fsync_dir(self.folder)
         if self.folder_made:
             self.disk.fsync_dir(dirname(self.folder) or ".")

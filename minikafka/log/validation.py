@@ -22,7 +22,7 @@ Records are decoded only if the topic needs keys, if `message.timestamp.before.m
 timestamp too far in the future.
 
 Source: Kafka's `ProduceRequest.java` validateRecords, `UnifiedLog.java` analyzeAndValidateRecords, `LogValidator.java`.
-Each answer was compared with a running Kafka 4.1.1.  Next: partition_log.py.
+Each response was compared with a running Kafka 4.1.1.  Next: partition_log.py.
 """
 
 from collections.abc import Sequence
@@ -101,12 +101,12 @@ TOLD_LOG_START = {
 
 
 def tells_log_start(error: KafkaError) -> bool:
-    """Return whether a Produce answer with this error carries the log start offset instead of -1."""
+    """Return whether a Produce response with this error carries the log start offset instead of -1."""
     return error.code in TOLD_LOG_START and not isinstance(error, NoBatch | NotVerified)
 
 
 def text_for_client(error: KafkaError) -> str | None:
-    """Return the error message for a Produce answer, if the client gets one."""
+    """Return the error message for a Produce response, if the client gets one."""
     if isinstance(error, NotVerified):
         return error.text
     return str(error) if isinstance(error, RecordsRefused) else None

@@ -169,7 +169,7 @@ class PartitionRecord(Struct):
     leader_recovery_state: Int8 = tagged(0)  # 1: elected uncleanly, still recovering
     leader_epoch: Int32 = -1  # rises with each new leader
     partition_epoch: Int32 = -1  # rises with each change
-    directories: list[Uuid] = since(1)  # the log folder of each replica
+    directories: list[Uuid] = since(1)  # the log directory of each replica
     # not in sync, but known to have all that is committed
     eligible_leader_replicas: list[Int32] | None = tagged(1, since=2)
     last_known_elr: list[Int32] | None = tagged(2, since=2)

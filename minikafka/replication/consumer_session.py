@@ -1,12 +1,12 @@
-"""A consumer's fetch session: its partitions, its offsets, and the last answer for each partition (KIP-227).
+"""A consumer's fetch session: its partitions, its offsets, and the last response for each partition (KIP-227).
 
     consumer                                            leader
       Fetch session 0, epoch 0, partitions 0 1 2     ->  all three answered: session 7
       Fetch session 7, epoch 1, nothing new          ->  the records of 1, which were not asked for again
-      Fetch session 7, epoch 2, 1 from offset 6      ->  nothing has changed: an empty answer
+      Fetch session 7, epoch 2, 1 from offset 6      ->  nothing has changed: an empty response
            <- partitions with records, errors, or a changed high watermark
 
-A partition whose records were sent moves to the end of the list.  So no partition starves if an answer is too small to
+A partition whose records were sent moves to the end of the list.  So no partition starves if a response is too small to
 hold the records of all.
 
 Source: KIP-227; Kafka `FetchSession.java`, CachedPartition.maybeUpdateResponseData.
@@ -35,12 +35,12 @@ def asked_by_key(request: FetchRequest, by_id: bool) -> dict[Key, Asked]:
 class ConsumerSession:
     """The partitions that one consumer reads from this broker.
 
-    session_id  0 until the first answer, when the session enters the cache if there is room
+    session_id  0 until the first response, when the session enters the cache if there is room
     epoch       the session epoch that the next fetch must have
-    partitions  in the order in which they get space in an answer
+    partitions  in the order in which they get space in a response
     """
 
-    __slots__ = ("_told", "by_id", "epoch", "partitions", "session_id", "used_ms")
+    __slots__ = ("_last_sent", "by_id", "epoch", "partitions", "session_id", "used_ms")
 
     def __init__(self, request: FetchRequest, by_id: bool) -> None:
         self.session_id = 0
@@ -48,7 +48,7 @@ class ConsumerSession:
         self.by_id = by_id
         self.used_ms = 0
         self.partitions = asked_by_key(request, by_id)
-        self._told: dict[Key, tuple[int, int]] = {}  # high watermark, log start
+        self._last_sent: dict[Key, tuple[int, int]] = {}  # high watermark, log start
 
     def take(self, request: FetchRequest) -> None:
         """Add, update and remove partitions as `request` says."""
@@ -57,27 +57,27 @@ class ConsumerSession:
             topic = forgotten.topic_id if self.by_id else forgotten.topic
             for index in forgotten.partitions:
                 self.partitions.pop((topic, index), None)
-                self._told.pop((topic, index), None)
+                self._last_sent.pop((topic, index), None)
 
     def news(self, answers: list[tuple[Key, Answer]]) -> list[tuple[Key, Answer]]:
-        """Return the answers that must be sent, and remember them as sent.
+        """Return the responses that must be sent, and remember them as sent.
 
         The first response has all partitions and does not change their order.  An error is sent every time.  When the
         error is over, the partition is sent once more.
         """
         first = not self.session_id
         sent = []
-        for key, answer in answers:
-            failed = answer.error_code != 0 or answer.diverging_epoch is not None
-            told = answer.high_watermark, answer.log_start_offset
-            elsewhere = answer.preferred_read_replica >= 0
-            if not (first or answer.records or failed or elsewhere or self._told.get(key) != told):
+        for key, response in answers:
+            failed = response.error_code != 0 or response.diverging_epoch is not None
+            offsets = response.high_watermark, response.log_start_offset
+            elsewhere = response.preferred_read_replica >= 0
+            if not (first or response.records or failed or elsewhere or self._last_sent.get(key) != offsets):
                 continue
-            sent.append((key, answer))
+            sent.append((key, response))
             if key not in self.partitions:
                 continue  # forgotten while this fetch waited
-            self._told[key] = (-1, answer.log_start_offset) if failed else told
-            if answer.records and not first:
+            self._last_sent[key] = (-1, response.log_start_offset) if failed else offsets
+            if response.records and not first:
                 self.partitions[key] = self.partitions.pop(key)
         return sent
 

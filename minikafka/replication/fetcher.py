@@ -1,14 +1,14 @@
 """A follower copying its leaders: one fetcher for each leader, one fetch at a time, all partitions in it.
 
-    next_request()  ->  Fetch (session, what has moved since)            to the leader
-    receive(answer) ->  one write for each partition that got records, watermarks, truncations
-                        ... and the next request is ready in the same call
+    next_request()    -> Fetch (session, what has moved since)            to the leader
+    receive(response) -> one write for each partition that got records, watermarks, truncations
+                         ... and the next request is ready in the same call
 
 The request is the acknowledgement: its offsets say what this broker has.  So the next request is sent at once.  With
 `flush_counts` (log.flush.interval.messages=1), it is sent only when the records that it acknowledges are durable.
 
-If the leader answers with an error, the partition *rests*: it is requested again after a pause.  A new leader or epoch
-comes with the metadata.  If the leader's log and ours diverge, the answer names the epoch and the offset (KIP-595).
+If the leader answers with an error, the partition backs off: it is requested again after a pause.  A new leader or epoch
+comes with the metadata.  If the leader's log and ours diverge, the response names the epoch and the offset (KIP-595).
 Our log is truncated there before the next fetch.
 
 This module uses no socket and no clock.  fetchers.py sends and receives.
@@ -58,8 +58,8 @@ class Copied:
     """One partition that is copied.
 
     asked             the leader epoch and offset that were last sent to the leader.  If the partition's own differ
-                      by now, the answer is stale: the leader has changed, or our log was truncated
-    resting_until_ms  the end of the pause after an error
+                      by now, the response is stale: the leader has changed, or our log was truncated
+    resting_until_ms  the end of the backoff after an error
     """
 
     __slots__ = ("asked", "last_error", "partition", "resting_until_ms")
@@ -96,7 +96,7 @@ class Fetcher:
         self.partitions: dict[Key, Copied] = {}
         self._changed: dict[Key, None] = {}  # the next request must name these
         self._forgotten: dict[Key, None] = {}
-        self._resting: dict[Key, None] = {}
+        self._backing_off: dict[Key, None] = {}
         self._session_id = 0
         self._session_epoch = 0
         self.bytes_in = 0
@@ -107,14 +107,14 @@ class Fetcher:
         self.partitions[key] = Copied(partition)
         self._changed[key] = None
         self._forgotten.pop(key, None)
-        self._resting.pop(key, None)
+        self._backing_off.pop(key, None)
 
     def remove(self, key: Key) -> None:
         """Stop copying the partition `key`."""
         if self.partitions.pop(key, None) is not None:
             self._forgotten[key] = None
             self._changed.pop(key, None)
-            self._resting.pop(key, None)
+            self._backing_off.pop(key, None)
 
     def restart_session(self) -> None:
         """Name all partitions in the next request, because the connection broke or the leader lost the session."""
@@ -126,24 +126,24 @@ class Fetcher:
 
     def unflushed(self) -> list[Partition]:
         """Return the partitions for which the next request would acknowledge records that are not durable yet."""
-        named = (*self._changed, *self._resting)
+        named = (*self._changed, *self._backing_off)
         return [partition for key in named if (partition := self.partitions[key].partition).awaits_flush]
 
     def next_rest_ends_ms(self) -> int | None:
-        """Return the time at which the next resting partition is due, or None if none rests."""
-        return min((self.partitions[key].resting_until_ms for key in self._resting), default=None)
+        """Return the time at which the next backoff of a partition ends, or None if there is none."""
+        return min((self.partitions[key].resting_until_ms for key in self._backing_off), default=None)
 
     def next_request(self, now_ms: int) -> FetchRequest | None:
         """Return the next fetch, or None if there is nothing to copy."""
         if not self.partitions:
             return None
-        for key in [key for key in self._resting if self.partitions[key].resting_until_ms <= now_ms]:
-            del self._resting[key]
+        for key in [key for key in self._backing_off if self.partitions[key].resting_until_ms <= now_ms]:
+            del self._backing_off[key]
             self._changed[key] = None
         # The leader remembers the session, so only changed and removed partitions are named.
         asked: dict[bytes, list[FetchRequest.Topic.Partition]] = {}
         for key in self._changed:
-            if key not in self._resting:
+            if key not in self._backing_off:
                 asked.setdefault(key[0], []).append(self._asked(self.partitions[key]))
         self._changed.clear()
         forgotten: dict[bytes, list[int]] = {}
@@ -151,7 +151,7 @@ class Fetcher:
             forgotten.setdefault(topic_id, []).append(index)
         self._forgotten.clear()
         if not self._session_id and not asked:
-            return None  # all partitions are resting
+            return None  # all partitions are backing off
         settings = self.settings
         return FetchRequest(
             max_wait_ms=settings.max_wait_ms,
@@ -182,69 +182,71 @@ class Fetcher:
         )
 
     def receive(self, response: FetchResponse, now_ms: int, wall_ms: int) -> None:
-        """Apply the leader's answer to the session and to each partition."""
+        """Apply the leader's response to the session and to each partition."""
         if response.error_code in RESTARTS_SESSION:
             self.restart_session()
             return
         if response.error_code:
             for key in self.partitions:
-                self._rest(key, error_named(response.error_code), now_ms)
+                self._back_off(key, error_named(response.error_code), now_ms)
             self.restart_session()
             return
         self._session_id = response.session_id
         self._session_epoch = self._session_epoch + 1 if response.session_id else 0
         for topic in response.responses:
-            for answer in topic.partitions:
-                key = topic.topic_id, answer.partition_index
+            for partition_response in topic.partitions:
+                key = topic.topic_id, partition_response.partition_index
                 copied = self.partitions.get(key)
                 if copied is not None:
-                    self._take(key, copied, answer, now_ms, wall_ms)
+                    self._take(key, copied, partition_response, now_ms, wall_ms)
 
-    def _take(self, key: Key, copied: Copied, answer: FetchResponse.Topic.Partition, now_ms: int, wall_ms: int) -> None:
-        """Apply the answer for one partition: append, truncate or rest.  Ignore a stale answer."""
+    def _take(
+        self, key: Key, copied: Copied, response: FetchResponse.Topic.Partition, now_ms: int, wall_ms: int
+    ) -> None:
+        """Apply the response for one partition: append, truncate or rest.  Ignore a stale answer."""
         partition = copied.partition
         if copied.asked != (partition.leader_epoch, partition.log.log_end_offset):
             return
         try:
             if (
-                answer.error_code == ErrorCode.OFFSET_OUT_OF_RANGE
-                and answer.log_start_offset > partition.log.log_end_offset
+                response.error_code == ErrorCode.OFFSET_OUT_OF_RANGE
+                and response.log_start_offset > partition.log.log_end_offset
             ):
                 # We have been away for longer than the leader keeps its records.
-                partition.log.truncate_fully_and_start_at(answer.log_start_offset)
+                partition.log.truncate_fully_and_start_at(response.log_start_offset)
                 self.truncated(partition)
                 self._changed[key] = None
                 return
-            if answer.error_code:
-                self._rest(key, error_named(answer.error_code), now_ms)
+            if response.error_code:
+                self._back_off(key, error_named(response.error_code), now_ms)
                 return
             copied.last_error = ErrorCode.NONE
-            if answer.diverging_epoch is not None:
-                partition.diverged(answer.diverging_epoch.epoch, answer.diverging_epoch.end_offset)
+            if response.diverging_epoch is not None:
+                partition.diverged(response.diverging_epoch.epoch, response.diverging_epoch.end_offset)
                 self.truncated(partition)
                 self._changed[key] = None
                 return
-            records = answer.records
+            records = response.records
             if records:
                 self.bytes_in += len(records)
                 partition.append_from_leader(records, wall_ms)
                 self._changed[key] = None
             start = partition.log.log_start_offset
-            partition.hear_of_watermark(answer.high_watermark, answer.log_start_offset)
+            partition.hear_of_watermark(response.high_watermark, response.log_start_offset)
             if partition.log.log_start_offset > start:
                 self._changed[key] = None  # tell the leader: a DeleteRecords waits until all replicas have deleted
         except KafkaError as error:
             self.failed(partition, error)
-            self._rest(key, error.code, now_ms)
+            self._back_off(key, error.code, now_ms)
 
-    def _rest(self, key: Key, error: ErrorCode, now_ms: int) -> None:
+    def _back_off(self, key: Key, error: ErrorCode, now_ms: int) -> None:
         copied = self.partitions[key]
         copied.last_error = error
         backoff_ms = self.settings.backoff_ms
         copied.resting_until_ms = now_ms + (min(METADATA_LATE_MS, backoff_ms) if error in METADATA_LATE else backoff_ms)
-        self._resting[key] = None
+        self._backing_off[key] = None
         self._changed.pop(key, None)
 
     def resting(self) -> Iterable[tuple[Partition, ErrorCode]]:
         """Return the partitions that rest after an error, each with its error."""
-        return [(self.partitions[key].partition, self.partitions[key].last_error) for key in self._resting]
+        return [(self.partitions[key].partition, self.partitions[key].last_error) for key in self._backing_off]

@@ -1,12 +1,12 @@
 """The connections that replicas are copied over: one to each leader, kept busy by callbacks alone.
 
-    connected -> fetch -> answer: records written -> next fetch, in the same callback
+    connected -> fetch -> response: records written -> next fetch, in the same callback
                              | with flush_counts: after the fsync of the records that the fetch acknowledges
                              | nothing to ask for (all partitions rest): after a timer
 
-A task dials, and dials again when the connection is lost; no task waits for an answer.
+A task dials, and dials again when the connection is lost; no task waits for a response.
 
-Next: fetcher.py decides what is asked and what an answer means.
+Next: fetcher.py decides what is asked and what a response means.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ class LeaderLink:
         self._flushing = False
         self._timer: asyncio.TimerHandle | None = None
         self._overdue: asyncio.TimerHandle | None = None
-        self._come = 0  # the bytes of the overdue answer that had arrived at the last check
+        self._come = 0  # the bytes of the overdue response that had arrived at the last check
         self._lost = asyncio.Event()
         self._stopped = False
 
@@ -89,7 +89,7 @@ class LeaderLink:
             self.link.abort("no longer followed")
 
     def fetch(self) -> None:
-        """Send the next fetch, unless this link is waiting for an answer or an fsync."""
+        """Send the next fetch, unless this link is waiting for a response or an fsync."""
         self._timer = None
         if self._asked or self._flushing or self.link is None or self._stopped:
             return
@@ -105,7 +105,7 @@ class LeaderLink:
         patience = request.max_wait_ms / 1000 + ANSWER_MARGIN_S
         if self._overdue is None:
             self._overdue = self._loop.call_later(patience, self._check_overdue)
-        self._answer_due = self._loop.time() + patience
+        self._response_due = self._loop.time() + patience
         self.link.call(request, self._answered)
 
     def _flushed(self) -> None:
@@ -115,11 +115,11 @@ class LeaderLink:
     def _check_overdue(self) -> None:
         """Abort the connection if the leader is silent.  A frozen or cut-off leader can look connected for minutes.
 
-        An answer that is still arriving does not count as silence, however long it takes.  Otherwise a follower on a
+        A response that is still arriving does not count as silence, however long it takes.  Otherwise a follower on a
         slow link would request the same records again and again.
         """
         self._overdue = None
-        left = self._answer_due - self._loop.time()
+        left = self._response_due - self._loop.time()
         if left > 0:
             self._come = 0
             self._overdue = self._loop.call_later(left, self._check_overdue)

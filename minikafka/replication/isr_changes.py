@@ -1,7 +1,7 @@
 """Asking the controller to change in-sync sets: one request at a time, with every partition that needs a change.
 
 A partition has at most one proposal.  It is sent until it is answered or outdated.  An accepted set arrives twice: with
-the answer, and through the metadata log.  The first to arrive counts; the partition epoch shows which state is newer.
+the response, and through the metadata log.  The first to arrive counts; the partition epoch shows which state is newer.
 
     error                       the controller knows        then
     none                        the same as we do           the proposed set is in effect
@@ -34,7 +34,7 @@ OVERTAKEN = frozenset(
         ErrorCode.NEW_LEADER_ELECTED,
     }
 )
-ANSWER_S = 1.0
+ANSWER_S = 1.0  # the timeout of a request to the controller
 RETRY_S = 0.05
 
 
@@ -69,7 +69,7 @@ class IsrChanges:
                 await asyncio.sleep(RETRY_S)
 
     async def _ask(self, asked: dict[Key, tuple[Partition, Proposal]]) -> list[Key]:
-        """Send one AlterPartition and apply its answer.  Return the partitions whose proposals must be sent again."""
+        """Send one AlterPartition and apply its response.  Return the partitions whose proposals must be sent again."""
         topics: dict[bytes, list[AlterPartitionRequest.Topic.Partition]] = {}
         for (topic_id, index), (partition, proposal) in asked.items():
             members = [
@@ -90,14 +90,14 @@ class IsrChanges:
             topics=[AlterPartitionRequest.Topic(topic_id=each, partitions=parts) for each, parts in topics.items()],
         )
         try:
-            answer = await self.channel.call(request, 2 * ANSWER_S, try_s=ANSWER_S)
+            response = await self.channel.call(request, 2 * ANSWER_S, try_s=ANSWER_S)
         except ControllerUnavailable:
             return list(asked)
-        if answer.error_code:
-            logger.info("The controller refuses our ISR changes: %s", error_named(answer.error_code).name)
+        if response.error_code:
+            logger.info("The controller refuses our ISR changes: %s", error_named(response.error_code).name)
             return list(asked)
         again = []
-        for topic in answer.topics:
+        for topic in response.topics:
             for decided in topic.partitions:
                 key = topic.topic_id, decided.partition_index
                 if key in asked and not self._decided(*asked[key], decided):
@@ -107,7 +107,7 @@ class IsrChanges:
     def _decided(
         self, partition: Partition, proposal: Proposal, decided: AlterPartitionResponse.Topic.Partition
     ) -> bool:
-        """Apply the answer for one partition.  Return False if the proposal must be sent again.
+        """Apply the response for one partition.  Return False if the proposal must be sent again.
 
         Until the outcome is known, the larger of the two sets counts, because an earlier attempt may have succeeded.
         """

@@ -5,11 +5,11 @@
        broker 2  fetched up to ............... 8 |      in the in-sync set (ISR)
        broker 3  fetched up to ....... 5         |      in the ISR as well, for now
                                        ^ high watermark: the least of them; consumers read below it,
-                                         acks=all answers when it passes
+                                         acks=all is answered when it passes
 
 The leader learns what a follower has only from its fetches: a fetch from offset 8 says that everything below 8 is
 there.  The leader never changes the ISR by itself.  It *proposes* a set (AlterPartition), and the controller decides.
-Until the answer comes, the high watermark waits for the members of both the old and the proposed set.  So every member
+Until the response comes, the high watermark waits for the members of both the old and the proposed set.  So every member
 has all committed records, whichever set is in effect in the end.
 
 Each leadership has a number, the leader epoch.  A new leader records (epoch, LEO) before it accepts a record.  A
@@ -149,7 +149,7 @@ class Partition:
         self.brokers = brokers
         self.isr_wanted = isr_wanted
         self.on_commit: Callable[[Partition], None] | None = None
-        """The callback of the coordinator that owns this log.  Its answers wait for the high watermark."""
+        """The callback of the coordinator that owns this log.  Its responses wait for the high watermark."""
         self.lag_time_ms = lag_time_ms
         self.settings = settings
         self.flush_counts = flush_counts
@@ -166,7 +166,7 @@ class Partition:
         self.watchers: dict[Watcher, None] = {}
         """The fetches and sessions that watch this partition, in the order of their arrival."""
         self.flushed_ms = 0  # when an fsync was last begun
-        self.reign_start = 0  # the LEO when this leader epoch began
+        self.reign_start = 0  # the start offset of this leader epoch
         self.isr_shrinks = self.isr_expands = 0
         self.under_min_isr = False
 
@@ -443,7 +443,7 @@ class Partition:
         return members
 
     def isr_decided(self, leader_epoch: int, partition_epoch: int, isr: Iterable[int], now_ms: int) -> None:
-        """Apply the in-sync set that the controller has accepted, unless the answer is outdated."""
+        """Apply the in-sync set that the controller has accepted, unless the response is outdated."""
         if leader_epoch != self.leader_epoch or partition_epoch < self.partition_epoch:
             return
         self.proposal = None
@@ -465,7 +465,7 @@ class Partition:
         self.log.append_as_follower(records, wall_ms)
 
     def hear_of_watermark(self, high_watermark: int, log_start_offset: int) -> None:
-        """Adopt the high watermark and the log start from the leader's answer, but never beyond our own log end."""
+        """Adopt the high watermark and the log start from the leader's response, but never beyond our own log end."""
         log = self.log
         known = min(high_watermark, log.log_end_offset)
         if known > log.high_watermark:

@@ -4,7 +4,7 @@ Consumers and followers differ only in how far they may read: a consumer below t
 log end.  A consumer with read_committed reads up to the first transaction that has not ended.  It is told which
 transactions were aborted, and leaves out their records itself (KIP-98).
 
-A fetch may name the epoch of the reader's last record.  If this log diverges from the reader's, the answer says where
+A fetch may name the epoch of the reader's last record.  If this log diverges from the reader's, the response says where
 (`diverging_epoch`, KIP-595).  A follower then truncates its log.  A consumer learns that records it has read are gone.
 
 Source: Kafka `ReplicaManager.readFromLog`, `Partition.fetchRecords`.
@@ -23,7 +23,7 @@ NO_RECORDS = b""
 
 
 def failed(index: int, error: ErrorCode, *, log_start_offset: int = -1) -> Answer:
-    """Return a partition's answer that carries `error`."""
+    """Return a partition's response that carries `error`."""
     return Answer(
         partition_index=index,
         error_code=error,
@@ -82,7 +82,7 @@ def read(
     leader_only: bool = True,
     committed_only: bool = False,
 ) -> Answer:
-    """Read batches from `fetch_offset`.  A client's mistake is returned as an error in the answer, never raised.
+    """Read batches from `fetch_offset`.  A client's mistake is returned as an error in the response, never raised.
 
     leader_only      if set, a follower refuses; otherwise it serves the records below its high watermark (KIP-392)
     max_bytes        the limit for the records; with `at_least_one`, the first batch is returned whole even if it is
@@ -98,10 +98,10 @@ def read(
             if divergence is not None:
                 if fetch_offset < log.log_start_offset or (last_fetched_epoch > log.epochs.latest and not follower):
                     raise KafkaError(ErrorCode.OFFSET_OUT_OF_RANGE)
-                answer = failed(partition.index, ErrorCode.NONE, log_start_offset=log.log_start_offset)
-                answer.high_watermark, answer.last_stable_offset = log.high_watermark, log.last_stable_offset
-                answer.diverging_epoch = Answer.DivergingEpoch(epoch=divergence[0], end_offset=divergence[1])
-                return answer
+                response = failed(partition.index, ErrorCode.NONE, log_start_offset=log.log_start_offset)
+                response.high_watermark, response.last_stable_offset = log.high_watermark, log.last_stable_offset
+                response.diverging_epoch = Answer.DivergingEpoch(epoch=divergence[0], end_offset=divergence[1])
+                return response
         # Read as far as this kind of reader may.
         up_to = log.log_end_offset if follower else log.high_watermark
         stable = log.last_stable_offset

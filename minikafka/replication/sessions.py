@@ -2,11 +2,11 @@
 
     follower                                  leader
       Fetch session 0, epoch 0, all partitions ->  a new session, id 7
-      Fetch session 7, epoch 1, what moved    ->  looks at those, and at what had news since
+      Fetch session 7, epoch 1, what moved    ->  looks at those, and at what has changed since
            <- partitions with records, errors, or another watermark
 
-An append puts its partition on the session's list of *news*, and a fetch reads only that list.  So a leader of a
-thousand partitions looks only at the few that have changed.
+An append puts its partition on the session's list of changed partitions (`news`), and a fetch reads only that list.
+So a leader of a thousand partitions looks only at the few that have changed.
 
 Sessions of consumers (consumer_session.py) are in the same table, which is bounded.  If the table is full, a follower
 evicts another session.  A consumer only evicts a consumer that has been idle for two minutes.  Otherwise it is answered
@@ -48,7 +48,7 @@ class Followed:
 
     def __init__(self, partition: Partition | None) -> None:
         self.partition = partition
-        self.told_watermark = self.told_log_start = -1
+        self.told_watermark = self.told_log_start = -1  # as sent in the last response
         self.offset = self.log_start = 0
         self.epoch = self.last_epoch = -1
         self.max_bytes = 0
@@ -62,7 +62,7 @@ class Followed:
 class Session:
     """The partitions that one follower copies from this broker.
 
-    news      the partitions to read for the next answer, in the order in which they changed
+    news      the partitions to read for the next response, in the order in which they changed
     attempt   tries to answer the waiting fetch, and returns whether it did; None if no fetch waits
     """
 
@@ -75,7 +75,7 @@ class Session:
         self.attempt: Callable[[bool], bool] | None = None
 
     def appended(self, partition: Partition) -> None:
-        """Put `partition` on the list of news, and try to answer the waiting fetch."""
+        """Put `partition` on the list of changed partitions, and try to answer the waiting fetch."""
         self.news[partition.topic_id, partition.index] = None
         if self.attempt is not None:
             self.attempt(False)
@@ -83,13 +83,13 @@ class Session:
     moved = appended
 
     def committed(self, partition: Partition) -> None:
-        """Put `partition` on the list of news.  A new high watermark alone does not wake the waiting fetch."""
+        """Put `partition` on the list of changed partitions.  A new high watermark alone does not wake the waiting fetch."""
         self.news[partition.topic_id, partition.index] = None
 
     def take(
         self, request: FetchRequest, find: Callable[[bytes, int], Partition | None], now_ms: int
     ) -> list[tuple[bytes, Answer]]:
-        """Apply `request` to the session, and note how far the follower is.  Return the answers that are errors."""
+        """Apply `request` to the session, and note how far the follower is.  Return the responses that are errors."""
         errors: list[tuple[bytes, Answer]] = []
         for forgotten in request.forgotten_topics_data:
             for index in forgotten.partitions:
@@ -146,11 +146,11 @@ class Session:
         self.attempt = None
 
     def read_news(self, max_bytes: int) -> tuple[list[tuple[bytes, Answer]], int]:
-        """Return the answers of the partitions that have news, and how many bytes of records they hold.
+        """Return the responses of the partitions that have changed, and how many bytes of records they hold.
 
         A partition whose records no longer fit stays on the list, and is the first next time.
         """
-        answers: list[tuple[bytes, Answer]] = []
+        responses: list[tuple[bytes, Answer]] = []
         total = 0
         waiting, self.news = self.news, {}
         for key in waiting:
@@ -160,37 +160,44 @@ class Session:
             followed = self.partitions.get(key)
             if followed is None:
                 continue
-            answer = self._read(key, followed, max_bytes - total, not total)
-            size = len(answer.records or b"")
-            if not size and self._holds_back(followed, answer):
+            response = self._read(key, followed, max_bytes - total, not total)
+            size = len(response.records or b"")
+            if not size and self._holds_back(followed, response):
                 self.news[key] = None
-            if size or answer.error_code or answer.diverging_epoch is not None or self._is_news(followed, answer):
-                answers.append((key[0], answer))
+            if (
+                size
+                or response.error_code
+                or response.diverging_epoch is not None
+                or self._has_changed(followed, response)
+            ):
+                responses.append((key[0], response))
                 total += size
-        return answers, total
+        return responses, total
 
     @staticmethod
-    def _holds_back(followed: Followed, answer: Answer) -> bool:
-        """Return whether the partition has records that did not fit.  Only an answer's first batch may exceed the limit."""
+    def _holds_back(followed: Followed, response: Answer) -> bool:
+        """Return whether the partition has records that did not fit.  Only a response's first batch may exceed the limit."""
         partition = followed.partition
-        if partition is None or answer.error_code or answer.diverging_epoch is not None:
+        if partition is None or response.error_code or response.diverging_epoch is not None:
             return False
         return followed.offset < partition.log.log_end_offset
 
     def told(self, answers: list[tuple[bytes, Answer]]) -> None:
         """Remember the high watermarks and log starts in `answers` as sent to the follower."""
-        for topic_id, answer in answers:
-            followed = self.partitions[topic_id, answer.partition_index]
-            followed.told_watermark, followed.told_log_start = answer.high_watermark, answer.log_start_offset
+        for topic_id, response in answers:
+            followed = self.partitions[topic_id, response.partition_index]
+            followed.told_watermark, followed.told_log_start = response.high_watermark, response.log_start_offset
 
     def keep(self, answers: list[tuple[bytes, Answer]]) -> None:
-        """Put the partitions of `answers` back on the list of news, because the answers were not sent."""
-        for topic_id, answer in answers:
-            self.news[topic_id, answer.partition_index] = None
+        """Put the partitions of `answers` back on the list of changed partitions, because the responses were not sent."""
+        for topic_id, response in answers:
+            self.news[topic_id, response.partition_index] = None
 
     @staticmethod
-    def _is_news(followed: Followed, answer: Answer) -> bool:
-        return answer.high_watermark != followed.told_watermark or answer.log_start_offset != followed.told_log_start
+    def _has_changed(followed: Followed, response: Answer) -> bool:
+        return (
+            response.high_watermark != followed.told_watermark or response.log_start_offset != followed.told_log_start
+        )
 
     def _read(self, key: Key, followed: Followed, room: int, at_least_one: bool) -> Answer:
         if followed.partition is None:
@@ -259,7 +266,7 @@ class Sessions:
         return found
 
     def open_for_consumer(self, session: ConsumerSession, now_ms: int) -> int:
-        """Add a consumer's session to the table at its first answer.  Return its id, or 0 if there is no room."""
+        """Add a consumer's session to the table at its first response.  Return its id, or 0 if there is no room."""
         if len(session.partitions) > PARTITIONS_MAX:
             return NO_SESSION
         if len(self._open) >= self.maximum:
@@ -296,8 +303,8 @@ def response_of(
 ) -> FetchResponse:
     """Return a response with `answers`, grouped by topic id."""
     topics: dict[bytes, list[Answer]] = {}
-    for topic_id, answer in answers:
-        topics.setdefault(topic_id, []).append(answer)
+    for topic_id, response in answers:
+        topics.setdefault(topic_id, []).append(response)
     return FetchResponse(
         error_code=error,
         session_id=session_id,

@@ -1,6 +1,6 @@
 """Requests that cannot be answered yet: produces that wait for replicas, fetches that wait for records.
 
-Kafka calls this place a purgatory.  A waiting request is an object with a deadline, not a task.  A produce waits in a
+Kafka calls this the purgatory.  A waiting request is an object with a deadline, not a task.  A produce waits in a
 queue of each of its partitions, ordered by offset, so a rising high watermark only looks at the head.  A fetch watches
 its partitions and is tried again when one of them changes.  A request is answered once, at its deadline at the latest.
 
@@ -82,9 +82,9 @@ class Deadlines:
 
 
 class WaitingProduce:
-    """A produce with acks=all whose records are appended: one outcome for each partition, then one answer.
+    """A produce with acks=all whose records are appended: one outcome for each partition, then one response.
 
-    outcome(part, error)   called for each part of the answer that was waited for
+    outcome(part, error)   called for each part of the response that was waited for
     finish()               called once, when all are known
     any_failed             whether the outcome of at least one part is an error
     """
@@ -104,7 +104,7 @@ class WaitingProduce:
     def wait_for(self, part: Any, partition: Partition, end_offset: int) -> bool:
         """Make `part` wait until `partition` is committed up to `end_offset`.  Return False if it is already."""
 
-        def told(error: ErrorCode) -> None:
+        def settled(error: ErrorCode) -> None:
             if self._pending.pop(id(part), None) is None:
                 return  # timed out before
             if error is ErrorCode.NONE and partition.under_min_isr:
@@ -115,7 +115,7 @@ class WaitingProduce:
             if not self._pending:
                 self._end()
 
-        if not partition.when_committed(end_offset, told):
+        if not partition.when_committed(end_offset, settled):
             return False
         self._pending[id(part)] = part
         return True

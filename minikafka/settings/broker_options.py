@@ -96,8 +96,8 @@ class BrokerOptions:
         except KafkaError as error:
             raise invalid(str(error)) from None
         except ValueError as error:
-            said = option.name if option is not None else name
-            raise invalid(f"Invalid value {text} for configuration {said}: {error}") from None
+            reported_name = option.name if option is not None else name
+            raise invalid(f"Invalid value {text} for configuration {reported_name}: {error}") from None
 
     def is_list(self, name: str) -> bool:
         if name in FOLLOWED:

@@ -1,4 +1,4 @@
-"""The value in effect for a setting of a topic, a group or a broker, out of all the places that can set it.
+"""The value in effect for a setting of a topic, a group or a broker, out of all the sources that can set it.
 
     topic       its own setting                           kafka-configs --entity-type topics
     broker      a dynamic setting of this very broker     --entity-type brokers --entity-name 1
@@ -6,11 +6,11 @@
     file        server.properties, environment, arguments
     default     the table's
 
-The first place that has a value wins.  A topic's setting *follows* (falls back to) a broker's setting of another name.
-Some follow several, in different units: `retention.ms` follows `log.retention.ms`, then minutes, then hours.
+The first source that has a value wins.  A topic's setting falls back to a broker's setting of another name.
+Some have several fallbacks in different units: `retention.ms` has `log.retention.ms`, then minutes, then hours.
 
 DescribeConfigs lists all these values in this order, as `synonyms`.  But its list only begins at the first value that
-has the requested name.  For a topic's setting, that is the first name that it follows.  So if only
+has the requested name.  For a topic's setting, that is the first name that it falls back to.  So if only
 `log.retention.hours` is set, it takes effect, but DescribeConfigs does not say where the value came from.
 
 Source: Kafka `LogConfig`, `ConfigHelper`, `DynamicBrokerConfig`, `KafkaConfigSchema`.
@@ -33,7 +33,7 @@ from serving.config import Settings
 
 
 class Said(NamedTuple):
-    """A value and the place that sets it.  `name` is the name of the setting in that place."""
+    """A value and the source that sets it.  `name` is the name of the setting in that source."""
 
     name: str
     value: str
@@ -104,12 +104,12 @@ class Effective:
 
     def settings_with(self, broker: str, changed: Mapping[str, str]) -> Any:
         """Return this broker's settings as they would be if the dynamic ones of `broker` ("" for all) were `changed`."""
-        place = Source.BROKER if broker else Source.ALL_BROKERS
+        changed_source = Source.BROKER if broker else Source.ALL_BROKERS
         then = copy(self.settings)
         for source, values in reversed(self.layers):
             if source is Source.FILE:
                 continue
-            for name, text in (changed if source is place else values).items():
+            for name, text in (changed if source is changed_source else values).items():
                 if (option := self.settings.table.find(name)) is not None:
                     setattr(then, option.attribute, option.parse([trimmed(text)]))
         return then

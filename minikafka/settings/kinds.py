@@ -141,7 +141,7 @@ class Roles(JavaList):
 
 
 class ListInText(CommaList):
-    """A list that Kafka's table calls a string: listeners, folders.  Empty elements are skipped."""
+    """A list that Kafka's table calls a string: listeners, log.dirs.  Empty elements are skipped."""
 
     type = Type.STRING
 

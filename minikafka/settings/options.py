@@ -293,8 +293,12 @@ ASSUMED = ("process.roles", "node.id", "controller.listener.names")
 
 def given(settings: Settings) -> dict[str, str]:
     """Return the values from this node's file, environment and arguments, without nulls and our own properties."""
-    said = [settings.table.named[name.lower()] for name in {**dict.fromkeys((*ASSUMED, "broker.id")), **settings.where}]
-    texts = {option.name: told(option.kind, getattr(settings, option.attribute)) for option in said if not option.ours}
+    options = [
+        settings.table.named[name.lower()] for name in {**dict.fromkeys((*ASSUMED, "broker.id")), **settings.where}
+    ]
+    texts = {
+        option.name: told(option.kind, getattr(settings, option.attribute)) for option in options if not option.ours
+    }
     return {name: text for name, text in texts.items() if text is not None}
 
 

@@ -89,28 +89,28 @@ class TransactionCoordinator:
         current = self.transactions.get(transactional_id)
         return transactional_id in self._writing or (current is not None and current.state in PREPARED)
 
-    def _decide(self, transactional_id: str, rule: Rule, answer: Answer) -> None:
+    def _decide(self, transactional_id: str, rule: Rule, respond: Answer) -> None:
         current = self.transactions.get(transactional_id)
         try:
             changed = rule(current)
         except KafkaError as error:
-            answer(error.code)
+            respond(error.code)
             return
         if changed is current:
-            answer(changed)
+            respond(changed)
         else:
-            self._write(transactional_id, changed, lambda error: answer(answer_for(error) if error else changed))
+            self._write(transactional_id, changed, lambda error: respond(answer_for(error) if error else changed))
 
     def _serve_waiting(self, transactional_id: str) -> None:
         while (waiting := self._waiting.get(transactional_id)) and not self._is_busy(transactional_id):
-            rule, answer = waiting.popleft()
+            rule, response = waiting.popleft()
             if not waiting:
                 del self._waiting[transactional_id]
-            self._decide(transactional_id, rule, answer)
+            self._decide(transactional_id, rule, response)
 
     def _give_up_waiting(self, transactional_id: str, error: ErrorCode = ErrorCode.CONCURRENT_TRANSACTIONS) -> None:
-        for _, answer in self._waiting.pop(transactional_id, ()):
-            answer(error)
+        for _, respond in self._waiting.pop(transactional_id, ()):
+            respond(error)
 
     # -- changes ------------------------------------------------------------------------------------------------------
 

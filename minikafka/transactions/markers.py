@@ -54,42 +54,44 @@ class Delivery:
         if self.log.coordinator.phase is not Phase.ACTIVE:
             return
         by_leader: dict[int, list[Place]] = {}
-        for place in sorted(self.missing):
-            if (registration := broker.registration_named(*place)) is not None:
-                by_leader.setdefault(registration.leader, []).append(place)
+        for partition in sorted(self.missing):
+            if (registration := broker.registration_named(*partition)) is not None:
+                by_leader.setdefault(registration.leader, []).append(partition)
             else:
-                self.missing.remove(place)  # its topic was deleted
+                self.missing.remove(partition)  # its topic was deleted
         self._unanswered = len(self.missing)
         if not self.missing:
             self.log.markers_written(self.transactional_id)
-        for place in by_leader.pop(broker.me, ()):
-            write_marker(broker, place, self.producer, self.marker, partial(self._written, place))
-        for leader, places in by_leader.items():
-            broker.transactions.marker_links.call(leader, self._request(places), partial(self._answered, places))
+        for partition in by_leader.pop(broker.me, ()):
+            write_marker(broker, partition, self.producer, self.marker, partial(self._written, partition))
+        for leader, partitions in by_leader.items():
+            broker.transactions.marker_links.call(
+                leader, self._request(partitions), partial(self._answered, partitions)
+            )
 
-    def _request(self, places: list[Place]) -> WriteTxnMarkersRequest:
+    def _request(self, partitions: list[Place]) -> WriteTxnMarkersRequest:
         Asked = WriteTxnMarkersRequest.Marker
         asked = Asked(
             producer_id=self.producer.producer_id,
             producer_epoch=self.producer.epoch,
             transaction_result=self.marker.kind == COMMIT,
             coordinator_epoch=self.marker.coordinator_epoch,
-            topics=[Asked.Topic(name=name, partition_indexes=indexes) for name, indexes in by_topic(places)],
+            topics=[Asked.Topic(name=name, partition_indexes=indexes) for name, indexes in by_topic(partitions)],
         )
         return WriteTxnMarkersRequest(markers=[asked])
 
-    def _answered(self, places: list[Place], response: WriteTxnMarkersResponse | None) -> None:
+    def _answered(self, partitions: list[Place], response: WriteTxnMarkersResponse | None) -> None:
         topics = response.markers[0].topics if response is not None else []
         errors = {(topic.name, each.partition_index): each.error_code for topic in topics for each in topic.partitions}
-        for place in places:
-            self._written(place, error_named(errors.get(place, ErrorCode.NETWORK_EXCEPTION)))
+        for partition in partitions:
+            self._written(partition, error_named(errors.get(partition, ErrorCode.NETWORK_EXCEPTION)))
 
-    def _written(self, place: Place, error: ErrorCode) -> None:
+    def _written(self, partition: Place, error: ErrorCode) -> None:
         if error in FENCED:  # the partition stays unanswered, so this delivery neither completes nor repeats itself
-            logger.warning("%s-%d refuses the marker of %r: %s", *place, self.transactional_id, error.name)
+            logger.warning("%s-%d refuses the marker of %r: %s", *partition, self.transactional_id, error.name)
             return
         if error is ErrorCode.NONE:
-            self.missing.remove(place)
+            self.missing.remove(partition)
         self._unanswered -= 1
         if not self.missing:
             self.log.markers_written(self.transactional_id)

@@ -76,7 +76,7 @@ def end_with_new_epoch(
 ) -> Transaction:
     """Return the state after an EndTxn of the second version.  Raises INVALID_TXN_STATE, or as `owned_by`.
 
-    An abort needs no open transaction, because the producer cannot know whether a Produce without an answer opened one.
+    An abort needs no open transaction, because the producer cannot know whether a Produce without a response opened one.
     """
     if current is not None and current.state in (State.COMPLETE_COMMIT, State.COMPLETE_ABORT):
         producer_id, epoch = current.producer

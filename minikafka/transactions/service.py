@@ -36,7 +36,7 @@ class TransactionLog(CoordinatorLog[TransactionCoordinator]):
         """Append the coordinator's records, and start to deliver the markers of what it has decided."""
         super().settle()
         while self.coordinator.decided and self.coordinator.phase is Phase.ACTIVE:
-            # In the next turn of the loop, so that the producer's answer is sent first.
+            # In the next turn of the loop, so that the producer's response is sent first.
             self.broker.loop.call_soon(Delivery(self, *self.coordinator.decided.popleft()).send)
 
     def markers_written(self, transactional_id: str) -> None:
@@ -70,7 +70,7 @@ class Transactions(CoordinatorLogs[TransactionLog]):
         return None if topic is None else topic.partitions[partition_for(transactional_id, len(topic.partitions))]
 
     def request(self, transactional_id: str, rule: Rule, answer: Answer) -> None:
-        """Have the coordinator of an id apply `rule`.  The answer is NOT_COORDINATOR if it is on another broker."""
+        """Have the coordinator of an id apply `rule`.  The response is NOT_COORDINATOR if it is on another broker."""
         try:
             if not transactional_id:
                 raise KafkaError(ErrorCode.INVALID_REQUEST)
@@ -92,9 +92,9 @@ class Transactions(CoordinatorLogs[TransactionLog]):
     ) -> None:
         """Add all of `places` to a transaction or none, or only verify that they are in it.  Answer for each of them."""
         unknown = {
-            place: ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-            for place in places
-            if self.broker.registration_named(*place) is None
+            partition: ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+            for partition in places
+            if self.broker.registration_named(*partition) is None
         }
         if unknown:
             answer(dict.fromkeys(places, ErrorCode.OPERATION_NOT_ATTEMPTED) | unknown)

@@ -64,18 +64,20 @@ class Verification:
         for partition in self.partitions:
             partition.log.producers.guards.append(guard)
         decided = partial(self._decided, guard)
-        places = [
+        partitions = [
             (each.topic, each.index) for each in self.partitions if not each.log.producers.is_open(*self.producer)
         ]
-        if not places:
+        if not partitions:
             decided({})
         elif (coordinator := self._coordinator()) is None:
-            decided(dict.fromkeys(places, ErrorCode.COORDINATOR_NOT_AVAILABLE))
+            decided(dict.fromkeys(partitions, ErrorCode.COORDINATOR_NOT_AVAILABLE))
         elif coordinator == self.broker.me:
-            transactions.add_partitions(self.transactional_id, self.producer, places, decided, verify_only=not self.add)
+            transactions.add_partitions(
+                self.transactional_id, self.producer, partitions, decided, verify_only=not self.add
+            )
         else:
             transactions.verification_links.call(
-                coordinator, self._request(places), lambda response: decided(errors_in(response, places))
+                coordinator, self._request(partitions), lambda response: decided(errors_in(response, partitions))
             )
 
     def _coordinator(self) -> int | None:
@@ -89,20 +91,22 @@ class Verification:
                 return None
         return registration.leader
 
-    def _request(self, places: list[Place]) -> AddPartitionsToTxnRequest:
+    def _request(self, partitions: list[Place]) -> AddPartitionsToTxnRequest:
         asked = AddPartitionsToTxnRequest.Transaction(
             transactional_id=self.transactional_id,
             producer_id=self.producer.producer_id,
             producer_epoch=self.producer.epoch,
             verify_only=not self.add,
-            topics=[AddPartitionsToTxnRequest.Topic(name=name, partitions=each) for name, each in by_topic(places)],
+            topics=[AddPartitionsToTxnRequest.Topic(name=name, partitions=each) for name, each in by_topic(partitions)],
         )
         return AddPartitionsToTxnRequest(transactions=[asked])
 
     def _decided(self, guard: Guard, errors: Errors) -> None:
         for partition in self.partitions:
             partition.log.producers.guards.remove(guard)
-        refused = {place: FOR_THE_PRODUCER.get(error, error) for place, error in errors.items() if error}
+        refused = {
+            topic_partition: FOR_THE_PRODUCER.get(error, error) for topic_partition, error in errors.items() if error
+        }
         if guard.broken and len(refused) < len(self.partitions):
             self.begin()
         else:
@@ -111,7 +115,7 @@ class Verification:
 
 
 def errors_in(response: AddPartitionsToTxnResponse | None, places: list[Place]) -> Errors:
-    """Return the coordinator's answer for each of `places`; COORDINATOR_NOT_AVAILABLE where it has given none."""
+    """Return the coordinator's response for each of `places`; COORDINATOR_NOT_AVAILABLE where it has given none."""
     errors = dict.fromkeys(places, ErrorCode.COORDINATOR_NOT_AVAILABLE)
     for transaction in response.results_by_transaction if response is not None else ():
         for topic in transaction.topic_results:

@@ -10,7 +10,7 @@ Fetch 18 is for Kafka's ReplicaVerificationTool, which sends it without asking f
 An API that is served but not offered is used only between our own nodes.  An API that is neither has no handler.  `mini
 kafka show` still prints its codec, and the tests compare its declaration with Kafka's.
 
-`forwarded` means that a broker passes the request to the active controller, and the answer back.  `operation` and
+`forwarded` means that a broker passes the request to the active controller, and the response back.  `operation` and
 `resource` name the permission that Kafka requires.  They are None if it needs none, or if it depends on the request.
 minikafka has no authorizer and does not check them.
 

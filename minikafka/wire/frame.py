@@ -10,8 +10,8 @@
                +--------+------------------+----------+------
 
 `size` counts the bytes after it.  The tags are present if the body is in the compact layout (`Api.first_flexible`).
-The client id keeps its old form even then, and the answer to ApiVersions never has tags.  The client chooses the
-correlation id, and the answer repeats it.
+The client id keeps its old form even then, and the response to ApiVersions never has tags.  The client chooses the
+correlation id, and the response repeats it.
 
 Source: "Kafka protocol guide", Protocol Primitives; KIP-482; KIP-511 for ApiVersions.  Next: apis.py.
 """

@@ -1,6 +1,7 @@
 """What clients and tools ask of the cluster as a whole: the versions it speaks, its disks, its quorum, its features.
 
-Source: KIP-35 and KIP-511 (ApiVersions), KIP-113 and KIP-827 (log folders), KIP-584 (features), KIP-595 and KIP-836 (quorum).
+Source: KIP-35 and KIP-511 (ApiVersions), KIP-113 and KIP-827 (log directories), KIP-584 (features),
+KIP-595 and KIP-836 (quorum).
 """
 
 from minikafka.wire.types import (
@@ -61,7 +62,7 @@ class ApiVersionsResponse(Struct):
 
 @message(api_key=35, versions="1-4", flexible="2+")
 class DescribeLogDirsRequest(Struct):
-    """What is in the log folders of the broker?  If `topics` is None, describe all topics."""
+    """What is in the log directories of the broker?  If `topics` is None, describe all topics."""
 
     topics: list["Topic"] | None
 
@@ -72,7 +73,7 @@ class DescribeLogDirsRequest(Struct):
 
 @message(api_key=35, versions="1-4", flexible="2+")
 class DescribeLogDirsResponse(Struct):
-    """Sizes per folder and partition."""
+    """Sizes per log directory and partition."""
 
     throttle_time_ms: Int32
     error_code: Int16 = since(3)
@@ -93,7 +94,7 @@ class DescribeLogDirsResponse(Struct):
                 partition_index: Int32
                 partition_size: Int64
                 offset_lag: Int64  # behind the high watermark, or behind the current log for a future one
-                is_future_key: Boolean  # being moved here from another folder
+                is_future_key: Boolean  # being moved here from another log directory
 
 
 @message(api_key=55, versions="0-2", flexible="0+")

@@ -40,7 +40,7 @@ class DescribeConfigsResponse(Struct):
             read_only: Boolean
             config_source: Int8 = -1  # 1 topic, 2 broker, 3 all brokers, 4 file, 5 default, 6 logger, 8 group
             is_sensitive: Boolean  # a password: its value is hidden
-            synonyms: list["Synonym"]  # the places where it is set, in order of precedence
+            synonyms: list["Synonym"]  # the sources that set it, in order of precedence
             # 1 boolean, 2 string, 3 int, 4 short, 5 long, 6 double, 7 list, 8 class, 9 password
             config_type: Int8 = since(3)
             documentation: String | None = since(3)

@@ -4,7 +4,7 @@ Clients never see these.  ControllerRegistration has no handler; it serves `mini
 apis.py).
 
 Source: KIP-497 (AlterPartition), KIP-590 (Envelope), KIP-631 (registration, heartbeats), KIP-730 (producer ids), KIP-858
-(log folders), KIP-903 (broker epochs of the in-sync set), KIP-919 (registration of controllers).
+(log directories), KIP-903 (broker epochs of the in-sync set), KIP-919 (registration of controllers).
 """
 
 from minikafka.wire.types import (
@@ -39,7 +39,7 @@ class BrokerRegistrationRequest(Struct):
     features: list["Feature"]
     rack: String | None
     is_migrating_zk_broker: Boolean = since(1)
-    log_dirs: list[Uuid] = since(2)  # the ids of its log folders
+    log_dirs: list[Uuid] = since(2)  # the ids of its log directories
     # its last epoch if it shut down cleanly, which shows that nothing is lost; otherwise -1
     previous_broker_epoch: Int64 = since(3, default=-1)
 
@@ -73,7 +73,7 @@ class BrokerHeartbeatRequest(Struct):
     current_metadata_offset: Int64
     want_fence: Boolean  # not ready yet, or no longer
     want_shut_down: Boolean  # asks the controller to move its leaderships away
-    offline_log_dirs: list[Uuid] = tagged(0, since=1)  # folders whose disk failed
+    offline_log_dirs: list[Uuid] = tagged(0, since=1)  # log directories whose disk failed
 
 
 @message(api_key=63, versions="0-1", flexible="0+")
@@ -163,7 +163,7 @@ class EnvelopeRequest(Struct):
 
 @message(api_key=58, versions="0", flexible="0+")
 class EnvelopeResponse(Struct):
-    """The answer to pass back, header included.  `error_code` is about the envelope only."""
+    """The response to pass back, header included.  `error_code` is about the envelope only."""
 
     response_data: Bytes | None
     error_code: Int16
@@ -202,7 +202,7 @@ class ControllerRegistrationResponse(Struct):
 
 @message(api_key=73, versions="0", flexible="0+")
 class AssignReplicasToDirsRequest(Struct):
-    """A broker reports which of its log folders holds each partition."""
+    """A broker reports which of its log directories holds each partition."""
 
     broker_id: Int32
     broker_epoch: Int64 = -1

@@ -4,7 +4,7 @@ A follower is a consumer with a replica id.  The offset that it fetches from sho
 replication needs no other acknowledgement.
 
 Source: KIP-74 (size limits), KIP-101 and KIP-279 (leader epochs), KIP-227 (sessions), KIP-392 (nearest replica), KIP-516
-(topic ids), KIP-595 (diverging epochs), KIP-903 (broker epochs of followers), KIP-951 (new leader in the answer).
+(topic ids), KIP-595 (diverging epochs), KIP-903 (broker epochs of followers), KIP-951 (new leader in the response).
 """
 
 from minikafka.wire.types import Int8, Int16, Int32, Int64, Records, String, Struct, Uuid, message, since, tagged, until

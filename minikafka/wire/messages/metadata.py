@@ -1,6 +1,6 @@
 """Metadata: which brokers there are, which partitions, who leads them.
 
-A client asks for this first, and again whenever an answer says that the leader has changed.
+A client asks for this first, and again whenever a response says that the leader has changed.
 
 Source: KIP-4 (creating while asking), KIP-430 (authorized operations), KIP-516 (topic ids), KIP-700 (DescribeCluster),
 KIP-966 (DescribeTopicPartitions).
@@ -63,7 +63,7 @@ class MetadataResponse(Struct):
 
 @message(api_key=75, versions="0", flexible="0+")
 class DescribeTopicPartitionsRequest(Struct):
-    """Describe topics in pages, for metadata that does not fit in one answer.  Java's admin client uses this."""
+    """Describe topics in pages, for metadata that does not fit in one response.  Java's admin client uses this."""
 
     topics: list["Topic"]
     response_partition_limit: Int32 = 2000

@@ -14,7 +14,7 @@ class ProduceRequest(Struct):
     """Append record batches to partitions."""
 
     transactional_id: String | None
-    acks: Int16  # -1: every in-sync replica has them; 1: the leader has; 0: no answer at all
+    acks: Int16  # -1: every in-sync replica has them; 1: the leader has; 0: no response at all
     timeout_ms: Int32  # how long the leader may wait for the replicas
     topic_data: list["Topic"]
 
@@ -55,7 +55,7 @@ class ProduceResponse(Struct):
             class RecordError(Struct):
                 """A record for which its whole batch was refused."""
 
-                batch_index: Int32  # its place among the records of the batch
+                batch_index: Int32  # its index among the records of the batch
                 batch_index_error_message: String | None
 
             class CurrentLeader(Struct):

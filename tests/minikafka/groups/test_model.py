@@ -89,7 +89,7 @@ def the_first_record_of_a_key_holds(patch):
 
 
 def shares_are_given_out_before_they_are_stored(patch):
-    store = Membership._store_shares
+    store = Membership._store_assignments
 
     def hasty(self, group, shares):
         store(self, group, shares)
@@ -102,7 +102,7 @@ def shares_are_given_out_before_they_are_stored(patch):
                 self.keep_alive(group, member)
         assert group.generation == generation
 
-    patch.setattr(Membership, "_store_shares", hasty)
+    patch.setattr(Membership, "_store_assignments", hasty)
 
 
 def rebalances_wait_for_ever(patch):
