@@ -16,14 +16,11 @@ import socket
 from collections.abc import Callable, Sequence
 from importlib import import_module
 from ssl import SSLContext
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from minirabbit.settings.listening import tls_of
 from serving.background import Background
 from serving.listener import listen_error, shown
-
-if TYPE_CHECKING:
-    from minirabbit.server import Server
 
 BACKLOG = 128
 
@@ -63,7 +60,7 @@ def places_of(settings: Any) -> list[Place]:
 class Site:
     """One site: a bound socket, and the application that is built at the first connection."""
 
-    def __init__(self, server: Server, place: Place, background: Background) -> None:
+    def __init__(self, server: object, place: Place, background: Background) -> None:
         """Listen.  Raises AddressInUse, ListenError."""
         self.server, self.place = server, place
         self._background = background
@@ -108,7 +105,7 @@ class Site:
         self._socket.close()
 
 
-def open_sites(server: Server, background: Background, places: Sequence[Place]) -> list[Site]:
+def open_sites(server: object, background: Background, places: Sequence[Place]) -> list[Site]:
     """Bind the ports of all sites; if one fails, close the others.  Raises AddressInUse, ListenError."""
     sites: list[Site] = []
     try:

@@ -6,7 +6,7 @@ Whatever goes wrong here becomes `CannotStart`, whose text is all that the user 
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any
 
 from durable.disk import Disk
@@ -15,10 +15,10 @@ from minirabbit.broker import Broker
 from minirabbit.definitions.document import BadDefinitions
 from minirabbit.definitions.loading import read_definitions
 from minirabbit.definitions.stored import WouldDrop
-from minirabbit.settings.start_warnings import start_warnings
+from minirabbit.settings.environment import REFERENCE
+from minirabbit.store.damage import DamagedLog
 from minirabbit.store.data_folder import DamagedFolder, DataFolder
 from minirabbit.store.message_log import Timer
-from minirabbit.store.recovery import DamagedLog
 
 logger = logging.getLogger("minirabbit")
 
@@ -67,6 +67,35 @@ def restore_broker(broker: Broker, disk: Disk, folder: DataFolder | None) -> Non
         folder.pair(broker.random)
     for line in [*warnings, *start_warnings(broker)]:
         logger.warning("%s", line)
+
+
+def start_warnings(broker: Broker) -> Iterator[str]:
+    """Yield a warning for each way in which the restored broker differs from what its settings lead one to expect."""
+    settings, users = broker.settings, broker.users
+    # The default user and virtual host are created only at the first start, and only without definitions.
+    has_user = users.log_in(settings.default_user, settings.default_pass, from_loopback=True) is not None
+    has_vhost = settings.default_vhost in broker.virtual_hosts
+    holds = {"default_user": has_user, "default_pass": has_user, "default_vhost": has_vhost}
+    unused = [f"{name} ({settings.where[name]})" for name in holds if name in settings.where and not holds[name]]
+    if unused:
+        why = (
+            "load_definitions turns the defaults off"
+            if settings.load_definitions
+            else "the folder has its users already"
+        )
+        remedy = "Change users and virtual hosts in the management API or in a file of definitions"
+        yield f"Not applied, because {why}: {', '.join(unused)}.  {remedy}"
+        if users.log_in("guest", "guest", from_loopback=True) is not None:
+            yield "The user guest can still log in with the password guest"
+    if not any(user.password_hash and (user.permissions or user.tags) for user in users.by_name.values()):
+        yield (
+            "Nobody can use this server: no user has a password and a permission.  Declare users and permissions in "
+            "load_definitions; with that setting the default user is not created"
+        )
+    for name, where in settings.where.items():
+        option = settings.table.find(name)
+        if option.effect and not option.secret and (reference := REFERENCE.search(settings.text(name))):
+            yield f"{where}: {reference[0]} in {name} was not replaced, and is used as it is written"
 
 
 def _unusable(path: str, error: Exception) -> CannotStart:

@@ -5,7 +5,7 @@ RabbitMQ's own text.  The callers check permissions first, so this class knows n
 to one session, so most methods take the session; None means the management API.
 
 The virtual host also serves its queues (`QueueHost` in queues/host.py): it provides the time, the log and the timers,
-and it routes dead letters.
+and it routes dead letters.  Of the broker it sees only `Services` (services.py).
 
 Source: RabbitMQ, `rabbit_channel.erl` (handle_method), `rabbit_amqqueue.erl`, `rabbit_exchange.erl`, `rabbit_binding.erl`.
 """
@@ -13,14 +13,10 @@ Source: RabbitMQ, `rabbit_channel.erl` (handle_method), `rabbit_amqqueue.erl`, `
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any, Protocol, cast
 
 from minirabbit.definitions.policies import merged
-from minirabbit.errors import AccessRefused, CommandInvalid, NotFound, PreconditionFailed
-from minirabbit.queues.arguments import check_declaration, default_type_of
-from minirabbit.queues.dead_letters import addressed, dead_letter_of, deaths_of, is_circle
-from minirabbit.queues.queue_types import new_queue
-from minirabbit.refusals import (
+from minirabbit.definitions.refusals import (
     check_same_queue,
     refuse_default_exchange,
     refuse_deletion,
@@ -28,21 +24,37 @@ from minirabbit.refusals import (
     refuse_reserved,
     without_line_ends,
 )
+from minirabbit.errors import AccessRefused, CommandInvalid, NotFound, PreconditionFailed
+from minirabbit.queues.arguments import check_declaration, default_type_of
+from minirabbit.queues.dead_letters import addressed, dead_letter_of, deaths_of, is_circle
+from minirabbit.queues.queue_types import new_queue
 from minirabbit.routing.exchanges import Exchange, check_new, check_same
 from minirabbit.routing.routes import KINDS, Removed, Routing, extra_keys
-from minirabbit.settings.option_kinds import INFINITY
 from minirabbit.wire.properties import Properties, changed, properties_of
 from minirabbit.wire.types import with_entries
 
 if TYPE_CHECKING:
-    from minirabbit.broker import Broker
-    from minirabbit.connections.channel import Channel
-    from minirabbit.connections.session import Session
     from minirabbit.message import Message
+    from minirabbit.queues.consumers import Consumer
     from minirabbit.queues.held_letters import HeldLetters
     from minirabbit.queues.queue import Queue
     from minirabbit.queues.timers import Timers
+    from minirabbit.routing.destinations import Destinations
+    from minirabbit.services import Services
     from minirabbit.store.contract import Store
+
+
+class QueueOwner(Protocol):
+    """A session, as a virtual host sees it: it can own exclusive queues, which the virtual host enters and removes."""
+
+    exclusive_queues: dict[str, Queue]
+
+
+class Requester(Protocol):
+    """A channel that waits for direct replies, as a virtual host sees it."""
+
+    @property
+    def reply_subscription(self) -> Consumer | None: ...
 
 
 class VirtualHost:
@@ -53,13 +65,13 @@ class VirtualHost:
     metadata   `description`, `tags`, `default_queue_type`, as the management API gave them
     """
 
-    def __init__(self, broker: Broker, name: str, metadata: Mapping[str, Any] | None = None) -> None:
+    def __init__(self, broker: Services, name: str, metadata: Mapping[str, Any] | None = None) -> None:
         self.broker = broker
         self.name = name
         self.metadata: dict[str, Any] = {"description": "", "tags": [], **(metadata or {})}
         self.queues: dict[str, Queue] = {}
-        self.reply_channels: dict[str, Channel] = {}  # channels that wait for direct replies, by reply name
-        self.destinations: dict[str, Any] = {}  # what channels remember of their routes, by user (handlers/publish.py)
+        self.reply_channels: dict[str, Requester] = {}  # channels that wait for direct replies, by reply name
+        self.destinations: dict[str, Destinations] = {}  # the cached routes of each user
         self.routing: Routing[Queue] = Routing()
 
     # -- exchanges ------------------------------------------------------------------------------------------------
@@ -125,7 +137,7 @@ class VirtualHost:
 
     # -- queues ---------------------------------------------------------------------------------------------------
 
-    def queue(self, session: Session | None, name: str) -> Queue:
+    def queue(self, session: QueueOwner | None, name: str) -> Queue:
         """The queue of that name.  Raises NotFound, and ResourceLocked if it is exclusive to another session."""
         if self.broker.dead_letters or self.broker.to_forward:
             self.broker.bury()
@@ -138,7 +150,7 @@ class VirtualHost:
 
     def declare_queue(
         self,
-        session: Session | None,
+        session: QueueOwner | None,
         name: str,
         *,
         passive: bool = False,
@@ -207,16 +219,17 @@ class VirtualHost:
             reason = f"queue limit in vhost '{self.name}' ({limit}) is reached"
             raise PreconditionFailed(f"cannot declare queue '{name}': {reason}")
         limit = self.broker.settings.cluster_queue_limit
-        if limit < INFINITY and sum(1 for _ in self.broker.all_queues()) >= limit:
+        if self.broker.queue_count >= limit:
             raise PreconditionFailed(f"cannot declare queue '{name}': queue limit in cluster ({limit}) is reached")
 
     def _add_queue(self, queue: Queue) -> None:
         self.queues[queue.name] = queue
+        self.broker.queue_count += 1
         self.routing.add_queue(queue)
         self._apply_policy_to_queue(queue)
 
     def delete_queue(
-        self, session: Session | None, name: str, *, if_unused: bool = False, if_empty: bool = False
+        self, session: QueueOwner | None, name: str, *, if_unused: bool = False, if_empty: bool = False
     ) -> int:
         """Delete a queue; returns how many ready messages it had.  One that does not exist is no error and had none.
 
@@ -231,9 +244,10 @@ class VirtualHost:
 
     def _drop(self, queue: Queue) -> int:
         del self.queues[queue.name]
+        self.broker.queue_count -= 1
         self._forget(self.routing.remove_queue(queue))
         if queue.owner is not None:
-            cast("Session", queue.owner).exclusive_queues.pop(queue.name, None)
+            cast(QueueOwner, queue.owner).exclusive_queues.pop(queue.name, None)
         if queue.durable:
             self.broker.forget("queue", (self.name, queue.name))
         ready = queue.delete()
@@ -241,7 +255,7 @@ class VirtualHost:
         self.broker.counts.keep_of(queue)
         return ready
 
-    def purge(self, session: Session | None, name: str) -> int:
+    def purge(self, session: QueueOwner | None, name: str) -> int:
         """Drop the ready messages of a queue; returns how many.  Raises NotFound, ResourceLocked."""
         return self.queue(session, name).purge()
 
@@ -254,7 +268,12 @@ class VirtualHost:
     # -- bindings -------------------------------------------------------------------------------------------------
 
     def bind_queue(
-        self, session: Session | None, queue: str, exchange: str, key: str, arguments: Mapping[str, Any] | None = None
+        self,
+        session: QueueOwner | None,
+        queue: str,
+        exchange: str,
+        key: str,
+        arguments: Mapping[str, Any] | None = None,
     ) -> None:
         """Bind a queue to an exchange.  Raises NotFound, ResourceLocked, AccessRefused (the default exchange)."""
         queue, exchange = without_line_ends(queue), without_line_ends(exchange)
@@ -263,7 +282,12 @@ class VirtualHost:
         self._bind(exchange, self.queue(session, queue), key, arguments or {})
 
     def unbind_queue(
-        self, session: Session | None, queue: str, exchange: str, key: str, arguments: Mapping[str, Any] | None = None
+        self,
+        session: QueueOwner | None,
+        queue: str,
+        exchange: str,
+        key: str,
+        arguments: Mapping[str, Any] | None = None,
     ) -> None:
         """Remove a binding of a queue.  It is not an error if the binding, the queue or the exchange does not exist."""
         queue, exchange = without_line_ends(queue), without_line_ends(exchange)

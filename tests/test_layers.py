@@ -64,7 +64,12 @@ SERVING_SEEN_BY = {
 """Files of a server that may use all of `serving`; the others only its clock and its settings, which are handed down."""
 SERVING_SEEN_IN_LB = {"lb/leg.py", "lb/frontend.py", "lb/admin/site.py"}
 """The balancer's connections, and what they are handed."""
-CONNECTIONS = {"miniredis/client.py", "kvstore/network/peers.py", "kvstore/api/redis_connection.py"}
+CONNECTIONS = {
+    "minirabbit/client_socket.py",
+    "miniredis/client.py",
+    "kvstore/network/peers.py",
+    "kvstore/api/redis_connection.py",
+}
 HTTP_SITES = {"minirabbit/management/site.py"}
 HANDED_DOWN = {"serving.clock", "serving.config", "serving.background", "serving.encodings", "serving.kinds"}
 

@@ -27,7 +27,7 @@ from minirabbit.wire.methods import BasicAck, TxCommit
 
 if TYPE_CHECKING:
     from minirabbit.connections.confirms import Confirms
-    from minirabbit.connections.session import Session
+    from minirabbit.connections.host import ChannelHost
     from minirabbit.connections.subscription import Subscription
     from minirabbit.connections.transaction import Transaction
     from minirabbit.queues.entry import Entry
@@ -70,7 +70,7 @@ class Channel:
         *("_delivered_until", "_settled_until"),
     )
 
-    def __init__(self, session: Session, vhost: VirtualHost, number: int) -> None:
+    def __init__(self, session: ChannelHost, vhost: VirtualHost, number: int) -> None:
         self.session = session
         self.vhost = vhost
         self.number = number
@@ -91,6 +91,11 @@ class Channel:
     def global_prefetch(self) -> int:
         """The limit for all consumers of this channel together, or 0."""
         return self.budget.limit if self.budget is not None else 0
+
+    @property
+    def publishes_safely(self) -> bool:
+        """Whether the channel is in confirm or transaction mode."""
+        return self.confirms is not None or self.transaction is not None
 
     def send(self, method: Method) -> None:
         """Send a method without a content."""

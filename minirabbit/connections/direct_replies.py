@@ -18,6 +18,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from minirabbit.definitions.refusals import PSEUDO_QUEUE as PSEUDO_QUEUE
 from minirabbit.errors import PreconditionFailed
 from minirabbit.wire.properties import changed
 
@@ -27,7 +28,6 @@ if TYPE_CHECKING:
     from minirabbit.message import Message
     from minirabbit.virtual_host import VirtualHost
 
-PSEUDO_QUEUE = "amq.rabbitmq.reply-to"
 PREFIX = PSEUDO_QUEUE + "."
 
 

@@ -26,7 +26,9 @@ from typing import TYPE_CHECKING, Any
 
 from minirabbit.connections.handshake import NEW, RUNNING, SILENCE_MS, Handshake, start
 from minirabbit.connections.subscription import wake
+from minirabbit.definitions.access import check_right
 from minirabbit.errors import (
+    AccessRefused,
     AmqpError,
     ChannelFault,
     ConnectionError_,
@@ -36,8 +38,9 @@ from minirabbit.errors import (
 )
 from minirabbit.handlers import carry_out
 from minirabbit.handlers.channel import open_channel
-from minirabbit.handlers.publish import Destinations, publish
+from minirabbit.handlers.publish import publish
 from minirabbit.queues.consumers import Consumer, end_subscriptions
+from minirabbit.routing.destinations import Destinations
 from minirabbit.wire.methods import (
     BasicAck,
     ChannelClose,
@@ -68,7 +71,7 @@ FRAME_MAX_MOST = 2**32 - 1
 
 
 class Session:
-    """The state of one connection.
+    """The state of one connection.  Its channels see it as a `ChannelHost` (host.py), the broker as an `OpenSession`.
 
     What the shell (server.py) does with it:
 
@@ -300,6 +303,11 @@ class Session:
         self.unsent_bytes = 0
         return out
 
+    @property
+    def is_paused(self) -> bool:
+        """Whether deliveries to this client must wait."""
+        return self.unread or self.throttled
+
     def throttle(self) -> None:
         """Pause deliveries to this client, which got enough in this turn.  The shell calls `resume_output` later."""
         self.throttled = True
@@ -338,6 +346,20 @@ class Session:
             self.closed_channels[number] = False
             self.reader.drop(number)
             self.send(ChannelClose(error.code, error.text, class_id, method_id).frame(number))
+
+    def pause_forbidden_consumers(self) -> dict[int, AccessRefused]:
+        """Pause the consumers of queues that the user may no longer read.  Return the error for each of their channels."""
+        refusals = {}
+        for channel in self.channels.values():
+            for consumer in channel.subscriptions.values():
+                if self.user is None or consumer.queue is None:  # a consumer of direct replies has no queue
+                    continue
+                try:
+                    check_right(self.user, "read", channel.vhost.name, "queue", consumer.queue.name)
+                except AccessRefused as error:
+                    consumer.paused = True
+                    refusals[channel.number] = error
+        return refusals
 
     def end_channels(self, *channels: Channel) -> None:
         """Forget channels, whoever closed them: their consumers end, and what they have not acknowledged goes back at once.

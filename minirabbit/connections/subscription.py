@@ -10,15 +10,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
-from minirabbit.definitions.access import check_right
-from minirabbit.errors import AccessRefused
 from minirabbit.queues.consumers import Consumer
 from minirabbit.wire.content import Deliveries
-from minirabbit.wire.methods import BasicCancel, BasicConsume
+from minirabbit.wire.methods import BasicCancel
 
 if TYPE_CHECKING:
     from minirabbit.connections.channel import Channel
-    from minirabbit.connections.session import Session
     from minirabbit.message import Message
     from minirabbit.queues.entry import Entry
     from minirabbit.queues.queue import Queue
@@ -55,7 +52,7 @@ class Subscription(Consumer):
             arguments=arguments,
         )
         self.channel = channel
-        self.paused = channel.session.unread or channel.session.throttled
+        self.paused = channel.session.is_paused
         self._deliveries = Deliveries(channel.number, tag, channel.session.frame_max)
 
     def deliver(self, message: Message, redelivered: bool, entry: Entry | None) -> None:
@@ -83,26 +80,6 @@ class Subscription(Consumer):
         channel.subscriptions.pop(self.tag, None)
         if channel.session.understands("consumer_cancel_notify"):
             channel.send(BasicCancel(consumer_tag=self.tag, no_wait=True))
-
-
-def stop_forbidden_consumers(sessions: Iterable[Session]) -> None:
-    """Close with ACCESS_REFUSED each channel that consumes from a queue which its user may no longer read.
-
-    All such consumers are paused first.  Otherwise one of them could get the messages that a closed channel gives back.
-    """
-    refused: dict[Channel, AccessRefused] = {}
-    for session in sessions:
-        for channel in session.channels.values():
-            for consumer in channel.subscriptions.values():
-                if session.user is None or consumer.queue is None:  # a consumer of direct replies has no queue
-                    continue
-                try:
-                    check_right(session.user, "read", channel.vhost.name, "queue", consumer.queue.name)
-                except AccessRefused as error:
-                    consumer.paused = True
-                    refused[channel] = error
-    for channel, refusal in refused.items():
-        channel.session.refuse(channel.number, BasicConsume.ID, refusal)
 
 
 def wake(consumers: Iterable[Consumer]) -> None:

@@ -10,8 +10,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
+from minirabbit.connections.publications import Publication, hand_over
 from minirabbit.errors import ChannelFault, PreconditionFailed
-from minirabbit.handlers.publish import Publication, hand_over
 from minirabbit.wire.methods import TxCommitOk
 
 if TYPE_CHECKING:

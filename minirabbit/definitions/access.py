@@ -30,16 +30,15 @@ import re
 from base64 import b64decode, b64encode
 from collections.abc import Iterable, Mapping
 from random import Random
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
-from minirabbit.connections.direct_replies import PSEUDO_QUEUE
 from minirabbit.definitions.patterns import compiled, is_found, matches
+from minirabbit.definitions.refusals import PSEUDO_QUEUE, without_line_ends
 from minirabbit.errors import AccessRefused, NotAllowed
-from minirabbit.refusals import without_line_ends
 from minirabbit.wire.erlang_terms import term
 
 if TYPE_CHECKING:
-    from minirabbit.virtual_host import VirtualHost
+    from minirabbit.routing.routes import Routing
     from minirabbit.wire.methods import Method
 
 TAGS = ("administrator", "monitoring", "policymaker", "management")
@@ -213,13 +212,20 @@ def check_right(user: User, right: str, vhost: str, kind: str, name: str) -> Non
         raise AccessRefused(f"access to {what} refused for user '{user.name}'")
 
 
-def check_binding(user: User, vhost: VirtualHost, method: Any) -> None:
+class Namespace(Protocol):
+    """What the check of a topic permission needs of a virtual host: its name and its exchanges."""
+
+    name: str
+    routing: Routing[Any]
+
+
+def check_binding(user: User, vhost: Namespace, method: Any) -> None:
     """Raise AccessRefused if the method binds or unbinds with a routing key that a topic permission forbids."""
     if user.topic_permissions and method.NAME in BINDS:
         check_keys(user, "read", vhost, getattr(method, BINDS[method.NAME]), method.routing_key)
 
 
-def check_keys(user: User, right: str, vhost: VirtualHost, exchange: str, *keys: str) -> None:
+def check_keys(user: User, right: str, vhost: Namespace, exchange: str, *keys: str) -> None:
     """Raise AccessRefused if a topic permission forbids the user one of these routing keys.
 
     right   `write` to publish, `read` to bind and unbind.  Only topic exchanges are protected, in RabbitMQ too

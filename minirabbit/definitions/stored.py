@@ -1,9 +1,4 @@
-"""Stored declarations: which ones can be stored, and how they become users, exchanges and queues again at a start.
-
-A declaration is stored as a field table (store/definitions.py).  JSON can express more than a field table can, for example
-an integer of more than 64 bits.  So the broker checks a record first, and changes its memory only afterwards.  Otherwise a
-queue could exist and confirm messages, and be gone after the next start.
-"""
+"""How the stored declarations (store/definitions.py) become users, exchanges and queues again at a start."""
 
 from __future__ import annotations
 
@@ -14,13 +9,11 @@ from typing import TYPE_CHECKING, Any
 
 from minirabbit.definitions.access import Permission, TopicPermission
 from minirabbit.definitions.policies import OPERATOR_POLICY, BadPolicy, Policy, operator_policy_of
-from minirabbit.errors import PreconditionFailed, SyntaxFault
 from minirabbit.queues.rules import DROP_HEAD
 from minirabbit.virtual_host import VirtualHost
-from minirabbit.wire.types import check_table, encode_table
 
 if TYPE_CHECKING:
-    from minirabbit.broker import Broker
+    from minirabbit.definitions.catalog import Catalog
     from minirabbit.queues.queue import Queue
     from minirabbit.store.contract import Recovered
 
@@ -30,17 +23,7 @@ Key = tuple[str, ...]
 ByKind = Mapping[str, list[tuple[Key, dict[str, Any]]]]
 
 
-def check_storable(kind: str, key: Key, value: Mapping[str, Any]) -> None:
-    """Raise PreconditionFailed unless the record of this declaration can be written and read again."""
-    try:
-        check_table(encode_table({"k": [kind, *key], "v": dict(value)}))
-    except (SyntaxFault, RecursionError):
-        raise PreconditionFailed(f"cannot store this {kind}: its values are nested too deeply") from None
-    except ValueError as error:
-        raise PreconditionFailed(f"cannot store this {kind}: {error}") from None
-
-
-def restore(broker: Broker, declarations: Iterable[tuple[str, Key, dict[str, Any]]]) -> list[Queue]:
+def restore(broker: Catalog, declarations: Iterable[tuple[str, Key, dict[str, Any]]]) -> list[Queue]:
     """Create everything that the stored declarations describe.  Return the queues, which have no messages yet."""
     kept: ByKind = defaultdict(list)
     for kind, key, value in declarations:
@@ -67,7 +50,7 @@ class WouldDrop(Exception):
     """An operator policy that had no effect so far would drop stored messages."""
 
 
-def check_nothing_is_dropped(broker: Broker, held: Mapping[int, Recovered]) -> None:
+def check_nothing_is_dropped(broker: Catalog, held: Mapping[int, Recovered]) -> None:
     """Raise WouldDrop if a queue holds more than its operator policy allows.  `held` is by the number of the queue."""
     for queue in broker.all_queues():
         policy = broker.operator_policies.for_queue(queue.host.name, queue.name, queue.kind)
@@ -80,7 +63,7 @@ def check_nothing_is_dropped(broker: Broker, held: Mapping[int, Recovered]) -> N
             )
 
 
-def _host(broker: Broker, name: str) -> VirtualHost:
+def _host(broker: Catalog, name: str) -> VirtualHost:
     """Return the virtual host of a stored declaration.  If its own record is missing, create it, so that nothing is lost."""
     if name not in broker.virtual_hosts:
         logger.warning("The vhost '%s' was never stored; it is created again, without its metadata", name)
@@ -89,7 +72,7 @@ def _host(broker: Broker, name: str) -> VirtualHost:
     return broker.virtual_hosts[name]
 
 
-def _restore_users(broker: Broker, kept: ByKind) -> None:
+def _restore_users(broker: Catalog, kept: ByKind) -> None:
     users = broker.users
     for (name,), value in kept["user"]:
         user = users.put(name, tags=value["tags"], password_hash=value["password_hash"], hashing=value["hashing"])
@@ -102,7 +85,7 @@ def _restore_users(broker: Broker, kept: ByKind) -> None:
             users.by_name[name].topic_permissions[vhost, exchange] = TopicPermission(**value)
 
 
-def _restore_policies_and_parameters(broker: Broker, kept: ByKind) -> None:
+def _restore_policies_and_parameters(broker: Catalog, kept: ByKind) -> None:
     for (vhost, name), value in kept["policy"]:
         broker.policies.put(Policy(vhost, name, **value))
     for (component, vhost, name), value in kept["parameter"]:

@@ -24,8 +24,8 @@ from minirabbit.routing.exchanges import PREDECLARED, Exchange
 from minirabbit.routing.routes import KINDS
 
 if TYPE_CHECKING:
-    from minirabbit.broker import Broker
     from minirabbit.definitions.access import User
+    from minirabbit.definitions.catalog import Catalog
     from minirabbit.virtual_host import VirtualHost
 
 Value = dict[str, Any]
@@ -39,7 +39,7 @@ NO_DEFAULTS = ".  With load_definitions the default user and virtual host are no
 # -- into the broker ------------------------------------------------------------------------------------------------------
 
 
-def import_definitions(broker: Broker, document: Any, vhost: str | None = None) -> list[str]:
+def import_definitions(broker: Catalog, document: Any, vhost: str | None = None) -> list[str]:
     """Apply a document, whole or into one virtual host.  Raises BadDefinitions.
 
     document   parsed JSON, or the `DefinitionFiles` of a start
@@ -58,7 +58,7 @@ def import_definitions(broker: Broker, document: Any, vhost: str | None = None) 
     return left_out
 
 
-def _import(broker: Broker, items: list[Item], hint: str = "") -> list[str]:
+def _import(broker: Catalog, items: list[Item], hint: str = "") -> list[str]:
     """Check all entries, and then apply them.  `hint` ends the error about a missing user or virtual host."""
     _check(broker, items, hint)
     left_out = []
@@ -72,7 +72,7 @@ def _import(broker: Broker, items: list[Item], hint: str = "") -> list[str]:
     return left_out
 
 
-def _check(broker: Broker, items: list[Item], hint: str) -> None:
+def _check(broker: Catalog, items: list[Item], hint: str) -> None:
     """Raise BadDefinitions for an invalid entry, before anything is applied."""
     vhosts = {*broker.virtual_hosts, *(item.value["name"] for item in items if item.section == "vhosts")}
     users = {*broker.users.by_name, *(item.value["name"] for item in items if item.section == "users")}
@@ -116,14 +116,14 @@ def _policy(value: Value) -> Policy:
     )
 
 
-def _put_policy(broker: Broker, value: Value) -> None:
+def _put_policy(broker: Catalog, value: Value) -> None:
     """Set a policy, if it is new: each change is applied to all queues and exchanges of the virtual host."""
     policy = _policy(value)
     if policy not in broker.policies.of(policy.vhost):
         broker.put_policy(policy)
 
 
-def _put_user(broker: Broker, value: Value) -> None:
+def _put_user(broker: Catalog, value: Value) -> None:
     broker.put_user(
         value["name"],
         password=value["password"],
@@ -134,7 +134,7 @@ def _put_user(broker: Broker, value: Value) -> None:
     )
 
 
-def _put_vhost(broker: Broker, value: Value) -> str:
+def _put_vhost(broker: Catalog, value: Value) -> str:
     given = {name: value[name] for name in ("description", "tags", "default_queue_type") if value[name]}
     metadata, reason = {**value["metadata"], **given}, ""
     try:
@@ -145,7 +145,7 @@ def _put_vhost(broker: Broker, value: Value) -> str:
     return reason
 
 
-def _put_parameter(broker: Broker, value: Value) -> str:
+def _put_parameter(broker: Catalog, value: Value) -> str:
     component, vhost, name = value["component"], value["vhost"], value["name"]
     has_effect = component in COMPONENTS
     # `rabbitmqctl` writes an empty table as an empty list.
@@ -153,11 +153,11 @@ def _put_parameter(broker: Broker, value: Value) -> str:
     return "" if has_effect else f"kept without effect: there is no plugin for '{component}' here"
 
 
-def _put_permission(broker: Broker, value: Value) -> None:
+def _put_permission(broker: Catalog, value: Value) -> None:
     broker.put_permission(value["user"], value["vhost"], _permission(value))
 
 
-def _put_topic_permission(broker: Broker, value: Value) -> None:
+def _put_topic_permission(broker: Catalog, value: Value) -> None:
     permission = TopicPermission(value["write"], value["read"])
     broker.put_topic_permission(value["user"], value["vhost"], value["exchange"], permission)
 
@@ -174,7 +174,7 @@ def fits_short_string(text: str) -> bool:
     return len(text.encode("utf-8", "surrogateescape")) <= TEXT_MAX
 
 
-def _declare_exchange(broker: Broker, value: Value) -> str:
+def _declare_exchange(broker: Catalog, value: Value) -> str:
     host, name = broker.virtual_hosts[value["vhost"]], value["name"]
     if reason := _fault_of_name(name):
         return reason
@@ -184,7 +184,7 @@ def _declare_exchange(broker: Broker, value: Value) -> str:
     return ""
 
 
-def _declare_queue(broker: Broker, value: Value) -> str:
+def _declare_queue(broker: Catalog, value: Value) -> str:
     host, name = broker.virtual_hosts[value["vhost"]], value["name"]
     if reason := _fault_of_name(name):
         return reason
@@ -194,7 +194,7 @@ def _declare_queue(broker: Broker, value: Value) -> str:
     return ""
 
 
-def _bind(broker: Broker, value: Value) -> str:
+def _bind(broker: Catalog, value: Value) -> str:
     host, source, destination = broker.virtual_hosts[value["vhost"]], value["source"], value["destination"]
     to_queue = value["destination_type"] == "queue"
     if not source:
@@ -212,7 +212,7 @@ def _bind(broker: Broker, value: Value) -> str:
     return ""
 
 
-APPLY: dict[str, Callable[[Broker, Value], str | None]] = {
+APPLY: dict[str, Callable[[Catalog, Value], str | None]] = {
     "users": _put_user,
     "vhosts": _put_vhost,
     "permissions": _put_permission,
@@ -230,7 +230,7 @@ APPLY: dict[str, Callable[[Broker, Value], str | None]] = {
 # -- out of the broker ----------------------------------------------------------------------------------------------------
 
 
-def export_definitions(broker: Broker, vhost: str | None = None) -> dict[str, Any]:
+def export_definitions(broker: Catalog, vhost: str | None = None) -> dict[str, Any]:
     """The document of the whole broker, or of one virtual host.
 
     Predeclared exchanges are left out, because every broker has them.  Exclusive queues and their bindings are left
@@ -266,7 +266,7 @@ def export_definitions(broker: Broker, vhost: str | None = None) -> dict[str, An
     )
 
 
-def global_parameter_entries(broker: Broker) -> list[Value]:
+def global_parameter_entries(broker: Catalog) -> list[Value]:
     """Return the global parameters as documents and the API show them."""
     return [{"name": name, "value": value} for name, value in broker.global_parameters.items() if name != DIGEST]
 

@@ -2,19 +2,27 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 from minirabbit.connections.channel import Channel
+from minirabbit.connections.host import ChannelHost
 from minirabbit.errors import ChannelFault, NotAllowed, NotImplemented_
 from minirabbit.handlers.table import handles
 from minirabbit.wire.methods import ChannelClose, ChannelCloseOk, ChannelFlow, ChannelFlowOk, ChannelOpen, ChannelOpenOk
 
 if TYPE_CHECKING:
-    from minirabbit.connections.session import Session
     from minirabbit.virtual_host import VirtualHost
 
 
-def open_channel(session: Session, vhost: VirtualHost, number: int) -> None:
+class ChannelNumbers(ChannelHost, Protocol):
+    """A session with the channel numbers that are in use, and the limit for them."""
+
+    channels: dict[int, Channel]
+    closed_channels: dict[int, bool]
+    channel_max: int
+
+
+def open_channel(session: ChannelNumbers, vhost: VirtualHost, number: int) -> None:
     """Open a channel under a number that is free.  Raises NotAllowed if the user or the connection has too many."""
     session.closed_channels.pop(number, None)
     count, most = len(session.channels) + len(session.closed_channels), session.channel_max

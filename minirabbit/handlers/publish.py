@@ -14,15 +14,18 @@ RabbitMQ keeps rights and routes of a channel in a similar way.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
-from minirabbit.connections.direct_replies import PREFIX, PSEUDO_QUEUE, deliver_reply, with_reply_name
+from minirabbit.connections.direct_replies import PREFIX, PSEUDO_QUEUE, with_reply_name
+from minirabbit.connections.publications import Publication as Publication
+from minirabbit.connections.publications import hand_over as hand_over
 from minirabbit.definitions.access import User, check, check_keys
 from minirabbit.errors import AccessRefused, CommandInvalid, NotImplemented_, PreconditionFailed
 from minirabbit.message import Message
 from minirabbit.queues.expiration import parse_expiration
+from minirabbit.routing.destinations import Destination as Destination
+from minirabbit.routing.destinations import Destinations as Destinations
 from minirabbit.routing.routes import extra_keys
-from minirabbit.wire.content import returned
 from minirabbit.wire.methods import BasicPublish
 from minirabbit.wire.properties import EMPTY, changed, properties_of
 from minirabbit.wire.types import check_table, with_entries
@@ -37,54 +40,6 @@ MANDATORY, IMMEDIATE = 1, 2
 """The bits of Basic.Publish."""
 DESTINATIONS_MAX = 10_000
 """How many destinations are cached for one user in one virtual host.  Each takes about half a kilobyte."""
-
-
-class Destination:
-    """The resolved target of a Basic.Publish.
-
-    address   exchange and routing key as they came, for `Message.address`
-    queues    where messages go, or None if that differs from message to message
-    """
-
-    __slots__ = ("address", "exchange", "key", "mandatory", "queues")
-
-    def __init__(
-        self, address: bytes, exchange: Exchange, key: str, mandatory: bool, queues: Sequence[Queue] | None
-    ) -> None:
-        self.address = address
-        self.exchange = exchange
-        self.key = key
-        self.mandatory = mandatory
-        self.queues = queues
-
-
-class Destinations(dict[bytes, Destination]):
-    """The cached destinations of one user in one virtual host, valid for one `version` of its routing.
-
-    exchanges  those that the user may publish to, by their names as short strings
-    """
-
-    __slots__ = ("exchanges", "version")
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.version = -1
-        self.exchanges: dict[bytes, Exchange] = {}
-
-    def start_anew(self, version: int) -> None:
-        """Empty the cache, because the routing or the permissions have changed."""
-        self.clear()
-        self.exchanges.clear()
-        self.version = version
-
-
-class Publication(NamedTuple):
-    """A message whose queues are known.  In a transaction it enters them at the commit."""
-
-    message: Message
-    properties: Properties
-    queues: Sequence[Queue]
-    mandatory: bool
 
 
 def publish(channel: Channel, payload: bytes, header: bytes, body: bytes) -> None:
@@ -121,28 +76,6 @@ def publish(channel: Channel, payload: bytes, header: bytes, body: bytes) -> Non
             channel.wait_for_disk()
         return
     channel.session.to_confirm[channel] = None
-
-
-def hand_over(
-    channel: Channel, message: Message, properties: Properties, queues: Sequence[Queue], mandatory: bool
-) -> bool:
-    """Give a message to its queues.  Returns False if one of them refused it; the others keep it all the same."""
-    accepted = True
-    for queue in queues:
-        if not queue.publish(message, properties):
-            accepted = False
-    if not queues:
-        counts = channel.session.broker.counts
-        if mandatory:
-            counts.returned += 1
-            address, header, body = message.address, message.header, message.body
-            frame_max = channel.session.frame_max
-            channel.session.send(returned(channel.number, 312, "NO_ROUTE", address, header, body, frame_max))
-        else:
-            counts.dropped += 1
-        if message.routing_key.startswith(PREFIX) and not message.exchange:
-            deliver_reply(channel.vhost, message.routing_key, message)
-    return accepted
 
 
 def find_destination(channel: Channel, payload: bytes) -> Destination:

@@ -62,7 +62,7 @@ def carry_out(channel: Channel, payload: bytes, too_large: bytes = b"") -> None:
     """
     handler = HANDLERS.get(payload[:4])
     if too_large:
-        most = channel.session.reader.body_max
+        most = channel.session.broker.settings.max_message_size
         raise PreconditionFailed(f"message size {announced_size(too_large)} is larger than configured max size {most}")
     if handler is None:
         raise CommandInvalid("unimplemented method")
@@ -74,10 +74,10 @@ def carry_out(channel: Channel, payload: bytes, too_large: bytes = b"") -> None:
         if not getattr(asked, "routing_key", "-"):
             asked.routing_key = asked.queue
     session = channel.session
-    assert session.user is not None and session.vhost is not None
+    assert session.user is not None
     new_name = "" if getattr(asked, "queue", "-") else session.broker.make_name("amq.gen")
-    check(session.user, session.vhost.name, asked, new_name)
-    check_binding(session.user, session.vhost, asked)
+    check(session.user, channel.vhost.name, asked, new_name)
+    check_binding(session.user, channel.vhost, asked)
     before = len(session.out)
     answer = handler.run(channel, asked)
     if answer is not None and not getattr(asked, "no_wait", False):

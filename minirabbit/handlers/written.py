@@ -12,8 +12,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from minirabbit.definitions.refusals import without_line_ends
 from minirabbit.errors import InternalError
-from minirabbit.refusals import without_line_ends
 from minirabbit.wire.methods import (
     ExchangeBind,
     ExchangeDeclare,

@@ -170,7 +170,7 @@ class Call:
         """Return a session of this user in the virtual host of the path.  An administrator needs permissions too."""
         if self.host.name not in self.user.permissions:
             raise not_authorised("Access refused.")
-        return DirectSession(self.user, self.host)
+        return DirectSession(self.broker, self.user, self.host)
 
     def carry_out(self, method: Method) -> list[Reply]:
         """Carry out one AMQP method as this user, and return the replies.  Raises AmqpError."""

@@ -12,8 +12,8 @@ from minirabbit.management.objects import DONE
 from minirabbit.management.views import channel_name, channel_view, connection_view
 
 if TYPE_CHECKING:
+    from minirabbit.client_socket import Client
     from minirabbit.connections.session import Session
-    from minirabbit.server import Client
 
 REASON_HEADER = "X-Reason"
 REASON = "Closed via management plugin"

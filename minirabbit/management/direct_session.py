@@ -19,6 +19,7 @@ from minirabbit.wire.declaring import METHODS, Method
 from minirabbit.wire.reader import Reader
 
 if TYPE_CHECKING:
+    from minirabbit.broker import Broker
     from minirabbit.definitions.access import User
     from minirabbit.virtual_host import VirtualHost
 
@@ -36,8 +37,8 @@ class Reply(NamedTuple):
 class DirectSession(Session):
     """A user's session with one open channel.  Use it in a `with` block, within one turn."""
 
-    def __init__(self, user: User, host: VirtualHost) -> None:
-        super().__init__(host.broker, "management API")
+    def __init__(self, broker: Broker, user: User, host: VirtualHost) -> None:
+        super().__init__(broker, "management API")
         self.user = user
         self.use_limits(CHANNEL, FRAME_MAX_MOST, 0)
         self.enter(host)

@@ -151,7 +151,7 @@ def by_queue(broker: Broker, read: Callable[[Queue], int]) -> Mapping[Labels, Fi
 def publishers(broker: Broker) -> int:
     """Count the channels in confirm or transaction mode, which are taken to be the publishers."""
     channels = (channel for session in broker.sessions for channel in session.channels.values())
-    return sum(channel.confirms is not None or channel.transaction is not None for channel in channels)
+    return sum(channel.publishes_safely for channel in channels)
 
 
 def alarm_limit(broker: Broker) -> int:

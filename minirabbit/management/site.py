@@ -3,14 +3,11 @@
     request ── who asks? ── may they ask this? ── a function of this package ── the change is durable ── JSON
                   401             401                     404, 400, 503                  503
 
-ROUTES is the whole API: the path, who may ask, and what answers.  `rabbitmqadmin`, Flower, kombu and monitoring programs
-call it and find the answers of RabbitMQ, down to the texts of refusals.
+routes.py has the table of all routes.  This file takes each request through the steps above.
 
 What differs: statistics are those of this moment, and there are no fields about Erlang's processes.  And a page of another
 site cannot use the login that a browser remembers: a request that changes something is refused if its `Origin` is not this
 site.
-
-Source: the HTTP API documentation of RabbitMQ's management plugin; the answers of a real one (tests/minirabbit/management).
 """
 
 from __future__ import annotations
@@ -28,10 +25,17 @@ from minirabbit.definitions.access import BadUser, User, is_loopback
 from minirabbit.definitions.parameters import BadParameter
 from minirabbit.definitions.policies import BadPolicy
 from minirabbit.errors import AccessRefused, AmqpError, InternalError
-from minirabbit.management import clients, limits, messages, node, objects, people
+from minirabbit.management import clients, messages, node
 from minirabbit.management.call import Call, Needs, Refused, body_of, check_access, login_of
 from minirabbit.management.lists import answer_list, as_json
 from minirabbit.management.rates import Counters, Rates
+from minirabbit.management.routes import ADMIN as ADMIN
+from minirabbit.management.routes import ANY as ANY
+from minirabbit.management.routes import BETWEEN as BETWEEN
+from minirabbit.management.routes import MONITOR as MONITOR
+from minirabbit.management.routes import POLICY as POLICY
+from minirabbit.management.routes import ROUTES as ROUTES
+from minirabbit.management.routes import Answer as Answer
 from minirabbit.management.views import client_counters, queue_counters
 from serving.site import Guard, Site, is_from_another_site
 
@@ -39,139 +43,6 @@ if TYPE_CHECKING:
     from minirabbit.server import Server
 
 logger = logging.getLogger("minirabbit")
-
-Answer = Callable[[Call], Any]
-
-ANY, POLICY, MONITOR, ADMIN = Needs.MANAGEMENT, Needs.POLICYMAKER, Needs.MONITORING, Needs.ADMINISTRATOR
-BETWEEN = "/bindings/{vhost}/e/{source}/{kind:[eq]}/{destination}"
-
-ROUTES: tuple[tuple[str, str, Needs, Answer], ...] = (
-    # The broker as a whole.
-    ("GET", "/overview", ANY, node.overview),
-    ("GET", "/cluster-name", ANY, node.cluster_name),
-    ("PUT", "/cluster-name", ADMIN, node.put_cluster_name),
-    ("GET", "/nodes", MONITOR, node.nodes),
-    ("GET", "/nodes/{name}", MONITOR, node.node),
-    ("GET", "/extensions", ANY, node.nothing),
-    ("GET", "/feature-flags", ANY, node.nothing),
-    ("GET", "/deprecated-features", ANY, node.nothing),
-    ("GET", "/deprecated-features/used", ANY, node.nothing),
-    ("POST", "/rebalance/queues", ADMIN, node.nothing_to_do),
-    ("GET", "/all-configuration", ADMIN, node.definitions),
-    ("POST", "/all-configuration", ADMIN, node.put_definitions),
-    ("GET", "/definitions", ADMIN, node.definitions),
-    ("POST", "/definitions", ADMIN, node.put_definitions),
-    ("GET", "/definitions/{vhost}", ADMIN, node.definitions),
-    ("POST", "/definitions/{vhost}", ADMIN, node.put_definitions),
-    # Parameters and limits.
-    ("GET", "/parameters", POLICY, node.parameters),
-    ("GET", "/parameters/{component}", POLICY, node.parameters),
-    ("GET", "/parameters/{component}/{vhost}", POLICY, node.parameters),
-    ("GET", "/parameters/{component}/{vhost}/{name}", POLICY, limits.parameter),
-    ("PUT", "/parameters/{component}/{vhost}/{name}", POLICY, limits.put_parameter),
-    ("DELETE", "/parameters/{component}/{vhost}/{name}", POLICY, limits.delete_parameter),
-    ("GET", "/global-parameters", POLICY, node.global_parameters),
-    ("GET", "/global-parameters/{name}", POLICY, limits.global_parameter),
-    ("PUT", "/global-parameters/{name}", POLICY, limits.put_global_parameter),
-    ("DELETE", "/global-parameters/{name}", POLICY, limits.delete_global_parameter),
-    ("GET", "/vhost-limits", ANY, node.vhost_limits),
-    ("GET", "/vhost-limits/{vhost}", ANY, node.vhost_limits),
-    ("PUT", "/vhost-limits/{vhost}/{name}", ADMIN, limits.put_vhost_limit),
-    ("DELETE", "/vhost-limits/{vhost}/{name}", ADMIN, limits.delete_vhost_limit),
-    ("GET", "/user-limits", ANY, limits.user_limits),
-    ("GET", "/user-limits/{user}", ANY, limits.user_limits),
-    ("PUT", "/user-limits/{user}/{name}", ADMIN, limits.put_user_limit),
-    ("DELETE", "/user-limits/{user}/{name}", ADMIN, limits.delete_user_limit),
-    # Connections.
-    ("GET", "/connections", ANY, clients.connections),
-    ("GET", "/connections/{name}", ANY, clients.connection),
-    ("DELETE", "/connections/{name}", ANY, clients.close_connection),
-    ("GET", "/connections/username/{user}", ANY, clients.connections_of_user),
-    ("DELETE", "/connections/username/{user}", ANY, clients.close_connections_of_user),
-    ("GET", "/connections/{name}/channels", ANY, clients.channels_of_connection),
-    ("GET", "/vhosts/{vhost}/connections", ANY, clients.connections),
-    ("GET", "/channels", ANY, clients.channels),
-    ("GET", "/channels/{name}", ANY, clients.channel),
-    ("GET", "/vhosts/{vhost}/channels", ANY, clients.channels),
-    ("GET", "/consumers", ANY, objects.consumers),
-    ("GET", "/consumers/{vhost}", ANY, objects.consumers),
-    # Exchanges, queues, bindings.
-    ("GET", "/exchanges", ANY, objects.exchanges),
-    ("GET", "/exchanges/{vhost}", ANY, objects.exchanges),
-    ("GET", "/exchanges/{vhost}/{name}", ANY, objects.exchange),
-    ("PUT", "/exchanges/{vhost}/{name}", ANY, objects.put_exchange),
-    ("DELETE", "/exchanges/{vhost}/{name}", ANY, objects.delete_exchange),
-    ("GET", "/exchanges/{vhost}/{name}/bindings/source", ANY, objects.bindings_from),
-    ("GET", "/exchanges/{vhost}/{name}/bindings/destination", ANY, objects.bindings_to),
-    ("POST", "/exchanges/{vhost}/{name}/publish", ANY, messages.publish),
-    ("GET", "/queues", ANY, objects.queues),
-    ("GET", "/queues/detailed", ANY, objects.queues),
-    ("GET", "/queues/{vhost}", ANY, objects.queues),
-    ("GET", "/queues/", ANY, objects.queues_for_flower),
-    ("GET", "/queues/{vhost}/{name}", ANY, objects.queue),
-    ("PUT", "/queues/{vhost}/{name}", ANY, objects.put_queue),
-    ("DELETE", "/queues/{vhost}/{name}", ANY, objects.delete_queue),
-    ("GET", "/queues/{vhost}/{name}/bindings", ANY, objects.bindings_of_queue),
-    ("DELETE", "/queues/{vhost}/{name}/contents", ANY, objects.purge),
-    ("POST", "/queues/{vhost}/{name}/get", ANY, messages.get),
-    ("GET", "/bindings", ANY, objects.bindings),
-    ("GET", "/bindings/{vhost}", ANY, objects.bindings),
-    ("GET", BETWEEN, ANY, objects.bindings_between),
-    ("POST", BETWEEN, ANY, objects.bind),
-    ("GET", BETWEEN + "/{properties}", ANY, objects.binding),
-    ("DELETE", BETWEEN + "/{properties}", ANY, objects.unbind),
-    # Virtual hosts and policies.
-    ("GET", "/vhosts", ANY, objects.vhosts),
-    ("GET", "/vhosts/{vhost}", ADMIN, objects.vhost),
-    ("PUT", "/vhosts/{vhost}", ADMIN, objects.put_vhost),
-    ("DELETE", "/vhosts/{vhost}", ADMIN, objects.delete_vhost),
-    ("POST", "/vhosts/{vhost}/start/{node}", ADMIN, node.nothing_to_do),
-    ("GET", "/policies", ANY, objects.policies),
-    ("GET", "/policies/{vhost}", ANY, objects.policies),
-    ("GET", "/policies/{vhost}/{name}", POLICY, objects.policy),
-    ("PUT", "/policies/{vhost}/{name}", POLICY, objects.put_policy),
-    ("DELETE", "/policies/{vhost}/{name}", POLICY, objects.delete_policy),
-    ("GET", "/operator-policies", ANY, limits.operator_policies),
-    ("GET", "/operator-policies/{vhost}", ANY, limits.operator_policies),
-    ("GET", "/operator-policies/{vhost}/{name}", ADMIN, limits.operator_policy),
-    ("PUT", "/operator-policies/{vhost}/{name}", ADMIN, limits.put_operator_policy),
-    ("DELETE", "/operator-policies/{vhost}/{name}", ADMIN, limits.delete_operator_policy),
-    # Users.
-    ("GET", "/whoami", ANY, people.whoami),
-    ("GET", "/users", ADMIN, people.users),
-    ("GET", "/users/without-permissions", ADMIN, people.users_without_permissions),
-    ("POST", "/users/bulk-delete", ADMIN, people.delete_users),
-    ("GET", "/auth/hash_password/{password}", ADMIN, people.hash_password),
-    ("GET", "/users/{user}", ADMIN, people.user),
-    ("PUT", "/users/{user}", ADMIN, people.put_user),
-    ("DELETE", "/users/{user}", ADMIN, people.delete_user),
-    ("GET", "/users/{user}/permissions", ADMIN, people.permissions),
-    ("GET", "/vhosts/{vhost}/permissions", ADMIN, people.permissions),
-    ("GET", "/permissions", ADMIN, people.permissions),
-    ("GET", "/permissions/{vhost}/{user}", ADMIN, people.permission),
-    ("PUT", "/permissions/{vhost}/{user}", ADMIN, people.put_permission),
-    ("DELETE", "/permissions/{vhost}/{user}", ADMIN, people.delete_permission),
-    ("GET", "/users/{user}/topic-permissions", ADMIN, people.topic_permissions),
-    ("GET", "/vhosts/{vhost}/topic-permissions", ADMIN, people.topic_permissions),
-    ("GET", "/topic-permissions", ADMIN, people.topic_permissions),
-    ("GET", "/topic-permissions/{vhost}/{user}", ADMIN, people.topic_permissions_of_user),
-    ("PUT", "/topic-permissions/{vhost}/{user}", ADMIN, people.put_topic_permission),
-    ("DELETE", "/topic-permissions/{vhost}/{user}", ADMIN, people.delete_topic_permissions),
-    ("DELETE", "/topic-permissions/{vhost}/{user}/{exchange}", ADMIN, people.delete_topic_permissions),
-    # Health.
-    ("GET", "/health/checks/alarms", ANY, node.health_of_alarms),
-    ("GET", "/health/checks/local-alarms", ANY, node.health_of_alarms),
-    ("GET", "/health/checks/port-listener/{port}", ANY, node.health_of_port),
-    ("GET", "/health/checks/protocol-listener/{protocol}", ANY, node.health_of_protocol),
-    ("GET", "/health/checks/certificate-expiration/{within}/{unit}", ANY, node.health),
-    ("GET", "/health/checks/virtual-hosts", ANY, node.health),
-    ("GET", "/health/checks/node-is-quorum-critical", ANY, node.health),
-    ("GET", "/health/checks/node-is-mirror-sync-critical", ANY, node.health),
-    ("GET", "/healthchecks/node", ANY, node.health),
-    ("GET", "/healthchecks/node/{name}", ANY, node.health_of_node),
-    ("GET", "/aliveness-test/{vhost}", ANY, node.aliveness),
-)
-"""Method, path after /api, required access level, and the function that answers."""
 
 CHANGING = {"PUT", "POST", "DELETE"}
 NOT_WRITTEN = {clients.close_connection, clients.close_connections_of_user, messages.get}

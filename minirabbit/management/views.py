@@ -23,6 +23,7 @@ from minirabbit.wire.properties import properties_of
 
 if TYPE_CHECKING:
     from minirabbit.broker import Broker
+    from minirabbit.client_socket import Client
     from minirabbit.connections.channel import Channel
     from minirabbit.connections.session import Session
     from minirabbit.definitions.access import User
@@ -31,7 +32,6 @@ if TYPE_CHECKING:
     from minirabbit.queues.queue import Queue
     from minirabbit.routing.bindings import Binding
     from minirabbit.routing.exchanges import Exchange
-    from minirabbit.server import Client
     from minirabbit.virtual_host import VirtualHost
 
 QUEUE_STATS = {

@@ -1,1 +1,1 @@
-"""Memory and disk: how much there is, and what the broker does when either runs low."""
+"""What the broker measures: memory, disk and messages, and what it does when memory or disk runs low."""

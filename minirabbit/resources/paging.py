@@ -15,7 +15,6 @@ from itertools import chain, islice
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from minirabbit.broker import Broker
     from minirabbit.queues.entry import Entry
     from minirabbit.queues.queue import Queue
 
@@ -26,25 +25,26 @@ ENTRIES_COMPARED_MAX = 20_000
 """How many entries are searched for shared bodies.  The others count in full, which can only overstate the memory."""
 
 
-def holders(broker: Broker) -> list[Queue]:
+def holders(all_queues: Iterable[Queue]) -> list[Queue]:
     """Return everything in which messages wait: the queues, and their held dead letters."""
-    queues = list(broker.all_queues())
+    queues = list(all_queues)
     return queues + [queue.held_letters for queue in queues if queue.held_letters is not None]
 
 
-def memory_of_messages(broker: Broker) -> int:
+def memory_of_messages(all_queues: Iterable[Queue], delivered: Iterable[Iterable[Entry]], paging_limit: float) -> int:
     """Return the octets that waiting and unacknowledged messages hold in memory.
+
+    delivered   the unacknowledged deliveries of each channel
 
     If queues share a body, each of them counts it.  Correcting that takes time, so it is done only if memory seems short.
     """
-    queues = holders(broker)
+    queues = holders(all_queues)
     octets = sum(queue.memory_bytes for queue in queues)
-    if octets < broker.alarms.paging_limit:
+    if octets < paging_limit:
         return octets
     # Large bodies matter most, so their queues are searched first.
     queues.sort(key=lambda queue: (queue.ready_bytes - queue.far_bytes) / (queue.ready or 1), reverse=True)
     waiting = (queue.in_memory() for queue in queues)
-    delivered = (channel.unacked.values() for session in broker.sessions for channel in session.channels.values())
     return octets - _counted_twice(chain.from_iterable(chain(waiting, delivered)))
 
 

@@ -157,7 +157,7 @@ def filled_in(disk: Disk, line: Given, written: Mapping[str, str], environment: 
         if name in environment:
             return environment[name]
         if may_stay_unfilled(line.name):
-            return reference[0]  # start_warnings.py reports it
+            return reference[0]  # `start_warnings` (starting.py) reports it
         remedy = f"set the variable {name}, or write the value itself"
         raise SettingError(line.name, "", line.where, f"{reference[0]} names no setting and no variable: {remedy}")
 

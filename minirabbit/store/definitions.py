@@ -16,14 +16,15 @@ The journal holds the hashes of passwords, so only its owner may read it.
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from hashlib import blake2b
-from typing import cast
+from typing import Any, cast
 
 from durable.disk import Disk
 from durable.journal import HEADER, Journal
 from durable.real_disk import make_private
-from minirabbit.wire.types import Table, decode_table, encode_table
+from minirabbit.errors import PreconditionFailed, SyntaxFault
+from minirabbit.wire.types import Table, check_table, decode_table, encode_table
 
 logger = logging.getLogger("minirabbit")
 
@@ -36,6 +37,20 @@ Record = tuple[Key, bool, bytes]
 SEGMENT_BYTES = 1024 * 1024
 DEPTH_MAX = 400
 """How deeply the tables of a record may be nested.  A record adds levels to what a client has sent."""
+
+
+def check_storable(kind: str, key: Key, value: Mapping[str, Any]) -> None:
+    """Raise PreconditionFailed unless the record of this declaration can be written and read again.
+
+    JSON can express more than a field table can, for example an integer of more than 64 bits.  So the broker checks a
+    record before it changes its memory.  Otherwise a queue could confirm messages, and be gone after the next start.
+    """
+    try:
+        check_table(encode_table({"k": [kind, *key], "v": dict(value)}))
+    except (SyntaxFault, RecursionError):
+        raise PreconditionFailed(f"cannot store this {kind}: its values are nested too deeply") from None
+    except ValueError as error:
+        raise PreconditionFailed(f"cannot store this {kind}: {error}") from None
 
 
 def owner_of(key: Key) -> int:

@@ -24,7 +24,6 @@ durable.  If the disk is too full for that, the file is synced in place, unless 
 
 from __future__ import annotations
 
-import re
 from array import array
 from bisect import bisect_left
 from collections.abc import Callable, Collection, Mapping
@@ -32,118 +31,23 @@ from contextlib import closing
 from itertools import compress
 from posixpath import join
 
-from crc32c import crc32c
-
 from durable.disk import Disk
 from durable.replace_file import rewrite_or_sync
-from minirabbit.store.batch import FILE_HEADER, SPAN, promised_behind, whole_batches
-from minirabbit.store.contents import Contents, read_table
+from minirabbit.store.contents import Contents
 from minirabbit.store.contract import Recovered
+from minirabbit.store.damage import REMEDY
+from minirabbit.store.damage import DamagedLog as DamagedLog
+from minirabbit.store.damage import damaged as damaged
+from minirabbit.store.damage import missing as missing
+from minirabbit.store.examined import ANY_VERSION as ANY_VERSION
+from minirabbit.store.examined import Examined as Examined
 from minirabbit.store.expected import Expected
 from minirabbit.store.segment import SUFFIX, Segment, Segments, segment_path
 
-ANY_VERSION = re.compile(rb"minirabbit log \d+\n")
 TELL_FROM = 256 * 1024 * 1024
 """Recovery reports its progress for a log of at least this size."""
 FSYNC_FAILED = "fsync-failed"
 """The name of an empty file that the log leaves in its folder when an fsync fails."""
-REMEDY = (
-    "Restore the folder from a backup, with `definitions` and `messages` of the same moment.  Or start once with "
-    "`--accept-data-loss true`, which keeps a copy of the folder and continues with what is left"
-)
-
-
-class DamagedLog(Exception):
-    """A segment cannot be read as it is, and to start without it would break promises.
-
-    path      the segment
-    position  in that file, of the first batch that cannot be read
-    what      what is wrong, without the remedy
-    """
-
-    def __init__(self, path: str, position: int, sentence: str, remedy: str = "") -> None:
-        super().__init__(f"{sentence}.  {remedy}" if remedy else sentence)
-        self.path, self.position, self.what = path, position, sentence
-
-
-class LaterVersion(DamagedLog):
-    """A segment has a format that this version of the program does not know."""
-
-
-def damaged(path: str, position: int, what: str) -> DamagedLog:
-    """Return the error for durable data that differs from what was written."""
-    return DamagedLog(
-        path,
-        position,
-        f"The message log is damaged: {path}, from byte {position} on: {what}.  This is not a torn tail, which would be "
-        "cut off: messages that were confirmed are missing",
-        REMEDY,
-    )
-
-
-def missing(paths: list[str]) -> DamagedLog:
-    """Return the error for segments that are gone although the log did not delete them."""
-    others = f" (and {len(paths) - 1} more)" if len(paths) > 1 else ""
-    return DamagedLog(
-        paths[0],
-        0,
-        f"The message log is damaged: {paths[0]} is missing{others}, and the server did not delete it.  Confirmed "
-        "messages could be lost and acknowledged ones could come back",
-        f"Put the file back if you have it.  {REMEDY}",
-    )
-
-
-class Examined:
-    """One segment as it was found.
-
-    contents    what its whole batches say
-    last_batch  the number of the last of them; 0 if there is none.  `before_last`: of the one before it
-    promised    the last batch that was durable, according to this file
-    end         where the whole batches end
-    size        octets in the file;  finished: a table of contents ends it
-    checksum    the crc32c of the file up to `end`
-    """
-
-    def __init__(self, path: str, content: bytes) -> None:
-        self.path, self.size = path, len(content)
-        self.finished = False
-        self.last_batch = self.promised = self.before_last = 0
-        self.last_place = 0  # where the last batch begins
-        table = read_table(content)
-        if table is not None and crc32c(memoryview(content)[: table[0].place]) == table[2]:
-            batch, self.contents, _ = table
-            self.finished = True
-            self.last_batch, self.promised, self.end = batch.number, batch.durable, len(content)
-            return
-        self._read_batches(path, content)
-
-    def _read_batches(self, path: str, content: bytes) -> None:
-        """The segment has no valid table: take its batches one by one, up to the first that is not whole."""
-        buffer = memoryview(content)
-        if ANY_VERSION.match(content) and not content.startswith(FILE_HEADER):
-            raise LaterVersion(
-                path, 0, f"{path} was written by a later version of minirabbit, which has to be used from then on"
-            )
-        self.end = len(FILE_HEADER) if content.startswith(FILE_HEADER) else 0
-        contents: Contents | None = None
-        for batch in whole_batches(buffer, self.end) if self.end else ():
-            if batch.notes_size and buffer[batch.notes_place] == SPAN:
-                break  # a table without its last octets
-            if contents is None:
-                contents = Contents(batch.first)
-            contents.add_batch(batch, buffer)
-            self.before_last, self.last_batch, self.promised = self.last_batch, batch.number, batch.durable
-            self.last_place = batch.place
-            self.end = batch.place + batch.size
-        self.contents = contents or Contents(0)
-        if self.end < self.size:
-            self.promised = max(self.promised, promised_behind(content, self.end, self.last_batch))
-        self.checksum = crc32c(buffer[: self.end])
-
-    def cut(self, content: bytes) -> None:
-        """Update the size and the checksum after the last batch was removed; `content` is what is left."""
-        self.end = self.size = len(content)
-        self.checksum = crc32c(content)
 
 
 class Recovery:
@@ -185,9 +89,8 @@ class Recovery:
         self.last_queue = max(queues, default=0)
         self.doubtful_below = 0
         self._chunks: dict[tuple[int, int], list[array[int]]] = {}  # (queue, priority) -> numbers, the last ones first
-        self._settled: dict[
-            int, list[tuple[array[int], Segment]]
-        ] = {}  # queue -> numbers, ascending; the segment with the note
+        # queue -> settled numbers in ascending order, and the segment that has the note about them
+        self._settled: dict[int, list[tuple[array[int], Segment]]] = {}
         self._emptied: dict[int, tuple[int, Segment]] = {}  # queue -> it holds nothing below; the segment with the note
         self._returned: list[tuple[int, array[int], Segment]] = []
         self._pins: list[int] = []

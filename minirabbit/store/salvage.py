@@ -31,8 +31,8 @@ from durable.replace_file import replace_file
 from minirabbit.store.batch import FILE_HEADER, HEADER, SHARED, SPAN, batch_at, whole_batches
 from minirabbit.store.contents import Contents, read_table
 from minirabbit.store.definitions import Definitions, owner_of
+from minirabbit.store.examined import Examined
 from minirabbit.store.expected import Expected
-from minirabbit.store.recovery import Examined
 from minirabbit.store.segment import SUFFIX
 from minirabbit.store.stamps import Stamps
 

@@ -17,6 +17,9 @@ from minirabbit.queues.arguments import check_equivalence
 if TYPE_CHECKING:
     from minirabbit.queues.queue import Queue
 
+PSEUDO_QUEUE = "amq.rabbitmq.reply-to"
+"""The reserved name from which a client consumes its direct replies.  No queue has this name."""
+
 
 def refuse_default_exchange(name: str) -> None:
     """Raises AccessRefused for the default exchange, which nobody may declare, delete or bind."""

@@ -1,0 +1,138 @@
+"""One client's socket: bytes go to its session, and the session's output goes back.
+
+A client that does not read is slowed in two steps.  At CROWDED_BYTES of unread output it gets no more deliveries.  We
+still read from it, because it may be busy sending acknowledgements.  At SLOW_READER_BYTES we stop reading too, because
+it keeps asking for replies that it does not read.  RabbitMQ stops both at once, through the backpressure of its socket.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Protocol
+
+from minirabbit.connections.session import Session
+from minirabbit.definitions.access import is_loopback
+from serving.connection import Connection
+from serving.listener import shown
+
+if TYPE_CHECKING:
+    from minirabbit.broker import Broker
+    from serving.open_connections import OpenConnections
+
+ALARM, STARTING = "alarm", "starting"
+PUBLISHES_A_TURN, LATELY_MS = 50, 20
+"""A consumer with a prefetch limit gets at most that many messages in a turn, so long turns of a publisher would starve it.
+If such a consumer was served lately, a publisher gives way as soon as one read has brought more than this many messages."""
+CROWDED_BYTES = 1024 * 1024
+SLOW_READER_BYTES = 16 * 1024 * 1024
+
+
+class ClientHost(Protocol):
+    """What a client's socket asks of the server (server.py)."""
+
+    broker: Broker
+    connections: OpenConnections
+    clients: dict[Session, Client]
+    throttled: dict[Client, None]
+    started: bool
+    octets: int
+
+    def begin_turn(self) -> None: ...
+    def forget(self, session: Session) -> None: ...
+
+
+class Client(Connection):
+    """The socket of one session.  It knows no method of the protocol.
+
+    here, there            both ends of the connection, each a host and a port
+    octets_in, octets_out  what came and what left
+    """
+
+    slice_bytes_max = 256 * 1024
+    """A whole read, so that large messages are not copied into slices.  AMQP has no requests as tiny as those of Redis."""
+
+    def __init__(self, server: ClientHost) -> None:
+        super().__init__(server.connections)
+        self.server = server
+        self.spoke = False
+        self.octets_in = self.octets_out = 0
+        self.heard_at = self.spoke_at = self.loop.time()
+
+    def made(self) -> None:
+        server, transport = self.server, self.transport
+        here = transport.get_extra_info("sockname")
+        self.here, self.there = end_of(here), end_of(transport.get_extra_info("peername"))
+        server.begin_turn()
+        self.session = session = Session(
+            server.broker,
+            f"{shown(self.there)} -> {shown(self.here)}",
+            is_local=isinstance(here, str) or is_loopback(self.there[0]),
+            tls=transport.get_extra_info("ssl_object") is not None,
+        )
+        server.clients[session] = self
+        server.broker.sessions[session] = None
+        server.broker.counts.connections_opened += 1
+        if not server.started:
+            self.hold(STARTING, deaf=True)
+        session.begin()
+
+    def data_received(self, data: bytes) -> None:
+        if self.held or len(data) > self.unsliced_bytes:
+            self.receive_in_slices(data)
+            return
+        server = self.server
+        self.heard = True
+        server.begin_turn()
+        size = len(data)
+        self.octets_in += size
+        server.octets += size
+        broker = server.broker
+        received = broker.counts.received
+        self.session.receive(data)
+        if self.session.blocked:
+            self.hold(ALARM, deaf=True)
+        elif (
+            broker.counts.received - received > PUBLISHES_A_TURN
+            and broker.now_ms - broker.consumer_woken_ms < LATELY_MS
+        ):
+            self.give_way()
+
+    def flush_session(self) -> None:
+        """Write the session's output, and close the connection if the session has ended."""
+        session = self.session
+        pieces = session.take_output()
+        if pieces:
+            data = pieces[0] if len(pieces) == 1 else b"".join(pieces)
+            self.spoke = True
+            self.octets_out += len(data)
+            self.write(data)
+        if session.ended:
+            self.close("closed")
+        elif session.throttled and not self.is_crowded:
+            self.server.throttled[self] = None
+
+    def crowded(self) -> None:
+        self.session.pause_output()
+
+    def relieved(self) -> None:
+        self.go_on()
+
+    def go_on(self) -> None:
+        """Continue the deliveries to this client, unless it does not read."""
+        if not self.is_crowded:
+            self.server.begin_turn()
+            self.session.resume_output()
+
+    def lost(self, why: Exception | str | None) -> None:
+        server, session = self.server, self.session
+        server.begin_turn()
+        session.lost()
+        server.forget(session)
+        server.throttled.pop(self, None)
+
+
+def end_of(address: Any) -> tuple[str, int]:
+    """Return host and port of a socket address.  A Unix socket may have no path, and a client that hung up has no address."""
+    if not isinstance(address, tuple):
+        return address or "unknown", 0
+    host = str(address[0])
+    return (host.removeprefix("::ffff:") if "." in host else host), int(address[1])

@@ -1,0 +1,46 @@
+"""What a channel asks of the connection that it belongs to.
+
+A channel, its consumers and the handlers read no frame and know no handshake.  `Session` (session.py) is their host.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Protocol
+
+from minirabbit.virtual_host import QueueOwner
+
+if TYPE_CHECKING:
+    from minirabbit.broker import Broker
+    from minirabbit.connections.channel import Channel
+    from minirabbit.definitions.access import User
+    from minirabbit.errors import AmqpError
+    from minirabbit.queues.consumers import Consumer
+    from minirabbit.routing.destinations import Destinations
+
+
+class Output(Protocol):
+    """The way to the client.  Consumers write to `out` themselves, which saves a call for each delivery."""
+
+    out: list[bytes]  # the frames that leave at the end of this turn
+    unsent_bytes: int  # the size of the deliveries in `out`
+    frame_max: int
+
+    @property
+    def is_paused(self) -> bool: ...
+    def send(self, frames: bytes) -> None: ...
+    def throttle(self) -> None: ...
+
+
+class ChannelHost(Output, QueueOwner, Protocol):
+    """Who the client is, what the session does after each read, and the two ways in which a channel ends."""
+
+    broker: Broker
+    name: str
+    user: User | None
+    destinations: Destinations  # the cached routes of this user
+    to_wake: dict[Consumer, None]  # consumers that may have room again
+    to_confirm: dict[Channel, None]  # channels with publishes that can be confirmed
+
+    def understands(self, capability: str) -> bool: ...
+    def end_channels(self, *channels: Channel) -> None: ...
+    def refuse(self, number: int, payload: bytes, error: AmqpError) -> None: ...

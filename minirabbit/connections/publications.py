@@ -1,0 +1,46 @@
+"""The last step of a publish: a routed message enters its queues, at once or at the commit of a transaction."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, NamedTuple
+
+from minirabbit.connections.direct_replies import PREFIX, deliver_reply
+from minirabbit.wire.content import returned
+
+if TYPE_CHECKING:
+    from minirabbit.connections.channel import Channel
+    from minirabbit.message import Message
+    from minirabbit.queues.queue import Queue
+    from minirabbit.wire.properties import Properties
+
+
+class Publication(NamedTuple):
+    """A message whose queues are known.  In a transaction it enters them at the commit."""
+
+    message: Message
+    properties: Properties
+    queues: Sequence[Queue]
+    mandatory: bool
+
+
+def hand_over(
+    channel: Channel, message: Message, properties: Properties, queues: Sequence[Queue], mandatory: bool
+) -> bool:
+    """Give a message to its queues.  Returns False if one of them refused it; the others keep it all the same."""
+    accepted = True
+    for queue in queues:
+        if not queue.publish(message, properties):
+            accepted = False
+    if not queues:
+        counts = channel.session.broker.counts
+        if mandatory:
+            counts.returned += 1
+            address, header, body = message.address, message.header, message.body
+            frame_max = channel.session.frame_max
+            channel.session.send(returned(channel.number, 312, "NO_ROUTE", address, header, body, frame_max))
+        else:
+            counts.dropped += 1
+        if message.routing_key.startswith(PREFIX) and not message.exchange:
+            deliver_reply(channel.vhost, message.routing_key, message)
+    return accepted

@@ -1,0 +1,243 @@
+"""The catalog: virtual hosts, users, permissions, policies and parameters, and every way to change them.
+
+A change is stored first (`remember`), and then made in memory.  It takes effect on connected clients at once.  The
+management API, a file of definitions (transfer.py) and the start (stored.py) all work on this class.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from typing import TYPE_CHECKING, Any, Protocol
+
+from minirabbit.definitions.access import Permission, TopicPermission, User, Users, check_patterns
+from minirabbit.definitions.policies import OPERATOR_POLICY, Policy, operator_policy_of
+from minirabbit.errors import AccessRefused, AmqpError, ConnectionForced, PreconditionFailed
+from minirabbit.queues.arguments import default_type_of
+from minirabbit.services import Services
+from minirabbit.store.definitions import check_storable
+from minirabbit.virtual_host import VirtualHost
+from minirabbit.wire.methods import BasicConsume
+
+if TYPE_CHECKING:
+    from minirabbit.queues.queue import Queue
+
+
+class Login(Protocol):
+    """What the catalog needs of a client's session, in order to take its rights away."""
+
+    user: User | None
+    vhost: VirtualHost | None
+
+    def close(self, code: int, text: str) -> None: ...
+    def pause_forbidden_consumers(self) -> dict[int, AccessRefused]: ...
+    def refuse(self, number: int, payload: bytes, error: AmqpError) -> None: ...
+
+
+class Catalog(Services):
+    """Everything that an operator declares.  The keywords of the constructor are those of `Services`."""
+
+    sessions: Collection[Login] = ()
+
+    def __init__(self, settings: Any, **services: Any) -> None:
+        super().__init__(settings, **services)
+        self.virtual_hosts: dict[str, VirtualHost] = {}
+        self.users = Users(self.random)
+        self.users.loopback_only = {user for user, held in settings.loopback_users.items() if held}
+        self.global_parameters: dict[str, Any] = {}
+
+    @property
+    def cluster_name(self) -> str:
+        """What clients and the management API are told: the name that was given to the cluster, or the node's."""
+        return str(self.global_parameters.get("cluster_name") or self.settings.cluster_name or self.settings.node_name)
+
+    def all_queues(self) -> Iterator[Queue]:
+        """The queues of all virtual hosts."""
+        return (queue for host in self.virtual_hosts.values() for queue in host.queues.values())
+
+    # -- virtual hosts ----------------------------------------------------------------------------------------------
+
+    def add_virtual_host(self, name: str, metadata: Mapping[str, Any] | None = None) -> VirtualHost:
+        """Create a virtual host with RabbitMQ's predeclared exchanges, or change the metadata of the one that exists.
+
+        metadata   `description`, `tags`, `default_queue_type`
+
+        Raises PreconditionFailed if there are as many as `vhost_max` allows, or if the default queue type is unknown.
+        """
+        default_type_of(metadata or {})
+        host = self.virtual_hosts.get(name)
+        if host is None:
+            limit = self.settings.vhost_max
+            if len(self.virtual_hosts) >= limit:
+                raise PreconditionFailed(f"cannot create vhost '{name}': vhost limit of {limit} is reached")
+            host = VirtualHost(self, name, metadata)
+            self.remember("vhost", (name,), host.metadata)
+            self.virtual_hosts[name] = host
+        elif metadata is not None:
+            metadata = {"description": "", "tags": [], **metadata}  # as in a new one, so that the record is the same
+            self.remember("vhost", (name,), metadata)
+            host.metadata = dict(metadata)
+        return host
+
+    def delete_virtual_host(self, name: str) -> None:
+        """Delete a virtual host with all its queues, permissions and policies; its clients are disconnected.
+
+        Raises KeyError if there is none of that name.
+        """
+        host = self.virtual_hosts[name]
+        for session in [session for session in self.sessions if session.vhost is host]:
+            session.close(ConnectionForced.code, f"vhost '{name}' is deleted")
+        host.delete_everything()
+        for user in self.users.by_name.values():
+            if user.permissions.pop(name, None) is not None:
+                self.forget("permission", (user.name, name))
+            self.delete_topic_permissions(user.name, name)
+        for policy in self.policies.of(name):
+            self.policies.remove(name, policy.name)
+            self.forget("policy", (name, policy.name))
+        for key in [key for key in self.parameters if key[1] == name]:
+            self.delete_parameter(*key)
+        del self.virtual_hosts[name]
+        self.forget("vhost", (name,))
+
+    # -- users and permissions ----------------------------------------------------------------------------------------
+
+    def put_user(
+        self,
+        name: str,
+        password: str | None = None,
+        tags: Iterable[str] = (),
+        password_hash: str = "",
+        hashing: str = "",
+        limits: Mapping[str, int] | None = None,
+    ) -> User:
+        """Create or change a user.  Without `limits` the old ones stay."""
+        if password is not None and not hashing:
+            hashing = self.settings.password_hashing_module
+        tags = list(tags)
+        given = {"password_hash": password_hash, "hashing": hashing, "tags": tags, "limits": dict(limits or {})}
+        check_storable("user", (name,), given)  # the record itself needs the hash, which `Users.put` makes
+        user = self.users.put(name, password, tags, password_hash, hashing)
+        if limits is not None:
+            user.limits.clear()
+            user.limits.update(limits)
+        value = {
+            "password_hash": user.password_hash,
+            "hashing": user.hashing,
+            "tags": list(user.tags),
+            "limits": dict(user.limits),
+        }
+        self.remember("user", (name,), value)
+        return user
+
+    def delete_user(self, name: str) -> None:
+        """Delete a user with all permissions; its clients are disconnected.  Raises KeyError."""
+        user = self.users.by_name[name]
+        for session in [session for session in self.sessions if session.user is user]:
+            session.close(ConnectionForced.code, f"user '{name}' is deleted")
+        for vhost in list(user.permissions):
+            self.delete_permission(name, vhost)
+        self.delete_topic_permissions(name)
+        self.users.remove(name)
+        self.forget("user", (name,))
+
+    def put_permission(self, user: str, vhost: str, permission: Permission) -> None:
+        """Say what a user may do in a virtual host.  Raises KeyError if there is no such user, BadUser for a bad pattern."""
+        check_patterns(permission)
+        permissions = self.users.by_name[user].permissions
+        self.remember("permission", (user, vhost), permission._asdict())
+        permissions[vhost] = permission
+        self._rights_changed()
+        self._check_consumers_of(user)
+
+    def delete_permission(self, user: str, vhost: str) -> None:
+        """Take all rights in a virtual host from a user.  Raises KeyError if there is no such user."""
+        self.users.by_name[user].permissions.pop(vhost, None)
+        self.forget("permission", (user, vhost))
+        self._rights_changed()
+        self._check_consumers_of(user)
+
+    def _check_consumers_of(self, name: str) -> None:
+        """Close with ACCESS_REFUSED each channel of this user that consumes from a queue which it may no longer read.
+
+        All such consumers are paused first.  Otherwise one of them could get the messages that a closed channel gives back.
+        """
+        user = self.users.by_name[name]
+        paused = {session: session.pause_forbidden_consumers() for session in self.sessions if session.user is user}
+        for session, refusals in paused.items():
+            for channel, refusal in refusals.items():
+                session.refuse(channel, BasicConsume.ID, refusal)
+
+    def put_topic_permission(self, user: str, vhost: str, exchange: str, permission: TopicPermission) -> None:
+        """Say with which routing keys a user may use a topic exchange, whether or not there is one of that name yet.
+
+        Raises KeyError if there is no such user, BadUser for a bad pattern.
+        """
+        check_patterns(permission)
+        permissions = self.users.by_name[user].topic_permissions
+        self.remember("topic_permission", (user, vhost, exchange), permission._asdict())
+        permissions[vhost, exchange] = permission
+        self._rights_changed()
+
+    def delete_topic_permissions(self, user: str, vhost: str | None = None, exchange: str | None = None) -> None:
+        """Remove a user's topic permissions: for one exchange, for one virtual host, or all.  Raises KeyError."""
+        permissions = self.users.by_name[user].topic_permissions
+        keys = [key for key in permissions if vhost in (None, key[0]) and exchange in (None, key[1])]
+        for key in keys:
+            del permissions[key]
+            self.forget("topic_permission", (user, *key))
+        if keys:
+            self._rights_changed()
+
+    def _rights_changed(self) -> None:
+        """Invalidate the cached routes, so that channels check again whether their users may publish."""
+        for host in self.virtual_hosts.values():
+            host.routing.version += 1
+
+    # -- policies and parameters --------------------------------------------------------------------------------------
+
+    def put_policy(self, policy: Policy) -> None:
+        """Add or replace a policy, and apply it to the queues and exchanges that exist.  Raises BadPolicy."""
+        policy.check()
+        value = {
+            "pattern": policy.pattern,
+            "definition": dict(policy.definition),
+            "priority": policy.priority,
+            "apply_to": policy.apply_to,
+        }
+        self.remember("policy", (policy.vhost, policy.name), value)
+        self.policies.put(policy)
+        self.virtual_hosts[policy.vhost].apply_policies()
+
+    def delete_policy(self, vhost: str, name: str) -> bool:
+        """Remove a policy; its queues and exchanges follow the next one that matches.  Return whether it existed."""
+        if not self.policies.remove(vhost, name):
+            return False
+        self.forget("policy", (vhost, name))
+        self.virtual_hosts[vhost].apply_policies()
+        return True
+
+    def put_parameter(self, component: str, vhost: str, name: str, value: Any) -> None:
+        """Keep a runtime parameter.  Only `operator_policy` and `vhost-limits` have an effect.  Raises BadPolicy."""
+        policy = operator_policy_of(vhost, name, value) if component == OPERATOR_POLICY else None
+        self.remember("parameter", (component, vhost, name), {"value": value})
+        self.parameters[component, vhost, name] = value
+        if policy is not None:
+            self.operator_policies.put(policy)
+            self.virtual_hosts[vhost].apply_policies()
+
+    def delete_parameter(self, component: str, vhost: str, name: str) -> None:
+        """Forget a runtime parameter.  Raises KeyError."""
+        del self.parameters[component, vhost, name]
+        self.forget("parameter", (component, vhost, name))
+        if component == OPERATOR_POLICY and self.operator_policies.remove(vhost, name):
+            self.virtual_hosts[vhost].apply_policies()
+
+    def put_global_parameter(self, name: str, value: Any) -> None:
+        """Keep a parameter that belongs to no virtual host, such as the cluster's name."""
+        self.remember("global_parameter", (name,), {"value": value})
+        self.global_parameters[name] = value
+
+    def delete_global_parameter(self, name: str) -> None:
+        """Forget a global parameter.  Raises KeyError."""
+        del self.global_parameters[name]
+        self.forget("global_parameter", (name,))
