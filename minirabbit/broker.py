@@ -81,7 +81,7 @@ class Broker(Catalog):
     # -- turns ------------------------------------------------------------------------------------------------------
 
     def begin_turn(self) -> None:
-        """Read the clock.  The shell calls this before it hands over what clients sent, and before timers run."""
+        """Read the clock.  The server calls this before it hands over what clients sent, and before timers run."""
         self.now_ms = self.clock.now_ms()
 
     def end_turn(self) -> None:
@@ -90,7 +90,7 @@ class Broker(Catalog):
             self.bury()
         self.store.flush()
         if self.timers.work_left <= WORK_FOR_CLIENTS:  # many messages have moved, although no client may have sent any
-            self.alarms.look_at_paging(self.memory_bytes())
+            self.alarms.check_paging(self.memory_bytes())
             self._page_out_soon()
         self.timers.work_left = TURN_WORK
 
@@ -148,7 +148,7 @@ class Broker(Catalog):
     # -- memory and alarms ------------------------------------------------------------------------------------------
 
     def memory_bytes(self) -> int:
-        """The octets that messages hold in memory: waiting in queues, and delivered but not acknowledged."""
+        """The bytes that messages hold in memory: waiting in queues, and delivered but not acknowledged."""
         delivered = (channel.unacked.values() for session in self.sessions for channel in session.channels.values())
         return memory_of_messages(self.all_queues(), delivered, self.alarms.paging_limit)
 
@@ -169,5 +169,5 @@ class Broker(Catalog):
     def _page_out(self) -> None:
         """Take some waiting messages out of memory, unless the disk is full.  Go on until memory is no longer short."""
         if self.store.refusing is None and DISK not in self.alarms and page_out(holders(self.all_queues())):
-            self.alarms.look_at_paging(self.memory_bytes())
+            self.alarms.check_paging(self.memory_bytes())
             self._page_out_soon()

@@ -34,7 +34,7 @@ class ClientHost(Protocol):
     clients: dict[Session, Client]
     throttled: dict[Client, None]
     started: bool
-    octets: int
+    octets: int  # the bytes received since memory was last checked
 
     def begin_turn(self) -> None: ...
     def forget(self, session: Session) -> None: ...
@@ -44,7 +44,7 @@ class Client(Connection):
     """The socket of one session.  It knows no method of the protocol.
 
     here, there            both ends of the connection, each a host and a port
-    octets_in, octets_out  what came and what left
+    octets_in, octets_out  how many bytes were received and sent
     """
 
     slice_bytes_max = 256 * 1024

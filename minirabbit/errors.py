@@ -11,7 +11,7 @@ A bug in the server fails an assertion instead.  Source: AMQP 0-9-1, "Reply code
 from __future__ import annotations
 
 TEXT_MAX = 255
-"""The most octets that a short string, and so a reply text, can have."""
+"""The most bytes that a short string, and so a reply text, can have."""
 
 
 class AmqpError(Exception):

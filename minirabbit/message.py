@@ -16,7 +16,7 @@ from __future__ import annotations
 
 
 class Message:
-    """A message and its place in the log.
+    """A message and its number in the log.
 
     address      the exchange and the routing key of the publish, as two short strings in AMQP's encoding
     header       the payload of its content header frame
@@ -25,7 +25,7 @@ class Message:
     number       its number in the message log; 0 as long as the log does not hold it
     body_of      the number of the logged message whose body this one shares, or 0; a dead letter has new headers and the old
                  body, which is not written a second time
-    dead_letter  whether this broker made it from a message that died.  A queue accepts it even if the disk is full
+    dead_letter  whether this broker made it by dead-lettering.  A queue accepts it even if the disk is full
     """
 
     __slots__ = ("address", "body", "body_of", "dead_letter", "header", "number", "persistent")
@@ -51,7 +51,7 @@ class Message:
 
     @property
     def size(self) -> int:
-        """The octets that the message holds in memory, apart from the interpreter's own."""
+        """The bytes that the message holds in memory, apart from the interpreter's own."""
         return len(self.address) + len(self.header) + len(self.body)
 
 

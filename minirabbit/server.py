@@ -1,8 +1,8 @@
-"""The shell: sockets, timers and files around the broker.
+"""The server: sockets, timers and files around the broker.
 
 Clients rely on the order of the steps in one turn of the event loop:
 
-    1  octets arrive; each session carries out what its client sent      (engine: no input or output)
+    1  bytes arrive; each session carries out what its client sent      (engine: no input or output)
     2  what that changed goes to the message log in one write            (store)
     3  replies, deliveries and confirms leave, one write for each client (here)
 
@@ -47,8 +47,8 @@ logger = logging.getLogger("minirabbit")
 
 FORCED = "broker forced connection closure with reason 'shutdown'"
 CLOSE_OK_SECONDS = 0.5
-"""How long a shutdown waits for clients to answer Connection.Close.  A socket that is closed while its client still sends is
-reset, and the client would never read why."""
+"""How long a shutdown waits for clients to reply to Connection.Close.  A socket that is closed while its client still sends
+is reset, and the client would never read why."""
 KEEPALIVE_SECONDS = 7200
 """The idle time after which TCP keepalive, if enabled, probes a client.  This is the default of Linux."""
 OCTETS_BETWEEN_LOOKS = 16 * 1024 * 1024
@@ -61,7 +61,7 @@ class Server:
     disk           where files are
     endpoints      where to listen, instead of what the settings say
     alarms         the limits of memory and disk; none in tests
-    disk_free      called for the free octets of the disk that holds the log; None where nobody can know
+    disk_free      called for the free bytes of the disk that holds the log; None where nobody can know
     """
 
     def __init__(
@@ -94,16 +94,16 @@ class Server:
         self.throttled: dict[Client, None] = {}  # clients whose deliveries continue in the next turn
         self.sites: list[Site] = []
         # The state of turns, timers and resource checks.
-        self.octets = 0  # received since memory was last checked
+        self.octets = 0  # the bytes received since memory was last checked
         limit = OCTETS_BETWEEN_LOOKS if alarms is None else min(OCTETS_BETWEEN_LOOKS, alarms.memory_limit // 8)
-        self._octets_between_looks = limit
+        self._bytes_between_checks = limit
         self.started = False  # the broker has restored the state of earlier runs
         self.over = False  # the log is closed, or cannot be relied on: nothing is written or confirmed any more
-        self._disk_refuses = False  # the log could not be written when we last looked
+        self._disk_refuses = False  # the log could not be written at the last check
         self._in_turn = False
         self._timer: asyncio.TimerHandle | None = None
         self._timer_ms = 0  # the time at which the timer fires
-        self._looks = 0
+        self._checks = 0
         self._empty: asyncio.Future[None] | None = None  # done when the last client has gone, during `stop`
         self._progressed = asyncio.Event()  # set when more batches are durable, or when none will be any more
         # The engine and its files.
@@ -137,11 +137,11 @@ class Server:
             self.over = True  # no part of a failed start is written
             raise StartError(str(error)) from error
         self.started = True
-        # A client that is answered may turn to the management port next, so that port is opened first.
+        # A client that has a reply may turn to the management port next, so that port is opened first.
         self.sites = open_sites(self, self.background, places_of(self.settings))
         for client in list(self.clients.values()):  # they connected during the start
             client.resume(STARTING)
-        self.background.every(lambda: LOOK_SECONDS, self._look, "look")
+        self.background.every(lambda: LOOK_SECONDS, self._check_regularly, "regular checks")
         logger.info("%s", kept_by(self.settings))
         for site in self.sites:
             logger.info("%s", site)
@@ -222,8 +222,8 @@ class Server:
         if broker.dead_letters:  # a long chain of dead letters continues in the next turn
             self.begin_turn()
         # Check the resources after much input, and whenever the disk starts or stops refusing writes.
-        if self.octets > self._octets_between_looks or (broker.store.refusing is None) is self._disk_refuses:
-            self._look_at_resources()
+        if self.octets > self._bytes_between_checks or (broker.store.refusing is None) is self._disk_refuses:
+            self._check_resources()
         next_at = broker.timers.next_at
         if next_at is not None and (self._timer is None or next_at < self._timer_ms):
             self._set_timer(next_at)
@@ -285,15 +285,15 @@ class Server:
 
     # -- regular work -----------------------------------------------------------------------------------------------
 
-    def _look(self) -> None:
+    def _check_regularly(self) -> None:
         """Check the heartbeats of all connections twice a second, and deadlines and resources once a second.
 
         The stamps of the folder are brought up to date here too, which costs less than doing it after each fsync.
         """
         self.begin_turn()
         now = self.loop.time()
-        self._looks += 1
-        each_second = self._looks % 2 == 0
+        self._checks += 1
+        each_second = self._checks % 2 == 0
         for session, client in list(self.clients.items()):
             client.heard = client.heard or session.blocked  # we do not listen to it, so its silence says nothing
             due = look(client, session.heartbeat, now)
@@ -306,11 +306,11 @@ class Server:
             elif each_second:
                 session.tick()
         if each_second:
-            self._look_at_resources()
+            self._check_resources()
         if self._folder is not None and not self.over:
             self._folder.stamp()
 
-    def _look_at_resources(self) -> None:
+    def _check_resources(self) -> None:
         """Compare memory and disk with their limits; an alarm stops publishers, and its end lets them go on."""
         self.octets = 0
         disk_free = self.disk_free()

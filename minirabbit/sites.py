@@ -26,7 +26,7 @@ BACKLOG = 128
 
 
 class Place(NamedTuple):
-    """A site and where it listens.
+    """The address of a site, and the module that builds it.
 
     name     what people find there, for the log
     module   its `make_site(server)` returns the `serving.site.Site`

@@ -364,10 +364,10 @@ class VirtualHost:
         return queues, accepted
 
     def publish_dead_letter(self, queue: Queue, message: Message, reason: str) -> None:
-        """Route a message that died in `queue` on to its dead-letter exchange; without one, the message is gone.
+        """Publish a message that `queue` has dropped to its dead-letter exchange; without one, the message is gone.
 
-        The message skips a queue where it died before, unless a client has rejected it since.  Otherwise it would cycle
-        forever.
+        The message skips a queue that dead-lettered it before, unless a client has rejected it since.  Otherwise it would
+        cycle forever.
         """
         exchange = self.routing.exchanges.get(queue.dead_letter_exchange or "")
         if queue.dead_letter_exchange is None or exchange is None:
@@ -481,7 +481,7 @@ class VirtualHost:
         return self.broker.alarms.memory_is_short
 
     def dead_letter(self, queue: Queue, message: Message, reason: str) -> None:
-        """Send a message that died in `queue` to the queue's dead-letter exchange, at the latest when this turn ends."""
+        """Send a message to the dead-letter exchange of `queue`, at the latest when this turn ends."""
         self.broker.dead_letters.append((self, queue, message, reason))
 
     def forward_soon(self, letters: HeldLetters) -> None:

@@ -35,7 +35,7 @@ from minirabbit.wire.types import Table
 READ_BYTES = 256 * 1024
 FRAME_MAX = 131072
 GOODBYE_S = 2.0
-"""How long `close` waits for an answer, and then again for buffered output to be sent."""
+"""How long `close` waits for a reply, and then again for buffered output to be sent."""
 CAPABILITIES: Table = {
     "publisher_confirms": True,
     "basic.nack": True,
@@ -88,7 +88,7 @@ async def connect(url: str, *, timeout_s: float = 10.0, heartbeat_s: int = 60, n
     heartbeat_s   the heartbeat interval.  A peer that is silent for twice as long counts as dead; 0 turns this off
     name          how the broker's management shows the connection
 
-    Raises ValueError for an invalid URL, OSError or TimeoutError if nobody answers, an AmqpError that says what the
+    Raises ValueError for an invalid URL, OSError or TimeoutError if nobody replies, an AmqpError that says what the
     broker does not allow, and ConnectionLost if it hangs up without a reason.
     """
     address = Address.parse(url)
@@ -139,7 +139,7 @@ class Connection(Conversation):
     async def close(self) -> None:
         """Send Connection.Close and close the socket.  Do nothing if the connection has ended already.
 
-        During an alarm RabbitMQ does not read what publishers send, and so does not answer.  The wait ends after
+        During an alarm RabbitMQ does not read what publishers send, and so does not reply.  The wait ends after
         GOODBYE_S.
         """
         if self.error is None:
@@ -153,7 +153,7 @@ class Connection(Conversation):
     async def _log_in(self, address: Address, heartbeat_s: int, name: str) -> None:
         """The handshake: who we are, how large frames may be, which virtual host."""
         self._write(PROTOCOL_HEADER)
-        start: m.ConnectionStart = await self._next_answer()
+        start: m.ConnectionStart = await self._next_reply()
         self.server_properties = start.server_properties
         response = f"\0{address.user}\0{address.password}".encode()
         about: Table = {"product": "mini", "connection_name": name, "capabilities": CAPABILITIES}
@@ -201,7 +201,7 @@ class Connection(Conversation):
             self.blocked = method.reason if isinstance(method, m.ConnectionBlocked) else None
             self.on_blocked(self.blocked)
         else:
-            self._answer(method)
+            self._take_reply(method)
 
     def _end(self, error: Exception) -> None:
         super()._end(error)

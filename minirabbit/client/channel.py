@@ -1,7 +1,7 @@
-"""One channel of the client in __init__.py: requests and answers, publishes and their confirms, consumers and their
+"""One channel of the client in __init__.py: requests and replies, publishes and their confirms, consumers and their
 messages.
 
-A broker answers the requests of a channel in order, so each answer belongs to the oldest waiting request.  Other
+A broker replies to the requests of a channel in order, so each reply belongs to the oldest waiting request.  Other
 methods name their target: a delivery names its consumer, and a confirm names the number of the publish.
 
 When a channel ends, every waiting call raises the error, and so does every later call.
@@ -34,50 +34,50 @@ class QueueGone(Exception):
 
 
 class Conversation:
-    """Requests and answers on one channel; channel 0 belongs to the connection itself."""
+    """Requests and replies on one channel; channel 0 belongs to the connection itself."""
 
     def __init__(self, connection: Connection, number: int) -> None:
         self.connection = connection
         self.number = number
         self.error: Exception | None = None  # the error that ended the channel
-        self._questions: deque[asyncio.Future[Any]] = deque()
+        self._requests: deque[asyncio.Future[Any]] = deque()
 
     def tell(self, method: m.Method) -> None:
-        """Sends a method that has no answer.  Raises the error that ended the channel."""
+        """Send a method that has no reply.  Raises the error that ended the channel."""
         self._write(method.frame(self.number))
 
     async def ask(self, method: m.Method, answer: type[Answer]) -> Answer:
-        """Sends a method and returns its answer.  Raises the error that ended the channel, also while it waits."""
+        """Send a method and return its reply.  Raises the error that ended the channel, also while it waits."""
         self.tell(method)
-        found = await self._next_answer()
+        found = await self._next_reply()
         if not isinstance(found, answer):
             raise UnexpectedFrame(f"{found} does not answer {method}")
         return found
 
-    def _write(self, octets: bytes) -> None:
+    def _write(self, frames: bytes) -> None:
         if self.error is not None:
             raise self.error
-        self.connection._output.write(octets)
+        self.connection._output.write(frames)
 
-    def _next_answer(self) -> asyncio.Future[Any]:
-        question: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
-        self._questions.append(question)
-        return question
+    def _next_reply(self) -> asyncio.Future[Any]:
+        request: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
+        self._requests.append(request)
+        return request
 
-    def _answer(self, answer: object) -> None:
-        """Pass an answer to the oldest waiting request."""
-        if not self._questions:
-            raise UnexpectedFrame(f"{answer} answers no request")
-        question = self._questions.popleft()
-        if not question.done():  # its caller may have given up
-            question.set_result(answer)
+    def _take_reply(self, reply: object) -> None:
+        """Pass a reply to the oldest waiting request."""
+        if not self._requests:
+            raise UnexpectedFrame(f"{reply} answers no request")
+        request = self._requests.popleft()
+        if not request.done():  # its caller may have given up
+            request.set_result(reply)
 
     def _end(self, error: Exception) -> None:
         """Wakes everybody who waits: nothing more will come."""
         if self.error is None:
             self.error = error
-            for question in self._questions:
-                fail(question, error)
+            for request in self._requests:
+                fail(request, error)
 
 
 class Message:
@@ -122,7 +122,7 @@ class Channel(Conversation):
         auto_delete: bool = False,
         arguments: Table | None = None,
     ) -> m.QueueDeclareOk:
-        """Creates a queue, or with `passive` only asks for it; the answer has its name, `message_count`, `consumer_count`."""
+        """Create a queue, or with `passive` only ask for it; the reply has its name, `message_count`, `consumer_count`."""
         method = m.QueueDeclare(0, name, passive, durable, exclusive, auto_delete, False, arguments or {})
         return await self.ask(method, m.QueueDeclareOk)
 
@@ -171,7 +171,7 @@ class Channel(Conversation):
         await self.ask(m.BasicQos(prefetch_count=prefetch), m.BasicQosOk)
         self._started += 1
         consumer = Consumer(self, f"mini-{self._started}")
-        self._consumers[consumer.tag] = consumer  # before the answer: deliveries may come right after it
+        self._consumers[consumer.tag] = consumer  # before the reply: deliveries may come right after it
         method = m.BasicConsume(queue=queue, consumer_tag=consumer.tag, no_ack=no_ack, arguments=arguments or {})
         await self.ask(method, m.BasicConsumeOk)
         return consumer
@@ -179,7 +179,7 @@ class Channel(Conversation):
     async def get(self, queue: str, *, no_ack: bool = False) -> Message | None:
         """The first message of the queue, or None if it is empty."""
         self.tell(m.BasicGet(queue=queue, no_ack=no_ack))
-        found = await self._next_answer()
+        found = await self._next_reply()
         return found if isinstance(found, Message) else None
 
     async def close(self) -> None:
@@ -208,12 +208,12 @@ class Channel(Conversation):
                 if consumer := self._consumers.pop(method.consumer_tag, None):
                     consumer._arrived.put_nowait(QueueGone("the queue was deleted"))
             case m.BasicGetOk():
-                self._answer(Message(self, method, header, body))
+                self._take_reply(Message(self, method, header, body))
             case m.ChannelClose():
                 self.tell(m.ChannelCloseOk())
                 self._end(error_of(method.reply_code, method.reply_text, ChannelError))
             case _:
-                self._answer(method)
+                self._take_reply(method)
 
     def _confirm(self, number: int, multiple: bool, refusal: str | None) -> None:
         """The broker has settled one publish, or all up to this number."""

@@ -4,7 +4,7 @@ Each delivery gets the next number of its channel, the delivery tag, and the cli
 
     Basic.Deliver 1  2  3  4  5        unacked = {1, 2, 3, 4, 5}
     Basic.Ack 3, multiple              unacked = {4, 5}            "all up to 3"
-    Basic.Nack 5, requeue              unacked = {4}               5 goes back to its old place in its queue
+    Basic.Nack 5, requeue              unacked = {4}               5 goes back to its old position in its queue
     the channel ends                   unacked = {}                4 goes back, and is delivered again, marked `redelivered`
 
 Source: https://www.rabbitmq.com/docs/confirms.
@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 read_ack = struct.Struct(">4xQB").unpack
 
 NOTE_EVERY_MS = 60_000
-"""How often the age of open deliveries is looked at."""
+"""How often the age of open deliveries is checked."""
 AFTER_QOS_MS = 5
 """The delay between a change of the channel's prefetch limit and the deliveries that it allows."""
 
@@ -60,7 +60,7 @@ class Channel:
     global_prefetch  the limit for all consumers together; 0 is none
     unacked          the open deliveries by their tags, oldest first
     subscriptions    the consumers by their tags
-    confirms         the publishes and their answers, or None without Confirm.Select
+    confirms         the publishes and their confirms, or None without Confirm.Select
     transaction      what waits for Tx.Commit, or None without Tx.Select
     """
 
@@ -114,8 +114,8 @@ class Channel:
         try:
             tag, multiple = read_ack(payload)
         except struct.error:  # the size is wrong: let the decoder raise the proper error
-            asked = BasicAck.decode(payload)
-            tag, multiple = asked.delivery_tag, asked.multiple
+            method = BasicAck.decode(payload)
+            tag, multiple = method.delivery_tag, method.multiple
         if multiple or self.transaction is not None:
             self.settle(self.take_unacked(tag, bool(multiple)), Outcome.ACK)
             return
@@ -190,7 +190,7 @@ class Channel:
 
         Deliveries that a higher limit allows leave a moment after Basic.QosOk, as they do in RabbitMQ, where the queue
         is another process.  Celery raises the limit by one for each task that it keeps for later.  If it reads the next
-        such task together with the answer, it raises the limit again only when something else happens, which can take
+        such task together with the reply, it raises the limit again only when something else happens, which can take
         seconds.
         """
         budget = self.budget

@@ -1,17 +1,19 @@
 """Publisher confirms: which publishes of a channel are safe, and how to say so with few acks.
 
-After Confirm.Select the publishes of a channel are numbered from 1.  Each is answered by an ack, or by a nack if a
+After Confirm.Select the publishes of a channel are numbered from 1.  Each is confirmed by an ack, or by a nack if a
 queue refused it.  A transient message is safe at once; a persistent one that a durable queue keeps is safe when its
 batch of the message log is durable.  So publishes become safe out of order:
 
     published     1   2   3   4   5   6         2 and 4 are persistent and wait for the disk
     safe now      x       x       x   x
 
-    answers       ack 1 multiple, ack 3, ack 5, ack 6
-    after fsync   ack 4 multiple                answers 2 and 4
+    sent now      ack 1 multiple, ack 3, ack 5, ack 6
+    after fsync   ack 4 multiple                confirms 2 and 4
 
 `multiple` means "all up to this number", so it may reach only to the number before the smallest one that is still open.
 An ack that reached further would promise what a power failure can take back.
+
+This file only keeps the numbers.  `publish` (handlers/publish.py) decides whether a message has to wait for the disk.
 
 Source: https://www.rabbitmq.com/docs/confirms.
 """
@@ -23,7 +25,7 @@ from typing import NamedTuple
 
 
 class Answer(NamedTuple):
-    """One Basic.Ack or Basic.Nack to a publisher."""
+    """A confirm: one Basic.Ack or Basic.Nack to a publisher."""
 
     accepted: bool
     tag: int
@@ -41,12 +43,12 @@ class Run:
 
 
 class Confirms:
-    """The open and the answered publishes of one channel.
+    """The open and the confirmed publishes of one channel.
 
-    For each publish exactly one of `accept`, `refuse` and `wait_for` is called; `take` returns the answers.
+    For each publish exactly one of `accept`, `refuse` and `wait_for` is called; `take` returns the confirms.
 
     last_tag  the number of the latest publish
-    answered  how many publishes were answered
+    answered  how many publishes have got their ack or nack
     """
 
     __slots__ = ("_refused", "_safe", "_waiting", "answered", "last_tag")
@@ -103,18 +105,18 @@ class Confirms:
 
     @property
     def unconfirmed(self) -> int:
-        """How many publishes wait for their answer."""
+        """How many publishes wait for their ack or nack."""
         return self.last_tag - self.answered
 
     def take(self) -> list[Answer]:
-        """The answers for all that was decided since the last call."""
+        """Return the acks and nacks for all that was decided since the last call."""
         safe, refused = self._safe, self._refused
         self._safe, self._refused = [], []
         self.answered += len(safe) + len(refused)
         refused.sort()
-        answers = [Answer(False, tag, False) for tag in refused]
+        confirms = [Answer(False, tag, False) for tag in refused]
         if not safe:
-            return answers
+            return confirms
         safe.sort()  # nearly sorted already, so this takes linear time
         # One ack with `multiple` covers the safe publishes before the first one that waits or was refused.
         smallest_open = self._waiting[0].first if self._waiting else self.last_tag + 1
@@ -122,8 +124,8 @@ class Confirms:
         if safe[-1] < limit:
             covered = len(safe)
         else:
-            covered = next(place for place, tag in enumerate(safe) if tag >= limit)
+            covered = next(index for index, tag in enumerate(safe) if tag >= limit)
         if covered:
-            answers.append(Answer(True, safe[covered - 1], covered > 1))
-        answers += [Answer(True, tag, False) for tag in safe[covered:]]
-        return answers
+            confirms.append(Answer(True, safe[covered - 1], covered > 1))
+        confirms += [Answer(True, tag, False) for tag in safe[covered:]]
+        return confirms

@@ -1,15 +1,15 @@
-"""Direct reply-to: answers that go straight to the channel that asked, without a queue.
+"""Direct reply-to: replies go straight to the channel that sent the request, without a queue.
 
-A client that asks many questions would need a queue for the answers.  RabbitMQ spares it that:
+A client that sends requests would need a queue for the replies.  With this extension it needs none:
 
     requester                                        broker                         responder
     Basic.Consume "amq.rabbitmq.reply-to", no-ack -> remembers the channel
-    Basic.Publish, reply-to the same name         -> writes a name of its own in -> sees "amq.rabbitmq.reply-to.8Qh..."
-                  Basic.Deliver                   <- knows whose name it is      <- publishes to the default exchange
+    Basic.Publish, reply-to the same name         -> sets a unique reply-to name -> sees "amq.rabbitmq.reply-to.8Qh..."
+                  Basic.Deliver                   <- finds the channel by name   <- publishes to the default exchange
                                                                                     with that name as the key
 
-There is no queue, so such an answer counts as not routed: if it is `mandatory`, it also comes back to the responder.
-Answers for a requester that is gone are dropped.
+There is no queue, so such a reply counts as not routed: if it is `mandatory`, it also comes back to the responder.
+Replies for a requester that is gone are dropped.
 
 Source: https://www.rabbitmq.com/docs/direct-reply-to.
 """
@@ -57,7 +57,7 @@ def with_reply_name(channel: Channel, header: bytes) -> bytes:
 
 
 def deliver_reply(vhost: VirtualHost, name: str, message: Message) -> None:
-    """Bring an answer to the channel with this name, if it is still there."""
+    """Deliver a reply to the channel with this name, if it is still there."""
     channel = vhost.reply_channels.get(name)
     if channel is not None and channel.reply_subscription is not None:
         channel.reply_subscription.deliver(message, False, None)

@@ -10,7 +10,7 @@
                                 <-------     Connection.OpenOk
     now channels may be opened
 
-A client that fails here is not trusted.  Only three mistakes are answered by Connection.Close: a refused login, if the
+A client that fails here is not trusted.  Only three mistakes are reported with Connection.Close: a refused login, if the
 client says that it understands this, a limit outside ours, and a virtual host that it may not open.  After any other
 one the server stays silent for three seconds and closes the socket, which makes it slow to try many passwords.
 
@@ -68,7 +68,7 @@ SILENCE_MS = 3000
 
 
 def read_plain(response: bytes) -> tuple[str, str]:
-    """Return the name and the password of a PLAIN response; each follows a zero octet.  Raises SyntaxFault."""
+    """Return the name and the password of a PLAIN response; each follows a zero byte.  Raises SyntaxFault."""
     parts = response.split(b"\0")
     if len(parts) != 3:
         raise SyntaxFault("a response of PLAIN has three parts")
@@ -89,11 +89,11 @@ MECHANISMS = {"PLAIN": read_plain, "AMQPLAIN": read_amqplain}
 
 
 def text(octets: bytes) -> str:
-    """Decode octets as UTF-8; invalid octets are preserved."""
+    """Decode bytes as UTF-8; invalid bytes are preserved."""
     return octets.decode("utf-8", "surrogateescape")
 
 
-# -- the steps: one method in, the answer out ---------------------------------------------------------------------------
+# -- the steps: one method in, the reply out ----------------------------------------------------------------------------
 
 
 def log_in(session: Session, given: ConnectionStartOk) -> ConnectionTune:
@@ -186,9 +186,9 @@ class Handshake:
         self._header = b""
 
     def read_protocol_header(self, data: bytes) -> tuple[bool | None, bytes]:
-        """Take the first eight octets.
+        """Take the first eight bytes.
 
-        Returns whether they are right, or None while they are not complete, and the octets after them.
+        Returns whether they are right, or None while they are not complete, and the bytes after them.
         """
         self._header += data
         if len(self._header) < len(PROTOCOL_HEADER):
@@ -199,14 +199,14 @@ class Handshake:
         return header in HEADERS, rest
 
     def take(self, session: Session, payload: bytes) -> Method | None:
-        """Carry out a method of class `connection`; returns the answer.  Raises ChannelFault if it may not come now."""
+        """Carry out a method of class `connection`; returns the reply.  Raises ChannelFault if it may not come now."""
         method = METHODS.get(payload[:4])
         step = STEPS.get((self.state, method)) if method is not None else None
         if method is None or step is None:
             raise ChannelFault(f"unexpected method in connection state {self.state}")
-        answer = step.run(session, method.decode(payload))
+        reply = step.run(session, method.decode(payload))
         self.state = step.next_state
-        return answer
+        return reply
 
     def tells(self, session: Session, error: AmqpError) -> bool:
         """Whether this error is reported to the client.  If not, the server stays silent."""

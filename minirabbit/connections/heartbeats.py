@@ -4,7 +4,7 @@ TCP does not notice when a machine loses its power or a cable is cut.  So client
 TuneOk, and an idle side sends an empty frame before the interval has passed:
 
     interval 60 s     ours: a heartbeat after 30 s without any output
-                      theirs: dead after 120 s without a single octet, whatever it belongs to
+                      theirs: dead after 120 s without a single byte, whatever it belongs to
 
 RabbitMQ has two processes for each connection that sleep in turn.  Here one check of all connections runs twice a second.
 A connection only sets the flags `heard` and `spoke`, and the check turns them into times.  So the times are exact to half a
@@ -19,6 +19,7 @@ from enum import Enum, auto
 from typing import Protocol
 
 LOOK_SECONDS = 0.5
+"""The time between two checks of all connections."""
 
 
 class Due(Enum):
@@ -30,7 +31,7 @@ class Due(Enum):
 
 
 class Beating(Protocol):
-    """What a connection keeps: whether octets came and went since the last look, and when they last did, in seconds."""
+    """What a connection keeps: whether bytes came and went since the last check, and when they last did, in seconds."""
 
     heard: bool
     spoke: bool

@@ -65,7 +65,7 @@ logger = logging.getLogger("minirabbit")
 
 ACK = BasicAck.ID
 CLOSE_OK_MS = 10_000
-"""How long a client may take to answer Connection.Close, or to close its socket after its own one was answered."""
+"""How long a client may take to reply to our Connection.Close, or to close its socket after our Connection.CloseOk."""
 FRAME_MAX_MOST = 2**32 - 1
 """The largest frame that its size field can announce, for peers that agree on no limit."""
 
@@ -73,7 +73,7 @@ FRAME_MAX_MOST = 2**32 - 1
 class Session:
     """The state of one connection.  Its channels see it as a `ChannelHost` (host.py), the broker as an `OpenSession`.
 
-    What the shell (server.py) does with it:
+    What `Client` (client_socket.py) does with it:
 
     - `begin()` once, `receive(data)` for what the socket gave, `lost()` once the socket is closed, whoever closed it.
     - At the end of a turn, for each session in `broker.to_flush`: writes `take_output()`; closes the socket if `ended`.
@@ -112,7 +112,7 @@ class Session:
         self.vhost: VirtualHost | None = None
         self.connected_at_ms = broker.now_ms
         self.end_at_ms = broker.now_ms + settings.handshake_timeout  # when to close the socket; 0: not at all
-        self.closing = False  # Connection.Close was sent or answered: other methods are ignored
+        self.closing = False  # Connection.Close was sent or received: other methods are ignored
         self.ended = False  # when `out` is written, the socket is to be closed
 
         # What leaves.
@@ -129,11 +129,11 @@ class Session:
         self.exclusive_queues: dict[str, Queue] = {}  # by name; the virtual host enters and removes them
         self.destinations = Destinations()  # cached routes, by the payload of Basic.Publish
         self.to_wake: dict[Consumer, None] = {}  # consumers that may have room again
-        self.to_confirm: dict[Channel, None] = {}  # channels with publishes that can be answered
+        self.to_confirm: dict[Channel, None] = {}  # channels with publishes that can be confirmed
 
     @property
     def held_bytes(self) -> int:
-        """The octets of contents that are half received, which count for the memory alarm.
+        """The bytes of contents that are half received, which count for the memory alarm.
 
         What a blocked connection holds does not count.  Only the end of the alarm can free it, so the alarm would never end.
         """
@@ -239,13 +239,13 @@ class Session:
         elif self.closing:
             pass
         elif number == 0:
-            answer = self.handshake.take(self, payload)
-            if answer is not None:
-                self.send(answer.frame(0))
+            reply = self.handshake.take(self, payload)
+            if reply is not None:
+                self.send(reply.frame(0))
         elif kind == ChannelOpen.ID and self.vhost is not None and self.closed_channels.get(number, True):
             open_channel(self, self.vhost, number)
         elif number in self.closed_channels:
-            if kind == ChannelOpen.ID:  # the client has not answered our Channel.Close, so the number is still in use
+            if kind == ChannelOpen.ID:  # the client has not replied to our Channel.Close, so the number is still in use
                 raise ChannelFault("second 'channel.open' seen")
             if kind == ChannelCloseOk.ID:
                 del self.closed_channels[number]
@@ -263,7 +263,7 @@ class Session:
         self.broker.consumer_woken_ms = self.broker.now_ms
 
     def _send_confirms(self) -> None:
-        """Answer the publishes of this read that are safe already."""
+        """Confirm the publishes of this read that are safe already."""
         for channel in self.to_confirm:
             channel.send_confirms()
         self.to_confirm.clear()
@@ -272,10 +272,10 @@ class Session:
 
     def _hold_publishes(self, items: list[Item]) -> None:
         """While memory or disk is low, carry out what comes before the first publish, and hold back the rest."""
-        place = next((place for place, item in enumerate(items) if item[2] is not None), len(items))
-        self._carry_out(items[:place])
-        if place < len(items) and not self.closing:
-            self.held = items[place:]
+        first_publish = next((index for index, item in enumerate(items) if item[2] is not None), len(items))
+        self._carry_out(items[:first_publish])
+        if first_publish < len(items) and not self.closing:
+            self.held = items[first_publish:]
             self.blocked = True
             if self.understands("connection.blocked"):
                 self.send(ConnectionBlocked(f"low on {' & '.join(self.broker.alarms)}").frame(0))
@@ -309,7 +309,7 @@ class Session:
         return self.unread or self.throttled
 
     def throttle(self) -> None:
-        """Pause deliveries to this client, which got enough in this turn.  The shell calls `resume_output` later."""
+        """Pause deliveries to this client, which got enough in this turn.  The server calls `resume_output` later."""
         self.throttled = True
         self._pause_consumers(True)
 
@@ -380,7 +380,7 @@ class Session:
         self.broker.counts.channels_closed += len(channels)
 
     def _close_for(self, error: AmqpError, class_id: int = 0, method_id: int = 0) -> None:
-        """Close the connection because of an error.  During the handshake the client may get no answer."""
+        """Close the connection because of an error.  During the handshake the client may get no reply."""
         if self.closing:
             self._end()  # a second error while closing: do not wait any longer
             return
@@ -404,12 +404,12 @@ class Session:
             self._end()
 
     def _end(self) -> None:
-        """Ask the shell to close the socket after it has written the queued output."""
+        """Ask the server to close the socket after it has written the queued output."""
         self.closing = self.ended = True
         self.broker.to_flush[self] = None
 
     def _await_end(self, within_ms: int = CLOSE_OK_MS) -> None:
-        """Stop carrying out methods, and wait up to `within_ms` for the client to answer or to close its socket."""
+        """Stop carrying out methods, and wait up to `within_ms` for the client to reply or to close its socket."""
         self.closing = True
         self.blocked = False
         self.held.clear()
@@ -432,7 +432,7 @@ class Session:
         self.broker.to_flush.pop(self, None)
 
     def tick(self) -> None:
-        """Look at the deadlines of this connection; called about once a second."""
+        """Check the deadlines of this connection; called about once a second."""
         now_ms = self.broker.now_ms
         if 0 < self.end_at_ms <= now_ms:
             self._end()

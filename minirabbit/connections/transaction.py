@@ -74,7 +74,7 @@ class Transaction:
             channel.send(TxCommitOk())
 
     def on_durable(self, batch: int) -> None:
-        """Answer the commit if its batch of the log is durable."""
+        """Send Tx.CommitOk if its batch of the log is durable."""
         if 0 < self.commits_with <= batch:
             self.commits_with = 0
             self.channel.send(TxCommitOk())

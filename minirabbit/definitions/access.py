@@ -16,7 +16,7 @@ A topic permission limits a user further, to some routing keys of one topic exch
 A password is kept as a salt and a digest, in the form in which RabbitMQ's definitions files have it, so that users can move
 between the two brokers:
 
-    base64( salt: 4 octets | sha256( salt | password ) )
+    base64( salt: 4 bytes | sha256( salt | password ) )
 
 Source: https://www.rabbitmq.com/docs/access-control, https://www.rabbitmq.com/docs/passwords.
 """
@@ -56,6 +56,7 @@ LIMITS = ("max-connections", "max-channels")
 
 SHA256 = "rabbit_password_hashing_sha256"
 SALT_OCTETS = 4
+"""The size of a password's salt, in bytes."""
 
 # -- rights ---------------------------------------------------------------------------------------------------------------
 
@@ -199,7 +200,7 @@ def check(user: User, vhost: str, method: Method, queue: str = "") -> None:
 
 
 def needs_no_right(method: Any) -> bool:
-    """Return whether the method is about direct replies.  Their pseudo-queue holds only the channel's own answers."""
+    """Return whether the method is about direct replies.  Their pseudo-queue holds only the channel's own replies."""
     if method.NAME == "basic.consume":
         return bool(method.queue == PSEUDO_QUEUE)
     return method.NAME == "queue.declare" and bool(method.queue.startswith(PSEUDO_QUEUE))

@@ -10,8 +10,8 @@
 transfer.py moves it into a broker and out.
 
 RabbitMQ has written some things in more than one way, and all of them are read here: tags as one text with commas, an empty
-table as `[]`, a table as a list of pairs.  Unknown fields are ignored, as in RabbitMQ.  But where RabbitMQ answers
-`function_clause`, our error names the place: `queues[3] 'jobs': durable must be true or false`.
+table as `[]`, a table as a list of pairs.  Unknown fields are ignored, as in RabbitMQ.  But where RabbitMQ says
+`function_clause`, our error names the entry: `queues[3] 'jobs': durable must be true or false`.
 
 Source: https://www.rabbitmq.com/docs/definitions, and documents that RabbitMQ 3.10.8 exported.
 """

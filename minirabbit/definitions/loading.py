@@ -16,15 +16,15 @@ from minirabbit.settings.environment import is_folder, matching_files
 
 def read_definitions(disk: Disk, settings: Any) -> DefinitionFiles | None:
     """Return the documents that the settings name, or None if they name none.  Raises BadDefinitions."""
-    path = place = settings.load_definitions
-    if not place:
+    path = source = settings.load_definitions
+    if not source:
         return None
     documents, digest = {}, hashlib.sha256()
     try:
-        for path in matching_files(disk, place, "*") if is_folder(disk, place) else [place]:
+        for path in matching_files(disk, source, "*") if is_folder(disk, source) else [source]:
             content = disk.read(path)
             digest.update(content)
-            documents[path.removeprefix(place).removeprefix("/")] = json.loads(content)
+            documents[path.removeprefix(source).removeprefix("/")] = json.loads(content)
     except OSError as error:
         raise BadDefinitions(f"cannot read {path!r}: {error.strerror}") from None
     except (ValueError, RecursionError) as error:

@@ -20,7 +20,7 @@ from functools import lru_cache
 from minirabbit.definitions.position_sets import NotUnderstood, parse
 
 CHOICES_MAX = 3
-"""A pattern with at most this many choices is left to `re`: the worst name of 255 octets takes a few million steps."""
+"""A pattern with at most this many choices is left to `re`: the worst name of 255 bytes takes a few million steps."""
 
 POSIX_CLASSES = {
     "alnum": "a-zA-Z0-9",

@@ -2,7 +2,7 @@
 
 Python's `re` follows one path through a pattern at a time and backtracks when it fails.  `^(a+)+$` can split thirty
 letters in half a billion ways, and if a `!` follows them, `re` tries them all.  Here all paths are followed at once.
-We keep only the positions in the name that they have reached, and a name of 255 octets has no more than 256 positions:
+We keep only the positions in the name that they have reached, and a name of 255 bytes has no more than 256 positions:
 
     ^(a+)+$  on  aa!       {0}  ^  {0}  (a+)+  {1, 2}  $  {}          no path has reached the end: not found
 
@@ -77,7 +77,7 @@ def _alternatives(text: str, at: int, flags: int) -> tuple[Part, int]:
         return parts[0], at
     steps = [part.step for part in parts]
     weight = 1 + max(part.weight for part in parts)
-    return Part(lambda name, places: set().union(*(step(name, places) for step in steps)), weight), at
+    return Part(lambda name, positions: set().union(*(step(name, positions) for step in steps)), weight), at
 
 
 def _sequence(text: str, at: int, flags: int) -> tuple[Part, int]:
@@ -91,12 +91,12 @@ def _sequence(text: str, at: int, flags: int) -> tuple[Part, int]:
         steps.append(part.step)
         weight += part.weight
 
-    def follow(name: str, places: set[int]) -> set[int]:
+    def follow(name: str, positions: set[int]) -> set[int]:
         for step in steps:
-            if not places:
+            if not positions:
                 break
-            places = step(name, places)
-        return places
+            positions = step(name, positions)
+        return positions
 
     return Part(follow, weight), at
 
@@ -119,12 +119,12 @@ def _piece(text: str, at: int, flags: int) -> tuple[Part, int]:
 
 def _matched_by_re(text: str, flags: int) -> Step:
     match = re.compile(text, flags).match
-    return lambda name, places: {found.end() for place in places if (found := match(name, place))}
+    return lambda name, positions: {found.end() for position in positions if (found := match(name, position))}
 
 
 def _looked_ahead(step: Step, wanted: bool) -> Step:
     """Return a lookahead: a step that keeps the positions where the pattern matches (or, if not `wanted`, where it fails)."""
-    return lambda name, places: {place for place in places if bool(step(name, {place})) is wanted}
+    return lambda name, positions: {position for position in positions if bool(step(name, {position})) is wanted}
 
 
 def _repeated(part: Part, quantifier: re.Match[str]) -> Part:
@@ -137,12 +137,12 @@ def _repeated(part: Part, quantifier: re.Match[str]) -> Part:
         least, most = int(least_text or 0), int(most_text) if most_text else None
     step = part.step
 
-    def repeat(name: str, places: set[int]) -> set[int]:
+    def repeat(name: str, positions: set[int]) -> set[int]:
         for _ in range(least):
-            before, places = places, step(name, places)
-            if places == before:
+            before, positions = positions, step(name, positions)
+            if positions == before:
                 break
-        reached, new, rounds = set(places), places, 0
+        reached, new, rounds = set(positions), positions, 0
         while new and rounds != (most if most is None else most - least):
             new = step(name, new) - reached
             reached |= new

@@ -54,8 +54,8 @@ def check_nothing_is_dropped(broker: Catalog, held: Mapping[int, Recovered]) -> 
     """Raise WouldDrop if a queue holds more than its operator policy allows.  `held` is by the number of the queue."""
     for queue in broker.all_queues():
         policy = broker.operator_policies.for_queue(queue.host.name, queue.name, queue.kind)
-        messages, octets = sum(map(len, held[queue.number].numbers.values())), held[queue.number].bytes
-        if policy is not None and queue.rules.overflow == DROP_HEAD and queue.rules.exceeded_by(messages, octets):
+        messages, size_bytes = sum(map(len, held[queue.number].numbers.values())), held[queue.number].bytes
+        if policy is not None and queue.rules.overflow == DROP_HEAD and queue.rules.exceeded_by(messages, size_bytes):
             raise WouldDrop(
                 f"the operator policy '{policy.name}' had no effect in the version that wrote this folder, and would now "
                 f"drop messages of queue '{queue.name}' in vhost '{policy.vhost}'.  Drain the queue with that version, or "

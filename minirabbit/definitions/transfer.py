@@ -337,7 +337,7 @@ def _bindings(host: VirtualHost) -> Iterator[Value]:
 
 
 def as_json(value: Any) -> Any:
-    """A value of a field table as JSON can hold it: octets become text, and a decimal a number."""
+    """A value of a field table as JSON can hold it: bytes become text, and a decimal a number."""
     if isinstance(value, Mapping):
         return {name: as_json(inner) for name, inner in value.items()}
     if isinstance(value, list):

@@ -1,6 +1,6 @@
 """Class `access`: an obsolete way to ask for rights.
 
-Old clients still send it, and RabbitMQ always answers with the same ticket.
+Old clients still send it, and RabbitMQ always replies with the same ticket.
 """
 
 from __future__ import annotations
@@ -16,5 +16,5 @@ if TYPE_CHECKING:
 
 @handles(AccessRequest)
 def request(channel: Channel, asked: AccessRequest) -> AccessRequestOk:
-    """Hand out a ticket, which nobody ever looks at."""
+    """Hand out a ticket, which is never checked."""
     return AccessRequestOk(ticket=1)

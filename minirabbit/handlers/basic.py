@@ -1,6 +1,6 @@
 """Class `basic`, as far as it concerns consumers: subscribe, fetch, acknowledge.  Basic.Publish has a file of its own.
 
-Basic.Ack arrives as often as messages leave, so session.py brings it to `Channel.acknowledge` directly.
+Basic.Ack arrives as often as messages leave, so the session brings it to `Channel.acknowledge` directly.
 """
 
 from __future__ import annotations

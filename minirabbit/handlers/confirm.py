@@ -1,4 +1,4 @@
-"""Class `confirm`, RabbitMQ's own: the publishes of a channel are answered.  confirms.py says how."""
+"""Class `confirm`, RabbitMQ's own: the publishes of a channel are confirmed.  connections/confirms.py says how."""
 
 from __future__ import annotations
 

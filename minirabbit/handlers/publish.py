@@ -62,7 +62,7 @@ def publish(channel: Channel, payload: bytes, header: bytes, body: bytes) -> Non
         accepted = queues[0].publish(message, properties)
     else:
         accepted = hand_over(channel, message, properties, queues, destination.mandatory)
-    # Decide how and when the publisher is answered.
+    # Decide whether the publisher gets a nack, an ack at once, or an ack after the next fsync.
     confirms = channel.confirms
     if confirms is None:
         return
@@ -84,7 +84,7 @@ def find_destination(channel: Channel, payload: bytes) -> Destination:
         4 class, method | 2 ticket | exchange: u8 length, name | routing key: u8 length, key | 1 bits
 
     A publisher that uses each routing key once still names the same exchange.  So the exchange is remembered by itself, and
-    such a method is parsed by hand, which takes a third of the time of `BasicPublish.decode`.
+    such a method is parsed by hand, which is faster than `BasicPublish.decode`.
     """
     destinations, vhost = channel.session.destinations, channel.vhost
     size, bits = len(payload), payload[-1]
@@ -128,7 +128,7 @@ def find_exchange(channel: Channel, payload: bytes) -> Exchange:
 def examine(
     channel: Channel, destination: Destination, message: Message, properties: Properties
 ) -> tuple[Sequence[Queue], Properties]:
-    """Look at the properties that concern the broker.  Returns the queues, and the properties as they are now.
+    """Check the properties that concern the broker.  Returns the queues, and the properties as they are now.
 
     Raises PreconditionFailed if one of them is wrong.
     """

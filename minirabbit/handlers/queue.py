@@ -47,7 +47,7 @@ def declare(channel: Channel, asked: QueueDeclare) -> QueueDeclareOk:
 
 @handles(QueueDelete, last_queue=True)
 def delete(channel: Channel, asked: QueueDelete) -> QueueDeleteOk:
-    """Delete a queue; the answer says how many messages it had."""
+    """Delete a queue; the reply says how many messages it had."""
     count = channel.vhost.delete_queue(channel.session, asked.queue, if_unused=asked.if_unused, if_empty=asked.if_empty)
     return QueueDeleteOk(count)
 

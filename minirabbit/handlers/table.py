@@ -4,15 +4,15 @@
     def purge(channel: Channel, asked: QueuePurge) -> QueuePurgeOk:
         ...
 
-A handler takes one method, calls the broker, and returns the method that answers.  What holds for many methods is done
+A handler takes one method, calls the broker, and returns the reply.  What holds for many methods is done
 around it, by `carry_out`, in RabbitMQ's order:
 
 1. An empty queue name means the queue that this channel declared last.
 2. The user needs certain rights on what the method names (`access.NEEDS`), and on its routing key (`access.BINDS`).
 3. The handler runs.  It raises one of errors.py if something is wrong.
-4. The answer is sent, unless the client asked for none (`no_wait`).  It comes before everything that the handler caused
+4. The reply is sent, unless the client asked for none (`no_wait`).  It comes before everything that the handler caused
    to be sent on this connection: Basic.ConsumeOk before the first delivery, Queue.DeleteOk before the Basic.Cancel of
-   its consumers.  A durable change is answered only when it is written (written.py).
+   its consumers.  A durable change gets its reply only when it is written (written.py).
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ class Handler(NamedTuple):
 
 
 HANDLERS: dict[bytes, Handler] = {}
-"""The handlers, by the first four octets of a method's payload."""
+"""The handlers, by the first four bytes of a method's payload."""
 
 
 def handles(method: type[Method], *, last_queue: bool = False) -> Callable[[F], F]:
@@ -56,7 +56,7 @@ def handles(method: type[Method], *, last_queue: bool = False) -> Callable[[F], 
 
 
 def carry_out(channel: Channel, payload: bytes, too_large: bytes = b"") -> None:
-    """Carry out one method of an open channel and send its answer.
+    """Carry out one method of an open channel and send its reply.
 
     too_large  the header of a content that was not accepted because of its size, if there was one
     """
@@ -68,21 +68,21 @@ def carry_out(channel: Channel, payload: bytes, too_large: bytes = b"") -> None:
         raise CommandInvalid("unimplemented method")
     if channel.transaction is not None:
         channel.transaction.check_idle()
-    asked: Any = handler.method.decode(payload)
-    if handler.last_queue and not asked.queue:
-        asked.queue = channel.name_of_last_queue()
-        if not getattr(asked, "routing_key", "-"):
-            asked.routing_key = asked.queue
+    method: Any = handler.method.decode(payload)
+    if handler.last_queue and not method.queue:
+        method.queue = channel.name_of_last_queue()
+        if not getattr(method, "routing_key", "-"):
+            method.routing_key = method.queue
     session = channel.session
     assert session.user is not None
-    new_name = "" if getattr(asked, "queue", "-") else session.broker.make_name("amq.gen")
-    check(session.user, channel.vhost.name, asked, new_name)
-    check_binding(session.user, channel.vhost, asked)
+    new_name = "" if getattr(method, "queue", "-") else session.broker.make_name("amq.gen")
+    check(session.user, channel.vhost.name, method, new_name)
+    check_binding(session.user, channel.vhost, method)
     before = len(session.out)
-    answer = handler.run(channel, asked)
-    if answer is not None and not getattr(asked, "no_wait", False):
-        check_written(channel, asked)
-        channel.send(answer)
-        # Move the answer in front of the frames that the handler queued.
+    reply = handler.run(channel, method)
+    if reply is not None and not getattr(method, "no_wait", False):
+        check_written(channel, method)
+        channel.send(reply)
+        # Move the reply in front of the frames that the handler queued.
         if len(session.out) > before + 1:
             session.out.insert(before, session.out.pop())

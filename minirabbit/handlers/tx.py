@@ -1,4 +1,7 @@
-"""Class `tx`: publishes and acknowledgements that count together, or not at all.  transaction.py keeps them until then."""
+"""Class `tx`: publishes and acknowledgements that count together, or not at all.
+
+connections/transaction.py keeps them until the commit.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +28,7 @@ def select(channel: Channel, asked: TxSelect) -> TxSelectOk:
 
 @handles(TxCommit)
 def commit(channel: Channel, asked: TxCommit) -> None:
-    """Commit the transaction.  `Transaction` sends the answer, once the persistent messages are durable."""
+    """Commit the transaction.  `Transaction` sends the reply, once the persistent messages are durable."""
     if channel.transaction is None:
         raise PreconditionFailed("channel is not transactional")
     channel.transaction.commit()

@@ -1,7 +1,7 @@
-"""A change is answered only when it is written.
+"""The reply to a change is sent only when the change is written.
 
 A change takes effect in memory before its record is written.  If the disk refuses the record, the change could be lost at
-the next start.  So the client gets INTERNAL_ERROR instead of its answer.  The change still holds in memory, and is written
+the next start.  So the client gets INTERNAL_ERROR instead of its reply.  The change still holds in memory, and is written
 as soon as the disk takes it.
 
 Only the record that a method is about counts.  On a full disk a consumer can still declare a queue that was written long ago,
@@ -31,17 +31,17 @@ if TYPE_CHECKING:
     from minirabbit.connections.channel import Channel
 
 
-def check_written(channel: Channel, asked: Any) -> None:
-    """Write what the method `asked` has changed.  Raises InternalError if the disk refuses that."""
+def check_written(channel: Channel, method: Any) -> None:
+    """Write what the method `method` has changed.  Raises InternalError if the disk refuses that."""
     broker = channel.session.broker
     definitions = broker.definitions
     if definitions is None:
         return
     error = None
-    if isinstance(asked, QueuePurge):
-        if channel.vhost.queue(channel.session, asked.queue).durable:
+    if isinstance(method, QueuePurge):
+        if channel.vhost.queue(channel.session, method.queue).durable:
             error = _write(broker)
-    elif definitions.waiting and (record := _record_of(channel, asked)) and definitions.is_waiting(record):
+    elif definitions.waiting and (record := _record_of(channel, method)) and definitions.is_waiting(record):
         error = _write(broker)
         if not definitions.is_waiting(record):
             return  # the disk may have refused messages, but it took the declarations
@@ -49,19 +49,19 @@ def check_written(channel: Channel, asked: Any) -> None:
         raise InternalError(f"the disk refuses this change, so a restart may undo it: {error.strerror}")
 
 
-def _record_of(channel: Channel, asked: Any) -> tuple[str, ...]:
+def _record_of(channel: Channel, method: Any) -> tuple[str, ...]:
     """Return how the key of the record begins that a method is about.  The result is empty if it is about none."""
-    match asked:
+    match method:
         case QueueDeclare(passive=False):
             kind, *names = "queue", channel.last_queue  # the server may have chosen the name
         case QueueDelete():
-            kind, *names = "queue", asked.queue
+            kind, *names = "queue", method.queue
         case ExchangeDeclare(passive=False) | ExchangeDelete():
-            kind, *names = "exchange", asked.exchange
+            kind, *names = "exchange", method.exchange
         case QueueBind() | QueueUnbind():
-            kind, *names = "binding", asked.exchange, "queue", asked.queue
+            kind, *names = "binding", method.exchange, "queue", method.queue
         case ExchangeBind() | ExchangeUnbind():
-            kind, *names = "binding", asked.source, "exchange", asked.destination
+            kind, *names = "binding", method.source, "exchange", method.destination
         case _:
             return ()
     return kind, channel.vhost.name, *map(without_line_ends, names)

@@ -1,4 +1,4 @@
-"""Long answers: which columns, in which order, which page, and written in pieces.
+"""Long responses: which columns, in which order, which page, and written in pieces.
 
     GET /api/queues?columns=name,message_stats.publish&sort=messages&sort_reverse=true&page=2&page_size=50&name=mail
 
@@ -23,7 +23,7 @@ from aiohttp import web
 from minirabbit.management.call import Refused, bad_request
 
 SLICE_SECONDS = 0.002
-"""How long an answer is worked on before the event loop goes on."""
+"""How long a response is worked on before the event loop goes on."""
 PAGE_SIZE, PAGE_SIZE_MAX = 100, 500
 PIECE_BYTES = 64 * 1024
 
@@ -31,13 +31,13 @@ View = dict[str, Any]
 
 
 def as_json(value: object) -> str:
-    """JSON as RabbitMQ writes it, without blanks.  Octets that are not UTF-8 are shown by a replacement character."""
+    """JSON as RabbitMQ writes it, without blanks.  Bytes that are not UTF-8 are shown by a replacement character."""
     text = json.dumps(value, separators=(",", ":"), default=plain, ensure_ascii=False)
     return text.encode("utf-8", "replace").decode() if not text.isascii() else text
 
 
 def plain(value: object) -> object:
-    """Convert a value for which JSON has no type: a decimal of a field table, or octets."""
+    """Convert a value for which JSON has no type: a decimal of a field table, or bytes."""
     if isinstance(value, Decimal):
         return float(value)
     if isinstance(value, bytes | bytearray):
@@ -57,7 +57,7 @@ async def paced(views: Iterable[View]) -> AsyncIterator[View]:
 
 
 async def answer_list(request: web.Request, views: Iterable[View]) -> web.StreamResponse:
-    """Answer with a list of objects, filtered, sorted and paged as the query asks."""
+    """Respond with a list of objects, filtered, sorted and paged as the query asks."""
     query = request.query
     columns = query.get("columns", "")
     if "page" not in query and "sort" not in query:
@@ -76,7 +76,7 @@ async def answer_list(request: web.Request, views: Iterable[View]) -> web.Stream
 
 async def written(request: web.Request, views: Iterable[View], columns: str) -> web.StreamResponse:
     """Write a list piece by piece; a short one leaves in one go, with its length."""
-    answer: web.StreamResponse | None = None
+    response: web.StreamResponse | None = None
     pieces, size, separator = ["["], 0, ""
     async for view in paced(views):
         text = as_json(only(view, columns))
@@ -84,17 +84,17 @@ async def written(request: web.Request, views: Iterable[View], columns: str) -> 
         size += len(text)
         separator = ","
         if size > PIECE_BYTES:
-            if answer is None:
-                answer = web.StreamResponse(headers={"Content-Type": "application/json"})
-                await answer.prepare(request)
-            await answer.write("".join(pieces).encode())
+            if response is None:
+                response = web.StreamResponse(headers={"Content-Type": "application/json"})
+                await response.prepare(request)
+            await response.write("".join(pieces).encode())
             pieces, size = [], 0
     pieces.append("]")
-    if answer is None:
+    if response is None:
         return web.Response(text="".join(pieces), content_type="application/json")
-    await answer.write("".join(pieces).encode())
-    await answer.write_eof()
-    return answer
+    await response.write("".join(pieces).encode())
+    await response.write_eof()
+    return response
 
 
 def page_of(found: list[View], total: int, query: Mapping[str, str], columns: str) -> View:

@@ -1,4 +1,4 @@
-"""Messages over HTTP: publish one, and look at what a queue holds.
+"""Messages over HTTP: publish one, and get what a queue holds.
 
 This is for people and for tests.  Applications should use AMQP: over HTTP there are no deliveries, each publish waits for
 its own confirm, and Get takes messages out and puts them back, which changes their `redelivered`.
@@ -25,7 +25,7 @@ AS_TEXT, AS_BASE64 = "auto", "base64"
 
 
 def publish(call: Call) -> View:
-    """POST a message to an exchange; answers whether it reached a queue."""
+    """POST a message to an exchange; the response says whether it reached a queue."""
     if exchange_name(call) not in call.host.routing.exchanges:
         raise Refused(404, "not_found", "exchange_not_found")
     key, properties, payload, encoding = call.need(("routing_key", "properties", "payload", "payload_encoding"))

@@ -155,7 +155,7 @@ def publishers(broker: Broker) -> int:
 
 
 def alarm_limit(broker: Broker) -> int:
-    """The octets of messages at which publishers have to wait."""
+    """The bytes of messages at which publishers have to wait."""
     return int(broker.alarms.memory_limit)
 
 

@@ -62,7 +62,7 @@ SITES = {"Management": ("RabbitMQ Management", ""), "Metrics": ("RabbitMQ Promet
 
 
 def broker_counters(broker: Broker) -> Counters:
-    """What `Rates` looks at for the broker: TOTALS, CHURN and DEPTHS, in this order."""
+    """What `Rates` samples for the broker: TOTALS, CHURN and DEPTHS, in this order."""
     queues = list(broker.all_queues())
     sums = broker.counts.totals(queues)
     ready, unacked = sum(queue.ready for queue in queues), sum(queue.unacked for queue in queues)
@@ -204,12 +204,12 @@ def put_cluster_name(call: Call) -> int:
 
 
 def health(call: Call) -> View:
-    """Answer the checks that always pass here: virtual hosts, quorum, certificates, the old `healthchecks`."""
+    """Respond to the checks that always pass here: virtual hosts, quorum, certificates, the old `healthchecks`."""
     return {"status": "ok"}
 
 
 def health_of_node(call: Call) -> View:
-    """Answer the old check of one node: 404 for every node but this one."""
+    """Respond to the old check of one node: 404 for every node but this one."""
     node(call)
     return health(call)
 
@@ -239,7 +239,7 @@ def health_of_protocol(call: Call) -> View:
 
 
 class Unhealthy(Refused):
-    """A health check that failed; the fields of `more` are added to the answer."""
+    """A health check that failed; the fields of `more` are added to the response."""
 
     def __init__(self, reason: str, **more: Any) -> None:
         super().__init__(503, "", reason)
@@ -300,6 +300,6 @@ def nothing(call: Call) -> list[View]:
 
 
 def nothing_to_do(call: Call) -> int:
-    """Answer a request that is fulfilled on a single node already: to balance the queues, or to start a virtual host."""
+    """Respond to a request that is fulfilled on a single node already: to balance the queues, or to start a virtual host."""
     call.all_hosts()  # raises if the path names one that does not exist
     return DONE

@@ -1,6 +1,6 @@
 """API routes for virtual hosts and their queues, exchanges, bindings and policies.
 
-Every route takes a `Call` and returns the answer: a list of views (JSON objects), one view, or a status without a body.
+Every route takes a `Call` and returns the response: a list of views (JSON objects), one view, or a status without a body.
 """
 
 from __future__ import annotations
@@ -80,7 +80,7 @@ def queues(call: Call) -> Iterable[View]:
 def queues_for_flower(call: Call) -> list[View]:
     """GET /api/queues//: the queues of the virtual host `/`.
 
-    Flower asks like this.  RabbitMQ looks for a virtual host without a name and answers 404, so there Flower shows no queues.
+    Flower asks like this.  RabbitMQ looks for a virtual host without a name and returns 404, so there Flower shows no queues.
     """
     return [view for view in queues(call) if view["vhost"] == "/"]
 
@@ -223,7 +223,7 @@ def bindings_between(call: Call) -> list[View]:
 
 
 def bind(call: Call) -> web.Response:
-    """POST a binding; the answer says where the new one is found."""
+    """POST a binding; the response says where the new one is found."""
     destination = call["destination"]
     key, arguments = str(call.body.get("routing_key", "")), call.table("arguments")
     try:

@@ -21,7 +21,7 @@ class Look(NamedTuple):
     """One sample of the counters of a queue, a connection or the broker.
 
     counters   as they were
-    rates      how much each has grown a second since the look before
+    rates      how much each has grown a second since the sample before
     moved_ms   when one of them was last seen to grow
     """
 
@@ -31,9 +31,9 @@ class Look(NamedTuple):
 
 
 class Rates:
-    """The latest look at everything that is counted.
+    """The latest sample of everything that is counted.
 
-    counted   called at each look: the things, each with a function that reads its counters
+    counted   called for each sample: the things, each with a function that reads its counters
     now_ms    the broker's clock
     """
 
@@ -42,7 +42,7 @@ class Rates:
     ) -> None:
         self._counted = counted
         self._now_ms = now_ms
-        self._looks: dict[object, Look] = {}
+        self._samples: dict[object, Look] = {}
         self._last_ms = now_ms()
 
     async def run(self) -> None:
@@ -55,22 +55,22 @@ class Rates:
         """Sample all counters once, and forget the objects that no longer exist."""
         now_ms = self._now_ms()
         seconds = max(0.001, (now_ms - self._last_ms) / 1000)
-        before, looks = self._looks, {}
-        for place, (thing, read) in enumerate(list(self._counted()), 1):
-            looks[thing] = compared(before.get(thing), read(), seconds, now_ms)
-            if not place % SLICE:
+        before, samples = self._samples, {}
+        for index, (thing, read) in enumerate(list(self._counted()), 1):
+            samples[thing] = compared(before.get(thing), read(), seconds, now_ms)
+            if not index % SLICE:
                 await asyncio.sleep(0)
-        self._looks, self._last_ms = looks, now_ms
+        self._samples, self._last_ms = samples, now_ms
 
     def of(self, thing: object, size: int) -> tuple[float, ...]:
         """The rates of a thing's `size` counters, in their order; zeros for a thing that is new."""
-        look = self._looks.get(thing)
-        return look.rates if look is not None else (0.0,) * size
+        sample = self._samples.get(thing)
+        return sample.rates if sample is not None else (0.0,) * size
 
     def moved_ms(self, thing: object) -> int | None:
         """When a counter of this thing was last seen to grow; None for a thing that is new."""
-        look = self._looks.get(thing)
-        return look.moved_ms if look is not None else None
+        sample = self._samples.get(thing)
+        return sample.moved_ms if sample is not None else None
 
 
 def compared(before: Look | None, counters: Counters, seconds: float, now_ms: int) -> Look:

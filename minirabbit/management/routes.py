@@ -144,4 +144,4 @@ ROUTES: tuple[tuple[str, str, Needs, Answer], ...] = (
     ("GET", "/healthchecks/node/{name}", ANY, node.health_of_node),
     ("GET", "/aliveness-test/{vhost}", ANY, node.aliveness),
 )
-"""Method, path after /api, required access level, and the function that answers."""
+"""Method, path after /api, required access level, and the function that responds."""

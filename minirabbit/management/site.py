@@ -64,21 +64,21 @@ def make_application(server: Server) -> web.Application:
     """The site of a running broker."""
     application = web.Application(client_max_size=max(server.settings.management_http_max_body_size, 1))
     rates = Rates(lambda: counted(server), lambda: server.broker.now_ms)
-    for method, path, needs, answer in ROUTES:
+    for method, path, needs, function in ROUTES:
         for ending in ("", "/"):  # RabbitMQ takes a path with a slash after it, too
-            application.router.add_route(method, f"/api{path}{ending}", handler(server, rates, needs, answer))
+            application.router.add_route(method, f"/api{path}{ending}", handler(server, rates, needs, function))
     application.router.add_route("GET", "/api/auth", open_answer)
     application.router.add_route("*", "/api/{rest:.*}", unknown)
     for name, kind in PAGE.items():
         application.router.add_get(f"/{name}", file_of_page(name, kind))
     application.router.add_get("/", file_of_page("index.html", PAGE["index.html"]))
 
-    async def look_at_rates(_: web.Application) -> AsyncIterator[None]:
-        looking = asyncio.create_task(rates.run(), name="rates of the management API")
+    async def sample_rates(_: web.Application) -> AsyncIterator[None]:
+        sampling = asyncio.create_task(rates.run(), name="rates of the management API")
         yield
-        looking.cancel()
+        sampling.cancel()
         with suppress(asyncio.CancelledError):
-            await looking
+            await sampling
 
     async def add_protective_headers(_: web.Request, response: web.StreamResponse) -> None:
         for name, setting in PROTECTIVE_HEADERS.items():
@@ -86,7 +86,7 @@ def make_application(server: Server) -> web.Application:
                 response.headers.add(name, value)  # a browser enforces the page's own policy as well
 
     application.on_response_prepare.append(add_protective_headers)
-    application.cleanup_ctx.append(look_at_rates)
+    application.cleanup_ctx.append(sample_rates)
     return application
 
 
@@ -173,7 +173,7 @@ async def answered(request: web.Request, value: Any) -> web.StreamResponse:
 
 
 def shown(value: object, status: int = 200) -> web.Response:
-    """A JSON answer."""
+    """A JSON response."""
     return web.Response(text=as_json(value), status=status, content_type="application/json")
 
 
@@ -183,10 +183,10 @@ def refusal(status: int, error: str, reason: object) -> web.Response:
 
 
 def login_wanted(request: web.Request) -> web.Response:
-    """The answer to a wrong login, or to none.
+    """The response to a wrong login, or to none.
 
     A browser that reads `WWW-Authenticate` asks for a password in a window of its own.  The page for people has a form for
-    that, so its requests, which say that they come from a script, are answered without that header.
+    that, so its requests, which say that they come from a script, get a response without that header.
     """
     response = refusal(401, "not_authorized", "Login failed")
     if "X-Requested-With" not in request.headers:
@@ -229,7 +229,7 @@ PAGE = {
 
 
 def file_of_page(name: str, kind: str) -> Callable[[web.Request], Awaitable[web.Response]]:
-    """What answers for one file of the page."""
+    """Return the handler for one file of the page."""
 
     async def handle(_: web.Request) -> web.Response:
         text = resources.files("minirabbit.management").joinpath("page", name).read_text(encoding="utf-8")

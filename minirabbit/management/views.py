@@ -1,6 +1,6 @@
 """What the API shows: queues, exchanges, bindings, connections, channels and consumers as JSON objects.
 
-The names of the fields are RabbitMQ's.  Everything is read off the broker at the moment of the question; RabbitMQ answers
+The names of the fields are RabbitMQ's.  Everything is read off the broker at the moment of the request; RabbitMQ responds
 with statistics that are up to five seconds old.  Fields about Erlang's processes (`reductions`, `garbage_collection`) are
 left out, since there are none.
 
@@ -52,6 +52,7 @@ TAKEN = ("deliver", "deliver_no_ack", "get", "get_no_ack")
 DEPTHS = ("messages", "messages_ready", "messages_unacknowledged")
 
 OCTETS = ("recv_oct", "send_oct")
+"""RabbitMQ's names for the bytes that a connection has received and sent."""
 
 
 def depth_of(queue: Queue) -> int:
@@ -60,13 +61,13 @@ def depth_of(queue: Queue) -> int:
 
 
 def queue_counters(queue: Queue) -> Counters:
-    """What `Rates` looks at: the counters of QUEUE_STATS, then those of DEPTHS."""
+    """What `Rates` samples: the counters of QUEUE_STATS, then those of DEPTHS."""
     counted = tuple(getattr(queue, ours) for ours in QUEUE_STATS.values())
     return (*counted, depth_of(queue), queue.ready, queue.unacked)
 
 
 def client_counters(client: Client) -> Counters:
-    """What `Rates` looks at for a connection."""
+    """What `Rates` samples for a connection."""
     return client.octets_in, client.octets_out
 
 
@@ -191,7 +192,7 @@ def binding_view(host: VirtualHost, binding: Binding[Any]) -> View:
 def properties_key(binding: Binding[Any]) -> str:
     """Name a binding among those with the same two ends: by the routing key, and by a digest of the arguments if it has any.
 
-    Clients take it from one answer and put it into the path of the next request; they do not look inside.
+    Clients take it from one response and put it into the path of the next request; they do not look inside.
     """
     key = quote_plus(binding.key, errors="surrogateescape").replace("~", "%7E")
     if binding.arguments:

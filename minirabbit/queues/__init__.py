@@ -7,7 +7,7 @@ In reading order:
     waiting.py        the order of those that wait: ten million of them take 80 MB
     queue.py          the queue itself, drawn as a state machine
     rules.py          limits, from the declaration and from policies
-    dead_letters.py   the history of a message that died, and the end of cycles
+    dead_letters.py   the history of a dead letter, and the end of cycles
     quorum_queue.py   a queue that gives up on a message after so many deliveries
     arguments.py      all x-arguments, with the texts of refusals;  expiration.py: the same for one property
     timers.py         what has to be done at a certain moment

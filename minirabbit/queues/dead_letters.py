@@ -1,7 +1,7 @@
 """Dead letters: the history that a message carries from queue to queue, and the rule that ends a cycle.
 
-A message dies in a queue when a client rejects it, when its time to live ends, when the queue is full, or when it came back
-too often.  If the queue has a dead-letter exchange, the body goes there with a new header:
+A queue dead-letters a message when a client rejects it, when it expires, when the queue is full, or when it came back too
+often.  RabbitMQ calls this a death.  If the queue has a dead-letter exchange, the body goes there with a new header:
 
     x-death               an entry for each queue and reason, the latest first:
                           {queue: jobs, reason: rejected, count: 3, time: of the first, exchange: work, routing-keys: [a, b]}
@@ -35,7 +35,7 @@ def dead_letter_of(
 ) -> Message:
     """The message that goes to the dead-letter exchange: the same body, with the history of its deaths in the headers.
 
-    queue, reason  where and why it died
+    queue, reason  where and why it was dead-lettered
     exchange       the dead-letter exchange
     routing_key    x-dead-letter-routing-key, or None to keep the message's own keys
     """
@@ -124,7 +124,7 @@ def _remember(header: bytes, history: list[dict[str, Any]]) -> None:
 
 
 def is_circle(letter: Message, queue: str, reason: str) -> bool:
-    """Whether a dead letter must not enter `queue`: it died there before, and no client rejected it since.
+    """Whether a dead letter must not enter `queue`: that queue dead-lettered it, and no client rejected it since.
 
     Without this rule two queues that expire into each other would pass a message back and forth forever.  A rejection is a
     decision of a client, so a retry loop that passes through one goes on.

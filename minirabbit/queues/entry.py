@@ -1,7 +1,7 @@
 """One message in one queue, as long as the queue holds it in memory.
 
 A `Message` is shared by all queues that it was routed to.  An `Entry` holds what differs from queue to queue: when the
-message expires, which consumer has it, and its place in the order.
+message expires, which consumer has it, and its position in the order.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ class Entry:
     consumer       the consumer that holds it; None while it waits, and for one that Basic.Get took
     number         its number in the message log, if this queue asked the log to keep it; else 0
     priority       0 in a queue without priorities
-    place          its place among the messages of its priority, given at the first delivery; 0 before that
+    place          its position among the messages of its priority, given at the first delivery; 0 before that
     expires_at_ms  when its time to live ends; 0 if it has none
     redelivered    whether it may have been delivered before
     deliveries     how many deliveries failed

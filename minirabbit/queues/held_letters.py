@@ -1,12 +1,12 @@
 """At-least-once dead-lettering: a quorum queue holds its dead letters until every target queue has them.
 
-    dies ──▶ held ── each target has room ──▶ in the targets, and settled here: one batch of the log
+  letter ──▶ held ── each target has room ──▶ in the targets, and settled here: one batch of the log
                ▲ │
                └─┘   no exchange, no route, or a target is full: another attempt follows within a second
 
 A held letter is a row of the message log.  It has the number of its queue and the priority HELD, which no other message of
 a quorum queue has.  So after a crash it is held again, and no consumer of the queue gets it.  Usually the first attempt
-succeeds in the turn in which the message died, and then that row is never written.
+succeeds in the turn in which the message was dead-lettered, and then that row is never written.
 
 Only memory knows which targets have a letter that others have refused.  After a restart those targets get it again, which
 is why the promise is "at least once".
@@ -41,7 +41,7 @@ FAILURES_MAX = 32
 class HeldLetters(Queue):
     """The held dead letters of one queue.  They wait as the messages of any queue do, so the log can take them out of memory.
 
-    source   the queue in which they died
+    source   the queue that dead-lettered them
     """
 
     __slots__ = ("_pause_ms", "_reached", "source")
@@ -50,10 +50,10 @@ class HeldLetters(Queue):
         super().__init__(source.host, source.name, durable=True, number=source.number)
         self.source = source
         self._pause_ms = RETRY_MIN_MS
-        self._reached: dict[int, set[int]] = {}  # the place of a letter -> the numbers of the queues that have it
+        self._reached: dict[int, set[int]] = {}  # the position of a letter -> the numbers of the queues that have it
 
     def hold(self, message: Message, reason: str) -> None:
-        """Keep a message that has died.  Its exchange and routing key are chosen later, since a policy may change them."""
+        """Keep a dead-lettered message.  Its exchange and routing key are chosen later, since a policy may change them."""
         letter = dead_letter_of(message, self.name, reason, self.host.now_ms, message.exchange)
         entry = Entry(letter, self, priority=HELD)
         self.log(entry)
@@ -100,8 +100,8 @@ class HeldLetters(Queue):
     def _try(self, entry: Entry) -> bool:
         """Offer a letter to the targets that do not have it yet.  Return whether it need not be held any longer."""
         if not entry.place:
-            self._places += 1
-            entry.place = self._places
+            self._last_position += 1
+            entry.place = self._last_position
         reached = self._reached.pop(entry.place, set())
         obstacle = self.host.forward_letter(self.source, entry.message, reached)
         if not obstacle:

@@ -42,7 +42,7 @@ if TYPE_CHECKING:
 ENTRY_OCTETS = 400
 """What a message costs in memory beside its body: three Python objects, its header and its address."""
 DROP_WORK, DEAD_LETTER_WORK = 2048, 16384
-"""The work of dropping a message, and of dead-lettering one, beside the octets of its body.  See TURN_WORK in timers.py."""
+"""The work of dropping a message, and of dead-lettering one, beside the bytes of its body.  See TURN_WORK in timers.py."""
 FULL_DISK_MS = 250
 """How long a queue puts off dead-lettering if the disk refuses writes."""
 
@@ -56,9 +56,9 @@ class Queue:
     number        names this queue in the message log
     survives      whether its persistent messages come back after a restart
     rules         its arguments and its policy, put together
-    ready         messages that wait;  ready_bytes: the octets of their bodies
-    far_bytes     of these octets, those that only the log holds
-    unacked       deliveries that are not acknowledged;  unacked_bytes: the octets of their bodies
+    ready         messages that wait;  ready_bytes: the bytes of their bodies
+    far_bytes     of these bytes, those that only the log holds
+    unacked       deliveries that are not acknowledged;  unacked_bytes: the bytes of their bodies
     persistent_count   the ready and unacknowledged messages that would survive a restart
     held_letters  the dead letters that wait for their targets; None unless a quorum queue has had some
     published, delivered, delivered_no_ack, redelivered, acked, got, got_no_ack, get_empty   counted since the declaration
@@ -71,11 +71,11 @@ class Queue:
     """The settings for which a policy replaces the queue's own argument."""
 
     __slots__ = (
-        "_expiry_at", "_lent", "_may_expire", "_places", "_store", "_subscribers", "_timers", "_waiting", "_warned",
-        "acked", "arguments", "auto_delete", "deleted", "delivered", "delivered_no_ack", "durable",
-        "far_bytes", "get_empty", "got", "got_no_ack", "held_letters", "host", "max_priority", "name", "number", "owner",
-        "persistent_count", "published", "ready", "ready_bytes", "redelivered", "rules", "survives", "unacked",
-        "unacked_bytes", "used_at",
+        "_expiry_at", "_last_position", "_logged_unacked", "_may_expire", "_store", "_subscribers", "_timers",
+        "_waiting", "_warned", "acked", "arguments", "auto_delete", "deleted", "delivered", "delivered_no_ack",
+        "durable", "far_bytes", "get_empty", "got", "got_no_ack", "held_letters", "host", "max_priority", "name",
+        "number", "owner", "persistent_count", "published", "ready", "ready_bytes", "redelivered", "rules", "survives",
+        "unacked", "unacked_bytes", "used_at",
     )  # fmt: skip
 
     def __init__(
@@ -108,8 +108,8 @@ class Queue:
         self.used_at = host.now_ms
         self._subscribers = Subscribers(bool(self.arguments.get("x-single-active-consumer")), self.kind == CLASSIC)
         self._waiting = PriorityLines(self) if self.max_priority else Line(self)
-        self._lent: dict[int, Entry] = {}  # the unacknowledged deliveries that the log holds, by their numbers
-        self._places = 0  # how many places were given
+        self._logged_unacked: dict[int, Entry] = {}  # the unacknowledged deliveries that the log holds, by number
+        self._last_position = 0  # the highest `Entry.place` so far
         self._may_expire = False  # whether a waiting message may have a time to live
         self._expiry_at = 0  # the moment for which `drop_expired` is set
         self._warned = False  # whether the log has said that dead letters are in danger
@@ -130,7 +130,7 @@ class Queue:
 
     @property
     def dead_letter_exchange(self) -> str | None:
-        """Where messages go that died here, or None."""
+        """The exchange to which this queue dead-letters messages, or None."""
         return self.rules.dead_letter_exchange
 
     @property
@@ -140,7 +140,7 @@ class Queue:
 
     @property
     def memory_bytes(self) -> int:
-        """The octets that this queue holds in memory: what waits as an object, what was delivered, and the numbers."""
+        """The bytes that this queue holds in memory: what waits as an object, what was delivered, and the numbers."""
         far = self._waiting.count_far()
         objects = self.ready - far + self.unacked
         return self.ready_bytes - self.far_bytes + self.unacked_bytes + objects * ENTRY_OCTETS + far * 8
@@ -168,7 +168,7 @@ class Queue:
         if self.rules.limits_messages or not properties.plain:
             if self.rules.overflow != DROP_HEAD and not self.has_room_for(message):
                 if self.rules.overflow == REJECT_AND_DEAD_LETTER:
-                    self._bury(message, "maxlen")
+                    self._dead_letter(message, "maxlen")
                 return False
             expires_at_ms = self.rules.expiry_of(properties, self.host.now_ms)
             priority = min(properties.priority, self.max_priority)
@@ -186,23 +186,23 @@ class Queue:
             if entry.number:
                 self.persistent_count += 1
         if consumer is not None:
-            self._lend(entry, consumer)
+            self._deliver_unacked(entry, consumer)
         else:
             self._append(entry)
             if expires_at_ms or self.rules.limits_messages:
                 # Each publish allows the work of dropping one such message, so publishers cannot outrun the limits.
                 self._timers.work_left += len(message.body) + DEAD_LETTER_WORK
-                self._tidy()
+                self._apply_limits()
         return True
 
     def has_room_for(self, message: Message) -> bool:
         """Whether the queue would accept the message.  Dead letters that it holds count against its limits."""
         if self.rules.overflow == DROP_HEAD:
             return True
-        messages, octets = self.ready + 1, self.ready_bytes + len(message.body)
+        messages, size_bytes = self.ready + 1, self.ready_bytes + len(message.body)
         if (held := self.held_letters) is not None:
-            messages, octets = messages + held.ready, octets + held.ready_bytes
-        return not self.rules.exceeded_by(messages, octets)
+            messages, size_bytes = messages + held.ready, size_bytes + held.ready_bytes
+        return not self.rules.exceeded_by(messages, size_bytes)
 
     def log(self, entry: Entry) -> None:
         """Let the message log hold a message for this queue."""
@@ -227,7 +227,7 @@ class Queue:
 
     # -- messages go ----------------------------------------------------------------------------------------------
 
-    def _run(self) -> None:
+    def _deliver_ready(self) -> None:
         """Deliver as long as messages are ready and a consumer has room."""
         while self.ready:
             if self._may_expire and not (self._drop_expired() and self.ready):
@@ -241,7 +241,7 @@ class Queue:
                 self._forget(entry)
                 consumer.deliver(entry.message, entry.redelivered, None)
             else:
-                self._lend(entry, consumer)
+                self._deliver_unacked(entry, consumer)
 
     def _take(self) -> Entry:
         """Remove the first ready message."""
@@ -252,15 +252,15 @@ class Queue:
             self._may_expire = False
         return entry
 
-    def _lend(self, entry: Entry, consumer: Consumer | None) -> None:
+    def _deliver_unacked(self, entry: Entry, consumer: Consumer | None) -> None:
         """Deliver a message and track it as unacknowledged.  `consumer` is None for Basic.Get."""
         self.unacked += 1
         self.unacked_bytes += len(entry.message.body)
         if entry.number:
-            self._lent[entry.number] = entry
+            self._logged_unacked[entry.number] = entry
         if not entry.place:
-            self._places += 1
-            entry.place = self._places
+            self._last_position += 1
+            entry.place = self._last_position
         if entry.redelivered:
             self.redelivered += 1
         if consumer is not None:
@@ -283,12 +283,12 @@ class Queue:
             self._forget(entry)
         else:
             self.got += 1
-            self._lend(entry, None)
+            self._deliver_unacked(entry, None)
         if self._may_expire:
             self._drop_expired()
         return entry
 
-    # -- answers of clients ---------------------------------------------------------------------------------------
+    # -- acks and rejections --------------------------------------------------------------------------------------
 
     def acknowledge(self, entry: Entry) -> None:
         """The client has dealt with a delivery: forget it.
@@ -297,7 +297,7 @@ class Queue:
         `wake(consumer)` for each consumer that is `stalled`, so that many acks are followed by one run of deliveries.
         """
         self.acked += 1
-        # This is `_return`, inlined because no other method is called as often.
+        # This is `_end_delivery`, inlined because no other method is called as often.
         self.unacked -= 1
         self.unacked_bytes -= len(entry.message.body)
         consumer = entry.consumer
@@ -306,22 +306,22 @@ class Queue:
             if consumer.budget is not None:
                 consumer.budget.unacked -= 1
         if entry.number:
-            del self._lent[entry.number]
+            del self._logged_unacked[entry.number]
             self._forget(entry)
 
     def reject(self, entry: Entry) -> None:
         """Dead-letter a delivery that the client rejected with requeue=0.  Call `wake` afterwards, as after an ack."""
-        self._return(entry)
-        self._discard(entry, "rejected")
+        self._end_delivery(entry)
+        self._drop(entry, "rejected")
 
     def requeue(self, entries: Iterable[Entry], *, lost: bool = False) -> None:
-        """Put deliveries back in their old places, and deliver them to consumers that have room.
+        """Put deliveries back in their old positions, and deliver them to consumers that have room.
 
         lost   the client did not ask for it: its channel ended (see `end_subscriptions`)
         """
         stalled: dict[Consumer, None] = {}  # a dict keeps the order, so that a simulation can be repeated
         for entry in entries:
-            self._return(entry)
+            self._end_delivery(entry)
             if entry.consumer is not None and entry.consumer.stalled:
                 stalled[entry.consumer] = None
             if not self.deleted:
@@ -330,10 +330,10 @@ class Queue:
         for consumer in stalled:
             if consumer.queue is self:
                 self._subscribers.join(consumer)
-        self._tidy()
-        self._run()
+        self._apply_limits()
+        self._deliver_ready()
 
-    def _return(self, entry: Entry) -> None:
+    def _end_delivery(self, entry: Entry) -> None:
         """Stop tracking a delivery as unacknowledged, which makes room in its consumer's prefetch."""
         self.unacked -= 1
         self.unacked_bytes -= len(entry.message.body)
@@ -343,7 +343,7 @@ class Queue:
             if consumer.budget is not None:
                 consumer.budget.unacked -= 1
         if entry.number:
-            del self._lent[entry.number]
+            del self._logged_unacked[entry.number]
 
     def _put_back(self, entry: Entry, lost: bool) -> None:
         """Put a failed delivery back, ahead of all messages that were never delivered."""
@@ -368,20 +368,21 @@ class Queue:
             if self.persistent_count and entry.message.persistent:
                 self.persistent_count -= 1
 
-    def _discard(self, entry: Entry, reason: str) -> None:
-        """Drop a message, and hand it to the host as a dead letter if the queue has a dead-letter exchange."""
+    def _drop(self, entry: Entry, reason: str) -> None:
+        """Remove a message for good, and dead-letter it if the queue has a dead-letter exchange."""
         if self.rules.dead_letter_exchange is not None and not self.deleted:
-            self._bury(entry.message, reason)
+            self._dead_letter(entry.message, reason)
         if entry.number:
             self._forget(entry)
 
-    def _bury(self, message: Message, reason: str) -> None:
+    def _dead_letter(self, message: Message, reason: str) -> None:
+        """Hand a message to the host, which publishes it to the dead-letter exchange."""
         if self.rules.dead_letter_exchange is not None:
             self.host.dead_letter(self, message, reason)
 
     # -- limits ---------------------------------------------------------------------------------------------------
 
-    def _tidy(self, spare: int = 0) -> bool:
+    def _apply_limits(self, spare: int = 0) -> bool:
         """Drop messages from the head while the queue is over its limits or they have expired.
 
         Returns False if it had to stop early, because only `spare` was left of this turn's work.  A timer then continues.
@@ -393,7 +394,7 @@ class Queue:
         return not self._may_expire or self._drop_expired(spare)
 
     def _drop_expired(self, spare: int = 0) -> bool:
-        """Drop expired messages from the head, and set a timer for the next one.  Returns False as `_tidy` does.
+        """Drop expired messages from the head, and set a timer for the next one.  Returns False as `_apply_limits` does.
 
         Only the head counts: a message behind one that lives longer is dropped when it gets there.
         """
@@ -423,7 +424,7 @@ class Queue:
         entry = self._take()
         fixed_cost = DROP_WORK if self.rules.dead_letter_exchange is None else DEAD_LETTER_WORK
         timers.work_left -= len(entry.message.body) + fixed_cost
-        self._discard(entry, reason)
+        self._drop(entry, reason)
         return True
 
     def drop_expired(self) -> None:
@@ -439,9 +440,9 @@ class Queue:
             timers.at(self.host.now_ms + FULL_DISK_MS, self, Queue._catch_up)  # dead letters would pile up in memory
         elif timers.work_left <= WORK_FOR_CLIENTS:
             timers.at(self.host.now_ms, self, Queue._catch_up)
-        elif self._tidy(WORK_FOR_CLIENTS):
+        elif self._apply_limits(WORK_FOR_CLIENTS):
             timers.work_left -= far_bytes - self.far_bytes  # reading the new head from the log was work too
-            self._run()
+            self._deliver_ready()
 
     def touch(self) -> None:
         """Record that the queue was used: `x-expires` counts from now."""
@@ -465,7 +466,7 @@ class Queue:
             raise AccessRefused(f"queue '{self.name}' in vhost '{self.host.name}' in exclusive use")
         consumer.queue = self
         self._subscribers.add(consumer)
-        self._run()
+        self._deliver_ready()
 
     def remove_consumer(self, consumer: Consumer) -> None:
         """Stop deliveries to a consumer, which keeps what it holds.  An auto-delete queue is deleted with its last one."""
@@ -473,7 +474,7 @@ class Queue:
             return
         consumer.queue = None
         self._subscribers.remove(consumer)
-        self._run()  # another one may have become the single active consumer
+        self._deliver_ready()  # another one may have become the single active consumer
         if not self.consumers:
             self.touch()
             if self.auto_delete:
@@ -490,7 +491,7 @@ class Queue:
             if consumer.stalled and consumer.queue is self and consumer.has_room():
                 self._subscribers.join(consumer)
         if self.ready:
-            self._run()
+            self._deliver_ready()
 
     # -- the whole queue ------------------------------------------------------------------------------------------
 
@@ -501,25 +502,27 @@ class Queue:
         # The log settles all messages of a queue with one short note, but a part of them only with a list of their numbers.
         # If the unacknowledged messages are smaller than that list, the same batch settles them and writes them again.
         if self.unacked_bytes + self.unacked * ENTRY_OCTETS < len(numbers) * numbers.itemsize:
-            numbers.extend(self._lent)
+            numbers.extend(self._logged_unacked)
             self._store.settle_many(numbers, self.number)
-            self._log_lent_again()
+            self._log_unacked_again()
         elif numbers:
             self._store.settle_many(numbers, self.number)
         self.ready = self.ready_bytes = 0
-        self.persistent_count = sum(self.survives and entry.message.persistent for entry in self._lent.values())
+        self.persistent_count = sum(
+            self.survives and entry.message.persistent for entry in self._logged_unacked.values()
+        )
         self._may_expire = False
         return count
 
-    def _log_lent_again(self) -> None:
+    def _log_unacked_again(self) -> None:
         """Write the unacknowledged messages to the log under new numbers, in their old order."""
-        lent, self._lent = self._lent, {}
-        for _, entry in sorted(lent.items()):
+        unacked, self._logged_unacked = self._logged_unacked, {}
+        for _, entry in sorted(unacked.items()):
             old = entry.message  # other queues may share it, so it has to keep its number
             entry.message = Message(old.address, old.header, old.body, old.persistent)
             entry.message.dead_letter = old.dead_letter
             self.log(entry)
-            self._lent[entry.number] = entry
+            self._logged_unacked[entry.number] = entry
             if entry.deliveries:
                 self._store.note_delivery(entry.number, self.number, entry.deliveries)
 

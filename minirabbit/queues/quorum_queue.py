@@ -67,11 +67,11 @@ class QuorumQueue(Queue):
         """Requeue a failed delivery, or dead-letter it if it has reached the delivery limit."""
         limit = self.rules.delivery_limit
         if limit is not None and entry.deliveries >= limit:
-            self._discard(entry, DELIVERY_LIMIT)
+            self._drop(entry, DELIVERY_LIMIT)
             return
         if limit is not None or lost:
-            self._places += 1
-            entry.place = self._places
+            self._last_position += 1
+            entry.place = self._last_position
             super()._put_back(entry, lost)
         else:
             entry.place = 0
@@ -79,10 +79,10 @@ class QuorumQueue(Queue):
             self._append(entry)
         entry.message = counted(entry.message, entry.deliveries)
 
-    def _bury(self, message: Message, reason: str) -> None:
-        """Hand a message that has died to the host, or hold it if the strategy is at-least-once."""
+    def _dead_letter(self, message: Message, reason: str) -> None:
+        """Dead-letter a message through the host, or hold it here if the strategy is at-least-once."""
         if not self.rules.at_least_once:
-            super()._bury(message, reason)
+            super()._dead_letter(message, reason)
             return
         if self.held_letters is None:
             self.held_letters = HeldLetters(self)

@@ -22,9 +22,9 @@ class Rules:
 
     message_ttl              milliseconds that a message may wait
     expires                  milliseconds after which an unused queue is deleted
-    max_length, max_bytes    ready messages, and octets of their bodies
+    max_length, max_bytes    ready messages, and bytes of their bodies
     overflow                 what happens beyond that: "drop-head", "reject-publish" or "reject-publish-dlx"
-    dead_letter_exchange     where messages go that died here; the empty name is the default exchange
+    dead_letter_exchange     where dead letters go; the empty name is the default exchange
     dead_letter_routing_key  the key that they get, instead of their own
     wants_at_least_once      whether the dead-letter strategy is "at-least-once"; see `at_least_once`
     delivery_limit           how often a message of a quorum queue may come back; a negative argument sets no limit

@@ -1,6 +1,6 @@
 """The broker's timers, for example to expire the next message or to delete an unused queue.
 
-Nothing here knows the clock.  The shell asks `next_at`, sleeps that long and calls `run_due` with the time.
+Nothing here knows the clock.  The server asks `next_at`, sleeps that long and calls `run_due` with the time.
 
 A queue may have to drop a million messages at once, for example after a policy has lowered its limit.  One turn may do only
 a part of such work, and a timer continues it.  So other clients are served meanwhile, and memory stays bounded.
@@ -17,13 +17,13 @@ Owner = TypeVar("Owner")
 Key = tuple[Any, Callable[[Any], None]]
 
 TURN_WORK = 8 * 1024 * 1024
-"""The work of dropping messages that one turn may do, in octets.  Each message counts with its body and a fixed cost."""
+"""The work of dropping messages that one turn may do, in bytes.  Each message counts with its body and a fixed cost."""
 WORK_FOR_CLIENTS = TURN_WORK // 2
 """The part of a turn's work that timers leave over, so that a client's publish or get can drop what is in its way."""
 
 
 class Timers:
-    """A heap of timers.  An owner has at most one timer for each callback (`deed`).
+    """A heap of timers.  An owner has at most one timer for each callback.
 
     A callback is a plain function that is called with its owner, such as `Queue.drop_expired`, so that no closure is
     needed.  A cancelled or moved timer stays in the heap until it reaches the top, or until most entries are stale.
@@ -49,7 +49,7 @@ class Timers:
         return heap[0][0] if heap else None
 
     def at(self, when_ms: int, owner: Owner, deed: Callable[[Owner], None]) -> None:
-        """Call `deed(owner)` at that time.  This replaces an earlier timer with the same owner and callback."""
+        """Call the callback `deed` with `owner` at that time.  An earlier timer with this pair is replaced."""
         self._last_ticket += 1
         key = (owner, deed)
         self._tickets[key] = (when_ms, self._last_ticket)
@@ -70,5 +70,5 @@ class Timers:
         for *ticket, key in due:
             if self._tickets.get(key) == tuple(ticket):  # an earlier callback may have cancelled or moved it
                 del self._tickets[key]
-                owner, deed = key
-                deed(owner)
+                owner, callback = key
+                callback(owner)

@@ -1,16 +1,16 @@
 """The messages of a queue that wait for a consumer, in the order in which they will leave.
 
     returned           near                          far
-    a heap of Entry    a deque of Entry              numbers of the message log, 8 octets each
+    a heap of Entry    a deque of Entry              numbers of the message log, 8 bytes each
     [3 5]              [7 8 9 ... 4,000 more]        [4711 4712 4713 ... ten million more]
     came back          next in line                  read back by some hundreds when `near` is empty
 
-A message gets its place when it is delivered for the first time.  Messages leave in order, so a message with a place comes
-before all that were never delivered.  A message that comes back therefore only has to find its place among the others that
-came back, and the long line behind them is never searched.
+A message gets its position (`Entry.place`) when it is delivered for the first time.  Messages leave in order, so such a
+message comes before all that were never delivered.  A requeued message therefore only has to find its position among the
+other requeued ones, and the long line behind them is never searched.
 
 When memory is short, `page_out` moves messages from the end of `near` to the beginning of `far`.  A returned message is
-paged out together with its place, into a second heap.
+paged out together with its position, into a second heap.
 
 RabbitMQ's classic queue has the same two parts (`rabbit_variable_queue`: a list of messages in memory before a queue index
 on disk), and sorts returned messages into them.
@@ -41,7 +41,7 @@ ASK_EVERY = 64
 READ_MIN, READ_MAX = 16, 512
 """Messages that are read back together: few at first, since a queue may only want to know when its first message expires, and
 twice as many each time.  They are neighbours in the log, so this is one or a few reads."""
-READ_OCTETS_EACH = 8192
+READ_BYTES_EACH = 8192
 """A read ends early if the bodies are larger than this on average."""
 
 BLOCK = 8192
@@ -112,7 +112,7 @@ class Line:
         self._priority = priority
         self._at_once = READ_MIN
         self.returned: list[Entry] = []
-        self.returned_far: list[tuple[int, int]] = []  # a heap of the places and numbers of those paged out
+        self.returned_far: list[tuple[int, int]] = []  # a heap of the positions and numbers of those paged out
         self.near: deque[Entry] = deque()
         self.far = FarNumbers()
 
@@ -136,7 +136,7 @@ class Line:
             self.near.append(entry)
 
     def put_back(self, entry: Entry) -> None:
-        """Put a message that was delivered before at its old place."""
+        """Put a message that was delivered before at its old position."""
         heappush(self.returned, entry)
 
     def recover(self, numbers: array[int], priority: int = 0) -> None:
@@ -176,8 +176,8 @@ class Line:
             return
         wanted = [heappop(paged) for _ in range(min(self._at_once, len(paged)))]
         entries = self._read([number for _, number in wanted])
-        for entry, (place, _) in zip(entries, wanted, strict=False):
-            entry.place = place
+        for entry, (position, _) in zip(entries, wanted, strict=False):
+            entry.place = position
             heappush(self.returned, entry)
         for unread in wanted[len(entries) :]:
             heappush(paged, unread)
@@ -185,7 +185,7 @@ class Line:
     def _read(self, numbers: Sequence[int]) -> list[Entry]:
         """Return entries for the first of these numbers: at least one, and all of them if the bodies are small."""
         queue = self._queue
-        read = queue.host.store.read(numbers, queue.number, self._at_once * READ_OCTETS_EACH)
+        read = queue.host.store.read(numbers, queue.number, self._at_once * READ_BYTES_EACH)
         self._at_once = min(2 * self._at_once, READ_MAX)
         queue.far_bytes -= sum(len(message.body) for message, _, _ in read)
         return [queue.read_back(message, expiry, deliveries, self._priority) for message, expiry, deliveries in read]
@@ -242,7 +242,7 @@ class Line:
 class PriorityLines:
     """A line for each priority.  The next message comes from the highest line that is not empty.
 
-    filled   a bit for each priority that has messages, so that the highest is found without a look at the others
+    filled   a bit for each priority that has messages, so that the highest one is found in one step
     """
 
     __slots__ = ("_queue", "filled", "lines")
@@ -265,7 +265,7 @@ class PriorityLines:
         self._line(entry.priority).add(entry)
 
     def put_back(self, entry: Entry) -> None:
-        """Put a message that was delivered before at its old place within its priority."""
+        """Put a message that was delivered before at its old position within its priority."""
         self._line(entry.priority).put_back(entry)
 
     def recover(self, numbers: array[int], priority: int = 0) -> None:

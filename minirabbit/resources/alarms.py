@@ -2,7 +2,7 @@
 
 RabbitMQ compares the memory of its process with a share of the machine's.  CPython does not give memory back to the system
 when objects are freed: a process that held a backlog looks as large after the backlog was consumed, and an alarm would never
-end.  So the broker adds up the octets that it holds by its own count, in `Broker.memory_bytes`.
+end.  So the broker adds up the bytes that it holds by its own count, in `Broker.memory_bytes`.
 
     used  <  paging ratio * limit  <=  messages wait in the log rather than in memory  <  limit  <=  alarm: publishers wait
 """
@@ -17,10 +17,10 @@ MEMORY, DISK = "memory", "disk"
 class Alarms:
     """The resources that run low.  The object is truthy while any alarm is on.
 
-    memory_limit     octets at which the memory alarm begins; 0 holds back every publisher, as `rabbitmqctl
+    memory_limit     bytes at which the memory alarm begins; 0 holds back every publisher, as `rabbitmqctl
                      set_vm_memory_high_watermark 0` does
     paging_ratio     the share of that limit at which messages are kept out of memory
-    disk_limit       free octets on the disk below which the disk alarm begins
+    disk_limit       free bytes on the disk below which the disk alarm begins
     memory_is_short  whether the paging ratio is reached
     """
 
@@ -44,17 +44,17 @@ class Alarms:
 
     @property
     def paging_limit(self) -> float:
-        """The octets at which messages are kept out of memory."""
+        """The bytes at which messages are kept out of memory."""
         return self.memory_limit * self.paging_ratio
 
-    def look_at_paging(self, memory_used: int) -> None:
+    def check_paging(self, memory_used: int) -> None:
         """Decide whether memory is short.  This neither begins nor ends an alarm."""
         self.memory_is_short = memory_used >= self.paging_limit
 
     def look(self, memory_used: int, disk_free: int | None) -> bool:
         """Compare what is used with the limits; returns whether the alarms changed.  `disk_free` is None without a disk."""
         self.memory_used, self.disk_free = memory_used, disk_free
-        self.look_at_paging(memory_used)
+        self.check_paging(memory_used)
         low = []
         if memory_used >= self.memory_limit:
             low.append(MEMORY)

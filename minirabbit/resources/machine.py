@@ -30,7 +30,7 @@ class SteadyClock(SystemClock):
 
 
 def total_memory() -> int:
-    """The octets of memory that this process can count on: the machine's, or less if a container limits them."""
+    """The bytes of memory that this process can count on: the machine's, or less if a container limits them."""
     total = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
     for path in CONTAINER_LIMITS:
         with suppress(OSError, ValueError):  # it may not be there, or say `max`

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from minirabbit.queues.entry import Entry
     from minirabbit.queues.queue import Queue
 
-PAGE_OCTETS = 8 * 1024 * 1024
+PAGE_BYTES = 8 * 1024 * 1024
 """How much one turn pages out.  Each message counts with its body and ENTRY_WORK, which bounds the time of the turn too."""
 ENTRY_WORK = 2048
 ENTRIES_COMPARED_MAX = 20_000
@@ -32,52 +32,52 @@ def holders(all_queues: Iterable[Queue]) -> list[Queue]:
 
 
 def memory_of_messages(all_queues: Iterable[Queue], delivered: Iterable[Iterable[Entry]], paging_limit: float) -> int:
-    """Return the octets that waiting and unacknowledged messages hold in memory.
+    """Return the bytes that waiting and unacknowledged messages hold in memory.
 
     delivered   the unacknowledged deliveries of each channel
 
     If queues share a body, each of them counts it.  Correcting that takes time, so it is done only if memory seems short.
     """
     queues = holders(all_queues)
-    octets = sum(queue.memory_bytes for queue in queues)
-    if octets < paging_limit:
-        return octets
+    size_bytes = sum(queue.memory_bytes for queue in queues)
+    if size_bytes < paging_limit:
+        return size_bytes
     # Large bodies matter most, so their queues are searched first.
     queues.sort(key=lambda queue: (queue.ready_bytes - queue.far_bytes) / (queue.ready or 1), reverse=True)
     waiting = (queue.in_memory() for queue in queues)
-    return octets - _counted_twice(chain.from_iterable(chain(waiting, delivered)))
+    return size_bytes - _counted_twice(chain.from_iterable(chain(waiting, delivered)))
 
 
 def _counted_twice(entries: Iterable[Entry]) -> int:
-    """Return the octets that the queues count too much together, because several of these entries share one body."""
+    """Return the bytes that the queues count too much together, because several of these entries share one body."""
     seen: set[int] = set()
-    octets = 0
+    size_bytes = 0
     for entry in islice(entries, ENTRIES_COMPARED_MAX):
         body = entry.message.body
         if id(body) in seen:
-            octets += len(body)
+            size_bytes += len(body)
         else:
             seen.add(id(body))
-    return octets
+    return size_bytes
 
 
 def page_out(queues: Iterable[Queue]) -> bool:
-    """Take about PAGE_OCTETS of waiting messages out of memory.  Return whether more of them could follow.
+    """Take about PAGE_BYTES of waiting messages out of memory.  Return whether more of them could follow.
 
     The queues take turns, and each gives up its newest message.  Queues that share a message thus give it up in the same
     turn, so that the log writes it only once and its memory is really free.
     """
     willing = list(queues)
     seen: dict[int, bytes] = {}  # this keeps the bodies alive, so that no other object gets the same id
-    octets = 0
-    while willing and octets < PAGE_OCTETS:
+    size_bytes = 0
+    while willing and size_bytes < PAGE_BYTES:
         asked, willing = willing, []
         for queue in asked:
             message = queue.page_out()
             if message is not None:
                 willing.append(queue)
-                octets += ENTRY_WORK + (0 if id(message.body) in seen else len(message.body))
+                size_bytes += ENTRY_WORK + (0 if id(message.body) in seen else len(message.body))
                 seen[id(message.body)] = message.body
-                if octets > 4 * PAGE_OCTETS:  # with very many queues, even one round would take too long
+                if size_bytes > 4 * PAGE_BYTES:  # with very many queues, even one round would take too long
                     return True
     return bool(willing)

@@ -41,7 +41,7 @@ class HeadersMatcher(Generic[Q]):
     def __init__(self, exchange: Exchange) -> None:
         self._waiting: dict[Hashable, dict[Binding[Q], frozenset[Hashable]]] = {}
         """By mark, the bindings that wait under it, each with the other marks that it needs."""
-        self._places: dict[Binding[Q], Collection[Hashable]] = {}
+        self._marks: dict[Binding[Q], Collection[Hashable]] = {}
         """The marks under which a binding waits."""
         self._always: Destinations[Exchange | Q] = Destinations()
 
@@ -66,16 +66,16 @@ class HeadersMatcher(Generic[Q]):
         if needs_all:
             rarest = min(marks, key=lambda mark: len(self._waiting.get(mark, ())))
             marks, others = [rarest], frozenset(marks) - {rarest}
-        self._places[binding] = marks
+        self._marks[binding] = marks
         for mark in marks:
             self._waiting.setdefault(mark, {})[binding] = others
 
     def remove(self, binding: Binding[Q]) -> None:
         """Remove a binding, in O(its arguments)."""
-        if binding not in self._places:
+        if binding not in self._marks:
             self._always.remove(binding.destination)
             return
-        for mark in self._places.pop(binding):
+        for mark in self._marks.pop(binding):
             del self._waiting[mark][binding]
             if not self._waiting[mark]:
                 del self._waiting[mark]

@@ -1,7 +1,7 @@
 """How an exchange picks destinations: what all kinds have in common, and the two simplest kinds.
 
     Matcher            what `Routing` asks of each kind
-    DirectMatcher      the routing key equals the binding's key       one look into a dict
+    DirectMatcher      the routing key equals the binding's key       one dict lookup
     FanoutMatcher      every message goes everywhere
     TopicMatcher       topic_tree.py
     HeadersMatcher     headers.py
@@ -23,7 +23,7 @@ D = TypeVar("D")
 
 
 class Asked(Protocol):
-    """The properties of a message that a route may depend on; `wire.properties.Properties` has them."""
+    """The message properties that routing may read.  `wire.properties.Properties` has them."""
 
     @property
     def headers(self) -> Mapping[str, object]: ...
@@ -36,9 +36,9 @@ class Asked(Protocol):
 
 
 class Matcher(Protocol[Q]):
-    """The bindings of one exchange, arranged so that those that match a message are found without a look at the others.
+    """An index of the bindings of one exchange.  It finds the matching bindings without testing each of them.
 
-    by_key   whether `match` looks at nothing but the routing key
+    by_key   whether `match` depends only on the routing key
     """
 
     by_key: bool
@@ -97,7 +97,7 @@ class DirectMatcher(Generic[Q]):
             del self._by_key[binding.key]
 
     def match(self, keys: Sequence[str], properties: Asked) -> Collection[Exchange | Q]:
-        """The destinations bound with one of the keys: one look into a dict for each key."""
+        """The destinations bound with one of the keys: one dict lookup for each key."""
         if len(keys) == 1:
             return self._by_key.get(keys[0], ())
         found: dict[Exchange | Q, int] = {}

@@ -23,7 +23,7 @@ pattern up to this node can match.  A pattern fits if it can match all words.  F
 
 A set is an integer with one bit for each count, so a step costs about the same for a long key as for a short one.  RabbitMQ
 follows each path on its own instead.  Where `#.#.#.#` meets a key of 60 words there are some 40,000 ways to share the words
-out, and it takes 2 seconds.
+out, and it tries them all.
 
 Source: AMQP 0-9-1, section 3.1.3.3, "The Topic Exchange Type".
 """
@@ -39,7 +39,7 @@ from minirabbit.routing.matchers import Asked, Destinations
 
 
 class Node(Generic[Q]):
-    """A place in the trie.
+    """A node of the trie.
 
     children       by the word that follows
     one_word       the child for a `*` that follows
@@ -130,7 +130,7 @@ class TopicMatcher(Generic[Q]):
         return found
 
     def _ends(self, words: list[str]) -> Collection[Node[Q]]:
-        """The nodes that all words together lead to."""
+        """Return the nodes whose patterns match all these words.  Bit n of `counts` means "n words are matched"."""
         before: dict[str, int] = {}  # word -> the counts at which the key goes on with it
         whole = 1  # after the loop, the bit for the count of all words
         for word in words:
@@ -151,7 +151,9 @@ class TopicMatcher(Generic[Q]):
             if node.one_word is not None and (fitting := counts & ~whole):
                 waiting.append((node.one_word, fitting << 1))
             if node.any_words is not None:
-                lowest = counts & -counts
+                # `#` matches any number of further words, so every count from the lowest one up to all words is possible.
+                # The lowest count itself stays in the set: that is the case in which `#` matches no word.
+                lowest = counts & -counts  # in two's complement, this keeps only the lowest bit that is set
                 waiting.append((node.any_words, 2 * whole - lowest))  # all bits from `lowest` to `whole`
         return ends
 

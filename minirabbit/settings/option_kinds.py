@@ -41,7 +41,7 @@ class AddressKind(Kind):
 
 
 class Size(Kind):
-    """Octets: 1000000, 500MB, 512MiB, 1G."""
+    """Bytes: 1000000, 500MB, 512MiB, 1G."""
 
     placeholder = "size"
 

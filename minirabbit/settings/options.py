@@ -169,13 +169,13 @@ def settle(settings: Settings) -> None:
 
 
 def memory_limit(settings: Settings, total: int) -> int:
-    """The octets at which publishers wait, on a machine with `total` octets of memory."""
+    """The bytes at which publishers wait, on a machine with `total` bytes of memory."""
     total = settings.total_memory_available_override_value or total
     return settings.vm_memory_high_watermark_absolute or int(total * settings.vm_memory_high_watermark_relative) or 1
 
 
 def disk_limit(settings: Settings, total: int) -> int:
-    """The free octets on the disk below which publishers wait."""
+    """The free bytes on the disk below which publishers wait."""
     if settings.disk_free_limit_relative and "disk_free_limit.absolute" not in settings.where:
         return int(total * settings.disk_free_limit_relative)
     return int(settings.disk_free_limit_absolute)

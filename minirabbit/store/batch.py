@@ -18,8 +18,8 @@ A row says that a queue holds a message.  The data of the message is stored once
 
     number u64 | queue u32 | head u32 | body u32 | expires_at_ms u64 | priority u8 | flags u8
 
-    data         address, content header, body: `head` octets are the first two, `body` octets the third
-    SHARED       the body is that of an earlier message, and 8 octets with the number of that one replace it
+    data         address, content header, body: `head` bytes are the first two, `body` bytes the third
+    SHARED       the body is that of an earlier message, and 8 bytes with the number of that one replace it
     AGAIN        one more queue holds the message of an earlier row: no data
     queue 0      no queue holds the message, but others share its body
 
@@ -28,7 +28,7 @@ A note is about messages that were written before, or about the segment itself:
     kind u8 | priority u8 | 0 u16 | queue u32 | count u32 | count values of u64
 
 The last batch of a finished segment is its table of contents: only notes, which repeat what all rows and notes before it
-say, in long arrays.  A start reads these and looks at no message.  After it, the last 8 octets of the file are its length.
+say, in long arrays.  A start reads these and looks at no message.  After it, the last 8 bytes of the file are its length.
 
 A later version of the format gets a new first line, and reads this one.
 """
@@ -67,7 +67,7 @@ CLEAN: Final = 4
 """The server stops, and everything is durable.  Only true if no batch follows."""
 
 EMPTIED: Final = 5
-"""The queue holds no message with a number below this one.  So a purge of millions takes 8 octets."""
+"""The queue holds no message with a number below this one.  So a purge of millions takes 8 bytes."""
 
 OWNER: Final = 6
 """Which queue has this number: a hash of its virtual host and its name.  Written with the queue's first persistent message
@@ -75,11 +75,11 @@ in each segment.  A number can be given out again, so a start compares this with
 """
 
 KEPT: Final = 10
-"""Table of contents: the queue got these persistent messages with this priority: number, octets of its body, ..."""
+"""Table of contents: the queue got these persistent messages with this priority: number, bytes of its body, ..."""
 BODIES: Final = 11
 """Table of contents: messages that share a body: number, number of the message that has the body, ..."""
 INDEX: Final = 12
-"""Table of contents: where some batches begin: `first` of the batch, its place in the file, ..."""
+"""Table of contents: where some batches begin: `first` of the batch, its offset in the file, ..."""
 SPAN: Final = 13
 """Table of contents: the segment's first message number, the first number after the segment, how many messages it
 contains, and the crc32c of the file up to the table.
@@ -109,7 +109,7 @@ def encode_note(kind: int, values: array[int], queue: int = 0, priority: int = 0
 class Batch:
     """The header of a batch that was found in a file.
 
-    place, notes_place, data_place   where it, its notes and its data begin in the buffer that it was read from
+    place, notes_place, data_place   the offsets of the batch, its notes and its data in the buffer that it was read from
     size                             its length
     """
 
@@ -127,18 +127,18 @@ class Batch:
 
     def read_notes(self, buffer: memoryview) -> Iterator[tuple[int, int, int, array[int]]]:
         """The notes: kind, queue, priority, values."""
-        place, end = self.notes_place, self.data_place
-        while place < end:
-            kind, priority, _, queue, count = NOTE.unpack_from(buffer, place)
-            place += NOTE.size
+        offset, end = self.notes_place, self.data_place
+        while offset < end:
+            kind, priority, _, queue, count = NOTE.unpack_from(buffer, offset)
+            offset += NOTE.size
             values = array("Q")
-            values.frombytes(buffer[place : place + 8 * count])
-            place += 8 * count
+            values.frombytes(buffer[offset : offset + 8 * count])
+            offset += 8 * count
             yield kind, queue, priority, values
 
 
 def batch_at(buffer: memoryview, place: int) -> Batch | None:
-    """The batch that begins at this place, or None if no whole one does."""
+    """The batch that begins at this offset, or None if no whole one does."""
     if len(buffer) - place < HEADER.size:
         return None
     header = HEADER.unpack_from(buffer, place)
@@ -151,16 +151,16 @@ def batch_at(buffer: memoryview, place: int) -> Batch | None:
 
 
 def whole_batches(buffer: memoryview, place: int) -> Iterator[Batch]:
-    """The batches from this place on, up to the first that is not whole."""
+    """The batches from this offset on, up to the first that is not whole."""
     while (batch := batch_at(buffer, place)) is not None:
         yield batch
         place += batch.size
 
 
 def promised_behind(content: bytes, place: int, after: int) -> int:
-    """Search for intact batches after a broken place; return the last batch that they declare durable, or 0.
+    """Search for intact batches after a broken offset; return the last batch that they declare durable, or 0.
 
-    after  the number of the last batch before the broken place; the batches found must have higher numbers
+    after  the number of the last batch before the broken offset; the batches found must have higher numbers
     """
     promised = 0
     buffer = memoryview(content)

@@ -38,7 +38,7 @@ from minirabbit.store.batch import (
 )
 
 INDEX_EVERY = 4096
-"""Octets of the file for each entry of the index.  The batches between two entries are found by walking."""
+"""Bytes of the file for each entry of the index.  The batches between two entries are found by walking."""
 
 
 class Contents:
@@ -46,13 +46,13 @@ class Contents:
 
     first, end      the numbers of its messages lie between them, `end` excluded
     messages        how many messages it contains
-    kept            (queue, priority) -> number, octets of its body, ...; persistent messages only
+    kept            (queue, priority) -> number, bytes of its body, ...; persistent messages only
     owners          queue -> which queue had that number (OWNER in batch.py), for the queues in `kept`
     settled         queue -> numbers that it does not hold any more
     emptied         queue -> it does not hold any message with a lower number
     returned        queue -> number, how often it was delivered, ...
     bodies          number, number of the message that has its body, ...
-    index           `first` of a batch, its place in the file, ...
+    index           `first` of a batch, its offset in the file, ...
     replaced        numbers of segments whose messages were copied into this one
     doubtful_below  messages with a lower number may have been delivered without a note
     clean           the last batch says that the server stopped cleanly
@@ -87,7 +87,7 @@ class Contents:
         self.indexed = place + INDEX_EVERY
 
     def add_kept(self, queue: int, priority: int, values: array[int]) -> None:
-        """Record that the queue got these persistent messages: number, octets of its body, ..."""
+        """Record that the queue got these persistent messages: number, bytes of its body, ..."""
         known = self.kept.get((queue, priority))
         if known is None:
             self.kept[queue, priority] = values
@@ -140,7 +140,7 @@ class Contents:
                 self.add_note(kind, queue, priority, values)
 
     def _add_rows(self, batch: Batch, buffer: memoryview) -> None:
-        place = batch.data_place
+        offset = batch.data_place
         kept = self.kept
         for number, queue, head, body, _, priority, flags in batch.read_rows(buffer):
             if queue and flags & PERSISTENT:
@@ -153,12 +153,12 @@ class Contents:
                 self.messages += 1
                 if number >= self.end:
                     self.end = number + 1
-                place += head
+                offset += head
                 if flags & SHARED:
-                    self.bodies.extend((number, *BODY_OF.unpack_from(buffer, place)))
-                    place += BODY_OF.size
+                    self.bodies.extend((number, *BODY_OF.unpack_from(buffer, offset)))
+                    offset += BODY_OF.size
                 else:
-                    place += body
+                    offset += body
 
     # -- the table of contents --------------------------------------------------------------------------------------
 
@@ -190,15 +190,15 @@ def read_table(content: bytes) -> tuple[Batch, Contents, int] | None:
 
     Returns None if there is no complete table.
     """
-    place = len(content) - TRAILER.size
-    if place < len(FILE_HEADER):
+    offset = len(content) - TRAILER.size
+    if offset < len(FILE_HEADER):
         return None
-    place -= TRAILER.unpack_from(content, place)[0]
-    if place < len(FILE_HEADER):
+    offset -= TRAILER.unpack_from(content, offset)[0]
+    if offset < len(FILE_HEADER):
         return None
     buffer = memoryview(content)[: -TRAILER.size]
-    batch = batch_at(buffer, place)
-    if batch is None or place + batch.size != len(buffer) or batch.rows:
+    batch = batch_at(buffer, offset)
+    if batch is None or offset + batch.size != len(buffer) or batch.rows:
         return None
     contents = Contents(batch.first)
     checksum = None

@@ -1,4 +1,4 @@
-"""What the broker asks of a message store, and what a store answers after a restart.
+"""What the broker asks of a message store, and what a store returns after a restart.
 
 Two stores keep this contract: `message_log.MessageLog` writes files, `no_log.NoLog` keeps everything in memory.
 
@@ -20,6 +20,7 @@ from typing import Protocol
 from minirabbit.message import Message
 
 READ_OCTETS_MAX = 4 * 1024 * 1024
+"""The bytes of bodies after which one `read` stops."""
 
 Read = tuple[Message, int, int]
 """A message that was read back, when it expires (in ms, 0 for never), and how often it was delivered before."""
@@ -45,7 +46,7 @@ class Store(Protocol):
     batch           the number of the batch that is being gathered.  Whoever waits until a message is durable remembers it.
     on_durable      called with the new `durable_batch` when that grows; set by whoever sends the confirms
     refusing        why the last write failed, or None.  While it is set, the broker takes no new persistent message and
-                    answers such a publish with a nack.  Everything else goes on: what could not be written is kept in
+                    nacks such a publish.  Everything else goes on: what could not be written is kept in
                     memory and written as soon as the disk takes it.
     doubtful_below  messages with a lower number may have been delivered without a note of it, since the server did not stop
                     cleanly after they came.  They leave with `redelivered`, whatever `read` says of their deliveries.
@@ -87,7 +88,7 @@ class Store(Protocol):
     def read(self, numbers: Sequence[int], queue: int, octets_max: int = READ_OCTETS_MAX) -> list[Read]:
         """The messages with these numbers, in this order.  Neighbours in the log are read together, so ask for hundreds.
 
-        The answer is shorter than `numbers`, but never empty, if the bodies together exceed `octets_max`.
+        The result is shorter than `numbers`, but never empty, if the bodies together exceed `octets_max` bytes.
         """
 
     def flush(self) -> None:

@@ -32,7 +32,7 @@ Key = tuple[str, ...]
 Value = dict[str, object]
 
 Record = tuple[Key, bool, bytes]
-"""Kind and key, whether they are declared from now on, and the octets of the record."""
+"""Kind and key, whether they are declared from now on, and the bytes of the record."""
 
 SEGMENT_BYTES = 1024 * 1024
 DEPTH_MAX = 400
@@ -82,7 +82,7 @@ class Definitions:
         """
         self.on_durable: Callable[[], None] = lambda: None
         self.waiting: list[Record] = []  # for the next flush
-        self._records: dict[Key, tuple[int, bytes]] = {}  # kind and key -> its place in the journal, the record
+        self._records: dict[Key, tuple[int, bytes]] = {}  # kind and key -> its position in the journal, the record
         self.owners: dict[int, int] = {}
         self._numbers: dict[Key, int] = {}  # the key of each declared queue -> its number
         self._disk, self._folder = disk, folder

@@ -23,7 +23,7 @@ class Examined:
     last_batch  the number of the last of them; 0 if there is none.  `before_last`: of the one before it
     promised    the last batch that was durable, according to this file
     end         where the whole batches end
-    size        octets in the file;  finished: a table of contents ends it
+    size        bytes in the file;  finished: a table of contents ends it
     checksum    the crc32c of the file up to `end`
     """
 
@@ -51,7 +51,7 @@ class Examined:
         contents: Contents | None = None
         for batch in whole_batches(buffer, self.end) if self.end else ():
             if batch.notes_size and buffer[batch.notes_place] == SPAN:
-                break  # a table without its last octets
+                break  # a table without its last bytes
             if contents is None:
                 contents = Contents(batch.first)
             contents.add_batch(batch, buffer)

@@ -43,7 +43,7 @@ class Gathering:
     settled   queue -> numbers of messages in earlier batches that it does not hold any more
     emptied   queue -> it holds no message with a lower number any more
     returned  queue -> number, how often it was delivered, ...
-    groups    (queue, priority) -> number, octets of the body, ...; the priority is -1 for transient messages
+    groups    (queue, priority) -> number, bytes of the body, ...; the priority is -1 for transient messages
     owners    queue -> its owner, if this batch is the first of its segment to name it
     messages  how many messages are written;  letters: number, queue and `body_of` of those that share a body
     """

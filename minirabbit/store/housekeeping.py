@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from minirabbit.store.message_log import MessageLog
 
 LOOK_EVERY_S = 10.0
-"""How often to look for segments that are nearly dead.  One that changes between two looks may soon be dead altogether."""
+"""How often to look for segments that are nearly dead.  One that changes between two checks may soon be dead altogether."""
 PAUSE_S = 0.005
 """The pause between two pieces of a copy.  A piece takes about a millisecond."""
 
@@ -122,22 +122,22 @@ class Housekeeping:
 
     def _group_to_copy(self) -> list[Segment]:
         """Return the first group of neighbouring segments that is worth copying, or an empty list."""
-        octets_max = self._log.segment_bytes // 2
+        bytes_max = self._log.segment_bytes // 2
         groups: list[list[Segment]] = [[]]
-        octets = 0
+        size_bytes = 0
         for segment in self._log.segments[:-1]:
             is_steady = 0 <= segment.alive_before <= 2 * segment.alive
             segment.alive_before = segment.alive
             alive = octets_alive(segment)
-            octets += alive
-            if not is_steady or octets > octets_max:
+            size_bytes += alive
+            if not is_steady or size_bytes > bytes_max:
                 groups.append([])
-                octets = alive
-            if is_steady and alive <= octets_max // 2:
+                size_bytes = alive
+            if is_steady and alive <= bytes_max // 2:
                 groups[-1].append(segment)
             else:
                 groups.append([])
-                octets = 0
+                size_bytes = 0
         return next(filter(is_worth_a_copy, groups), [])
 
     async def _copy(self, group: list[Segment]) -> None:
@@ -147,7 +147,7 @@ class Housekeeping:
         try:
             copy = SegmentCopy(disk, log.segments, group, log.deliveries)
         except OSError:
-            return  # no room: the next look tries again
+            return  # no room: the next check tries again
         # Write the copy.  It replaces the last file only when it and all batches up to `since` are durable.
         try:
             for _ in copy.pieces():
@@ -185,7 +185,7 @@ class Housekeeping:
 
 
 def octets_alive(segment: Segment) -> int:
-    """About how large a copy of the segment would be."""
+    """Estimate the size of a copy of the segment, in bytes."""
     part = min(1.0, segment.alive / segment.messages) if segment.messages else 0.0
     return segment.fixed + int((segment.size - segment.fixed) * part)
 

@@ -69,7 +69,7 @@ class Ledger:
         """A batch was written to the last segment: count what it brings and what it settles.
 
         first, end  the numbers of its messages lie between them, `end` excluded
-        place       where it begins in the file, which has `size` octets now
+        place       its offset in the file, which has `size` bytes now
         """
         current, contents = self.segments[-1], self.contents
         current.last_batch = current.touched_by = batch

@@ -78,7 +78,7 @@ class LogEnd:
 
     @property
     def size(self) -> int:
-        """Octets in the segment that grows."""
+        """Bytes in the segment that grows."""
         return self._appender.written
 
     # -- writing ----------------------------------------------------------------------------------------------------

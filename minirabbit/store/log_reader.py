@@ -6,7 +6,7 @@
                  ->  its row, and its data
 
 Queues read their messages in order and some hundreds at a time, and neighbours in a queue are mostly neighbours in the log.
-So the reader stays where it was: the next message is usually in the same batch or the next one, and in octets that were read
+So the reader stays where it was: the next message is usually in the same batch or the next one, and in bytes that were read
 already.
 
 Nothing is checked here: the start has compared every checksum.
@@ -22,7 +22,7 @@ from minirabbit.store.segment import Segment, Segments
 READ_AHEAD = 64 * 1024
 
 Place = tuple[int, int, int, int]
-"""Where the data of a message begin in the file, the octets of address and header, those of the body, and the flags."""
+"""Where the data of a message begin in the file, the bytes of address and header, those of the body, and the flags."""
 
 
 class LogReader:
@@ -42,10 +42,10 @@ class LogReader:
             self._file.close()
             self._file = None
         self._segment: Segment | None = None
-        self._buffer, self._buffer_place = b"", 0  # octets of the file, and where in it they begin
+        self._buffer, self._buffer_offset = b"", 0  # bytes of the file, and where in it they begin
         self._first = 0  # the lowest number that the open batch may have
-        self._next_place = 0  # where the batch begins that follows it
-        self._places: dict[int, Place] = {}  # number -> where it is, of the messages in the open batch
+        self._next_offset = 0  # where the batch begins that follows it
+        self._locations: dict[int, Place] = {}  # number -> where it is, of the messages in the open batch
         self._expiries: dict[tuple[int, int], int] = {}  # (number, queue) -> expires_at_ms
 
     def read(self, number: int, queue: int) -> tuple[Message, int]:
@@ -55,17 +55,17 @@ class LogReader:
             if (number, queue) not in self._expiries:
                 raise LookupError(f"queue {queue} does not hold message {number} of the log")
         expires_at_ms = self._expiries[number, queue]
-        place, head, size, flags = self._places[number]
+        offset, head, size, flags = self._locations[number]
         if flags & SHARED:
-            data = self._take(place, head + BODY_OF.size)
+            data = self._take(offset, head + BODY_OF.size)
             (body_of,) = BODY_OF.unpack_from(data, head)
             body = self._read_body(body_of)
         else:
-            data = self._take(place, head + size)
+            data = self._take(offset, head + size)
             body_of = 0
             body = data[head:]
-        header_place = 2 + data[0] + data[1 + data[0]]
-        message = Message(data[:header_place], data[header_place:head], body, bool(flags & PERSISTENT))
+        header_offset = 2 + data[0] + data[1 + data[0]]
+        message = Message(data[:header_offset], data[header_offset:head], body, bool(flags & PERSISTENT))
         message.number = number
         message.body_of = body_of
         message.dead_letter = bool(flags & DEAD_LETTER)
@@ -79,49 +79,49 @@ class LogReader:
 
     def body(self, number: int) -> bytes:
         """The body of a message, whoever holds it."""
-        if number not in self._places:
+        if number not in self._locations:
             self._find(number)
-        place, head, size, _ = self._places[number]
-        return self._take(place + head, size)
+        offset, head, size, _ = self._locations[number]
+        return self._take(offset + head, size)
 
     # -- batches ------------------------------------------------------------------------------------------------------
 
     def _find(self, number: int) -> None:
         """Open the batch that contains the message."""
         segment = self._segments.of(number)
-        place = segment.place_before(number)
+        offset = segment.place_before(number)
         if segment is not self._segment:
             self.forget()
             self._segment, self._file = segment, self._disk.open(segment.path)
         elif number >= self._first:
-            place = max(place, self._next_place)  # not in the open batch, so after it
-        while place < segment.size:
-            _, _, size, _, _, first, rows, notes_size = HEADER.unpack(self._take(place, HEADER.size))
+            offset = max(offset, self._next_offset)  # not in the open batch, so after it
+        while offset < segment.size:
+            _, _, size, _, _, first, rows, notes_size = HEADER.unpack(self._take(offset, HEADER.size))
             if first > number:
                 break
-            self._open(place + HEADER.size, rows, notes_size)
+            self._open(offset + HEADER.size, rows, notes_size)
             self._first = first
-            place = self._next_place = place + size
-            if number in self._places:
+            offset = self._next_offset = offset + size
+            if number in self._locations:
                 return
         raise LookupError(f"the message log does not have message {number} any more")
 
-    def _open(self, place: int, rows: int, notes_size: int) -> None:
-        """Take the rows of a batch, which begin at this place of the file."""
-        self._places = places = {}
+    def _open(self, offset: int, rows: int, notes_size: int) -> None:
+        """Take the rows of a batch, which begin at this offset of the file."""
+        self._locations = locations = {}
         self._expiries = expiries = {}
-        data_place = place + rows * ROW.size + notes_size
-        for number, queue, head, body, expires_at_ms, _, flags in ROW.iter_unpack(self._take(place, rows * ROW.size)):
+        data_offset = offset + rows * ROW.size + notes_size
+        for number, queue, head, body, expires_at_ms, _, flags in ROW.iter_unpack(self._take(offset, rows * ROW.size)):
             expiries[number, queue] = expires_at_ms
             if not flags & AGAIN:
-                places[number] = data_place, head, body, flags
-                data_place += head + (BODY_OF.size if flags & SHARED else body)
+                locations[number] = data_offset, head, body, flags
+                data_offset += head + (BODY_OF.size if flags & SHARED else body)
 
-    def _take(self, place: int, size: int) -> bytes:
-        """Octets of the open segment."""
-        start = place - self._buffer_place
+    def _take(self, offset: int, size: int) -> bytes:
+        """Bytes of the open segment."""
+        start = offset - self._buffer_offset
         if start < 0 or start + size > len(self._buffer):
             assert self._file is not None
-            self._buffer = self._file.pread(max(size, READ_AHEAD), place)
-            self._buffer_place, start = place, 0
+            self._buffer = self._file.pread(max(size, READ_AHEAD), offset)
+            self._buffer_offset, start = offset, 0
         return self._buffer[start : start + size]

@@ -7,8 +7,9 @@ A turn of the event loop is one batch.  Its path:
     sync, or 50 ms later            one fsync for all who wait; `on_durable` tells them (log_end.py)
     nothing alive in a segment      its file is deleted, wherever it lies (housekeeping.py)
 
-A queue needs 8 octets for a waiting message, its number.  The log finds a message by its number with an index that has an
-entry for each 4 KB of a file (log_reader.py), and counts for each segment what is alive in it (ledger.py).
+A queue needs 8 bytes for a waiting message, its number.  The log finds a message by its number with an index that has an
+entry for each 4 KB of a file (log_reader.py).  A message is alive while a queue or a dead letter needs it, and the log counts
+these messages for each segment (ledger.py).
 
 If the disk refuses a write, nothing is lost: the batch stays in memory and is tried again, and new messages are refused until
 there is room (reserve.py).  If an fsync fails, nobody can say what is on the disk, and the log is broken for good.
@@ -119,7 +120,7 @@ class MessageLog:
         self._reserve = Reserve(disk, folder, segment_bytes // 16)
         self._sync_timer: Timer | None = None
         self._try_timer: Timer | None = None
-        self._look_timer: Timer | None = None
+        self._housekeeping_timer: Timer | None = None
         self._housekeeping = Housekeeping(disk, folder, self, self._ledger)
         self.reader = LogReader(disk, self.segments)
         self._end: LogEnd
@@ -200,7 +201,7 @@ class MessageLog:
     def read(self, numbers: Sequence[int], queue: int, octets_max: int = READ_OCTETS_MAX) -> list[Read]:
         """The messages with these numbers, or the first of them if their bodies are large."""
         found: list[Read] = []
-        octets = 0
+        size_bytes = 0
         returned = self.deliveries.get(queue) or {}
         for number in numbers:
             if number >= self._first:
@@ -208,8 +209,8 @@ class MessageLog:
             else:
                 message, expires_at_ms = self.reader.read(number, queue)
             found.append((message, expires_at_ms, returned.get(number, 0)))
-            octets += len(message.body)
-            if octets > octets_max:
+            size_bytes += len(message.body)
+            if size_bytes > octets_max:
                 break
         return found
 
@@ -292,16 +293,16 @@ class MessageLog:
     def _write_batch(self) -> None:
         """Append what was gathered, and count what it changes.  Raises OSError: nothing has changed."""
         end = self._end
-        place = end.size
-        is_useless = self.refusing is not None and not self.segments[-1].alive and place > self._reserve.size
-        if (place >= self.segment_bytes or is_useless) and end.can_turn_over:
+        offset = end.size
+        is_useless = self.refusing is not None and not self.segments[-1].alive and offset > self._reserve.size
+        if (offset >= self.segment_bytes or is_useless) and end.can_turn_over:
             self._turn_over()
-            place = end.size
+            offset = end.size
         gathered = self._gathered
         notes = [] if self._ledger.contents.index else [encode_note(DOUBTFUL, array("Q", (self.doubtful_below,)))]
         data = gathered.encode(self.batch, end.promise, self._first, notes, self._ledger.bodies_let_go, self._new_owner)
         end.append(self.batch, data)
-        self._count_batch(place, gathered)
+        self._count_batch(offset, gathered)
         self._gathered = Gathering()
         self._first = self._next_number
         if 2 * end.size >= self.segment_bytes:
@@ -311,8 +312,8 @@ class MessageLog:
         """Return the owner of a queue number, or None if the last segment names it already.  A transient queue has 0."""
         return None if queue in self._ledger.contents.owners else self._definitions.owners.get(queue, 0)
 
-    def _count_batch(self, place: int, gathered: Gathering) -> None:
-        self._ledger.add_batch(self.batch, self._first, self._next_number, place, self._end.size, gathered)
+    def _count_batch(self, offset: int, gathered: Gathering) -> None:
+        self._ledger.add_batch(self.batch, self._first, self._next_number, offset, self._end.size, gathered)
         self.last_written = self.batch
 
     # -- segments ---------------------------------------------------------------------------------------------------
@@ -393,7 +394,7 @@ class MessageLog:
         else:
             self._begin_segment()
         self._begin_writing()
-        self._look_later()
+        self._run_housekeeping()
         return found.recovered
 
     def _begin_writing(self) -> None:
@@ -411,17 +412,17 @@ class MessageLog:
 
     def _write_mark(self, *notes: bytes) -> None:
         """Write a batch that holds only notes about the log itself: DOUBTFUL, and these.  Raises OSError."""
-        place = self._end.size
+        offset = self._end.size
         doubtful = encode_note(DOUBTFUL, array("Q", (self.doubtful_below,)))
         self._end.append(
             self.batch, encode_batch(self.batch, self._end.promise, self._first, [], [doubtful, *notes], ())
         )
-        self._count_batch(place, Gathering())
+        self._count_batch(offset, Gathering())
         self.batch += 1
 
-    def _look_later(self) -> None:
+    def _run_housekeeping(self) -> None:
         self._housekeeping.look()
-        self._look_timer = self._later(self.look_every_s, self._look_later)
+        self._housekeeping_timer = self._later(self.look_every_s, self._run_housekeeping)
 
     def close(self) -> None:
         """Write what was gathered, make everything durable, and say that the stop was clean.
@@ -440,7 +441,7 @@ class MessageLog:
                     self._write_mark(encode_note(CLEAN, array("Q")))
                     self._end.sync_now()
         self._housekeeping.stop()
-        for timer in (self._sync_timer, self._look_timer, self._try_timer):
+        for timer in (self._sync_timer, self._housekeeping_timer, self._try_timer):
             if timer is not None:
                 timer.cancel()
         self._end.close()

@@ -226,9 +226,9 @@ class Recovery:
                 numbers, sizes = array("Q", compress(numbers, alive)), array("Q", compress(sizes, alive))
             if numbers:
                 segment.hold(queue, len(numbers))
-                octets = sum(sizes)
-                recovered.bytes += octets
-                recovered.bytes_by_priority[priority] = recovered.bytes_by_priority.get(priority, 0) + octets
+                size_bytes = sum(sizes)
+                recovered.bytes += size_bytes
+                recovered.bytes_by_priority[priority] = recovered.bytes_by_priority.get(priority, 0) + size_bytes
                 self._chunks.setdefault((queue, priority), []).append(numbers)
                 for number in set(shared).intersection(numbers) if shared else ():
                     segment.add_letter(number, queue, shared[number])

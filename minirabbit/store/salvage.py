@@ -108,13 +108,13 @@ def _salvage_definitions(disk: Disk, folder: str) -> dict[int, int]:
 
 def _whole_records(content: bytes) -> Iterator[bytes]:
     """Yield the records of a journal's segment that match their checksums, each with its header."""
-    place = len(journal.MAGIC)
-    while place + journal.HEADER.size <= len(content):
-        end = place + journal.HEADER.size + journal.HEADER.unpack_from(content, place)[0]
-        record = content[place:end]
+    offset = len(journal.MAGIC)
+    while offset + journal.HEADER.size <= len(content):
+        end = offset + journal.HEADER.size + journal.HEADER.unpack_from(content, offset)[0]
+        record = content[offset:end]
         if journal.encode_record(record[journal.HEADER.size :]) == record:
             yield record
-        place = end
+        offset = end
 
 
 # -- the messages ---------------------------------------------------------------------------------------------------------
@@ -173,13 +173,13 @@ def _finish(disk: Disk, path: str) -> Contents:
 
 def _whole_batches(content: bytes) -> Iterator[bytes]:
     """Yield the batches of a segment that match their checksums, without its table of contents."""
-    place, buffer = len(FILE_HEADER), memoryview(content)
-    while place + HEADER.size <= len(content):
-        end = place + max(HEADER.size, HEADER.unpack_from(content, place)[2])
-        batch = batch_at(buffer, place)
+    offset, buffer = len(FILE_HEADER), memoryview(content)
+    while offset + HEADER.size <= len(content):
+        end = offset + max(HEADER.size, HEADER.unpack_from(content, offset)[2])
+        batch = batch_at(buffer, offset)
         if batch is not None and not (batch.notes_size and content[batch.notes_place] == SPAN):
-            yield content[place:end]
-        place = end
+            yield content[offset:end]
+        offset = end
 
 
 def _messages_with_body(content: bytes) -> Iterator[int]:

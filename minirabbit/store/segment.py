@@ -9,8 +9,8 @@ would reappear at the next start.  So each segment knows which others its notes 
     segment 7   "m1 and m3 settled"     nothing alive, about 4 -> stays, or is copied without its messages
     segment 8   ...                     nothing alive          -> goes
 
-Only the list of settled messages grows with the number of messages, by 8 octets each.  Before they were settled, they
-took the same 8 octets in the queue.  The list is kept as long as the queue has other messages in this segment.
+Only the list of settled messages grows with the number of messages, by 8 bytes each.  Before they were settled, they
+took the same 8 bytes in the queue.  The list is kept as long as the queue has other messages in this segment.
 """
 
 from __future__ import annotations
@@ -33,20 +33,20 @@ class Segment:
 
     serial          its number among the files; it is part of the name
     first, end      the numbers of its messages lie between them, `end` excluded
-    size            octets in the file
+    size            bytes in the file
     messages        how many messages were written to it
     alive           how many times a queue or a dead letter still needs one of them
     held            queue -> how many of them it holds
     settled         queue -> numbers that it held and does not hold any more, as long as `held` has the queue
     letters         dead letters in this segment that share the body of another message, ascending, once for each queue;
-                    `letter_queues` and `bodies` say in the same places which queue holds it, and which message has the body
+                    `letter_queues` and `bodies` say at the same indexes which queue holds it, and which message has the body
     emptied         queue -> it does not hold any message with a lower number; the same as a long `settled`
     pinned          messages of this segment, once for each queue that holds a dead letter with their body
     released        the same, once for each time that such a dead letter was settled
     about           other segments whose messages are mentioned in this segment's notes
-    index           `first` of a batch, and its place in the file, one after the other
+    index           `first` of a batch, and its offset in the file, one after the other
     last_batch      the last batch in it;  touched_by: the last batch that changed what is alive in it
-    fixed           octets that copying it again would not free
+    fixed           bytes that copying it again would not free
     remembers       `settled` keeps queues that hold nothing at the moment: the segment still grows, and they may get more, or
                     it is being copied
     """
@@ -70,7 +70,7 @@ class Segment:
         self.index = array("Q")
         self.last_batch = self.touched_by = 0
         self.remembers = False
-        self.alive_before = -1  # at the last look of the housekeeping
+        self.alive_before = -1  # at the last check of the housekeeping
 
     # -- what is alive ----------------------------------------------------------------------------------------------
 
@@ -132,26 +132,26 @@ class Segment:
 
     def add_letter(self, number: int, queue: int, body: int) -> None:
         """Record that the queue holds this segment's dead letter `number`, which shares the body of message `body`."""
-        place = bisect_left(self.letters, number)
-        self.letters.insert(place, number)
-        self.letter_queues.insert(place, queue)
-        self.bodies.insert(place, body)
+        index = bisect_left(self.letters, number)
+        self.letters.insert(index, number)
+        self.letter_queues.insert(index, queue)
+        self.bodies.insert(index, body)
 
     def remove_letter(self, number: int, queue: int) -> int:
         """Forget a dead letter that the queue has settled.  Return the message whose body it shared, or 0."""
         letters = self.letters
-        place = bisect_left(letters, number)
-        while place < len(letters) and letters[place] == number:
-            if self.letter_queues[place] == queue:
-                del letters[place], self.letter_queues[place]
-                return self.bodies.pop(place)
-            place += 1
+        index = bisect_left(letters, number)
+        while index < len(letters) and letters[index] == number:
+            if self.letter_queues[index] == queue:
+                del letters[index], self.letter_queues[index]
+                return self.bodies.pop(index)
+            index += 1
         return 0
 
     def body_shared_by(self, number: int) -> int:
         """The message whose body this one shares, or 0."""
-        place = bisect_left(self.letters, number)
-        return self.bodies[place] if place < len(self.letters) and self.letters[place] == number else 0
+        index = bisect_left(self.letters, number)
+        return self.bodies[index] if index < len(self.letters) and self.letters[index] == number else 0
 
     def letters_of(self, queue: int) -> list[int]:
         """The dead letters with a shared body that the queue holds."""
@@ -160,7 +160,7 @@ class Segment:
     # -- where things are -------------------------------------------------------------------------------------------
 
     def place_before(self, number: int) -> int:
-        """Return the file position of the indexed batch at which the search for this message begins."""
+        """Return the file offset of the indexed batch at which the search for this message begins."""
         low, high = 0, len(self.index) // 2
         while low < high:
             middle = (low + high) // 2
@@ -180,10 +180,10 @@ class Segments(list[Segment]):
 
     def of(self, number: int) -> Segment:
         """Return the segment that contains a message.  Raises LookupError if that segment is gone."""
-        place = self.place_of(number)
-        if place < 0 or number >= self[place].end:
+        index = self.place_of(number)
+        if index < 0 or number >= self[index].end:
             raise LookupError(f"the message log does not have message {number} any more")
-        return self[place]
+        return self[index]
 
     def shares(self, numbers: array[int]) -> Iterator[tuple[Segment, array[int]]]:
         """Yield each segment with its share of these message numbers.  Numbers of deleted segments are left out."""
@@ -194,18 +194,18 @@ class Segments(list[Segment]):
         if last.first <= low and high < last.end:
             yield last, numbers
             return
-        place = self.place_of(high)
-        if place >= 0 and self[place].first <= low and high < self[place].end:
-            yield self[place], numbers
+        index = self.place_of(high)
+        if index >= 0 and self[index].first <= low and high < self[index].end:
+            yield self[index], numbers
             return
         ordered = array("Q", sorted(numbers))
-        while ordered and place >= 0:
-            segment = self[place]
+        while ordered and index >= 0:
+            segment = self[index]
             start, end = bisect_left(ordered, segment.first), bisect_left(ordered, segment.end)
             if start < end:
                 yield segment, ordered[start:end]
             del ordered[start:]
-            place -= 1
+            index -= 1
 
 
 def _first(segment: Segment) -> int:

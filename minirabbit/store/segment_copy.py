@@ -35,6 +35,7 @@ from minirabbit.store.segment import Segment, Segments
 
 NUMBERS_AT_ONCE = 10_000
 OCTETS_AT_ONCE = 64 * 1024
+"""The bytes that are copied in one step."""
 
 Deliveries = Mapping[int, Mapping[int, int]]
 
@@ -54,7 +55,7 @@ class SegmentCopy:
         self._checksum = 0
         self._rows: list[bytes] = []
         self._data: list[bytes] = []
-        self._octets = 0  # of the data
+        self._data_bytes = 0  # of the data
         self._owners: dict[int, int] = {}  # of all queues that the group names
         self._first = group[0].first
         self._settled_before = [{queue: len(settled) for queue, settled in each.settled.items()} for each in group]
@@ -76,10 +77,10 @@ class SegmentCopy:
     def pieces(self) -> Iterator[None]:
         """Copy; the caller may do something else after each piece.  Raises OSError."""
         contents = self.contents
-        for place, segment in enumerate(self.group):
+        for member, segment in enumerate(self.group):
             # Collect the messages that were already settled when the copy began.
             gone: dict[int, set[int]] = {}
-            for queue, count in self._settled_before[place].items():
+            for queue, count in self._settled_before[member].items():
                 numbers, found = segment.settled[queue], gone.setdefault(queue, set())
                 for start in range(0, count, NUMBERS_AT_ONCE):
                     found.update(numbers[start : min(count, start + NUMBERS_AT_ONCE)])
@@ -87,16 +88,16 @@ class SegmentCopy:
             # Copy the notes that still matter, then the live messages.
             source = self._disk.open(segment.path)
             try:
-                table_place = self._copy_notes(segment, source)
+                table_offset = self._copy_notes(segment, source)
                 yield
-                position, octets = len(FILE_HEADER), 0
-                while position < table_place:
+                position, copied = len(FILE_HEADER), 0
+                while position < table_offset:
                     size = HEADER.unpack(source.pread(HEADER.size, position))[2]
-                    self._copy_messages(source.pread(size, position), place, gone)
+                    self._copy_messages(source.pread(size, position), member, gone)
                     position += size
-                    octets += size
-                    if octets >= OCTETS_AT_ONCE:
-                        octets = 0
+                    copied += size
+                    if copied >= OCTETS_AT_ONCE:
+                        copied = 0
                         yield
             finally:
                 source.close()
@@ -113,8 +114,8 @@ class SegmentCopy:
     def _copy_notes(self, segment: Segment, file: File) -> int:
         """Take the notes about messages in other segments that are still there.  Returns where the segment's table begins."""
         table_size: int = TRAILER.unpack(file.pread(TRAILER.size, segment.size - TRAILER.size))[0]
-        place = segment.size - TRAILER.size - table_size
-        found = read_table(FILE_HEADER + file.pread(table_size + TRAILER.size, place))
+        offset = segment.size - TRAILER.size - table_size
+        found = read_table(FILE_HEADER + file.pread(table_size + TRAILER.size, offset))
         if found is None:
             raise OSError(f"{segment.path} has no table of contents any more")
         old, contents = found[1], self.contents
@@ -132,24 +133,24 @@ class SegmentCopy:
             for number, deliveries in zip(values[::2], values[1::2], strict=True):
                 if known.get(number) == deliveries and number < self.group[0].first:
                     contents.returned.setdefault(queue, array("Q")).extend((number, deliveries))
-        return place
+        return offset
 
     def _copy_messages(self, source: bytes, member: int, gone: dict[int, set[int]]) -> None:
         """Take from one batch the messages that are alive.
 
-        member  the place of its segment in the group;  gone: queue -> what it has settled of that segment
+        member  the index of its segment in the group;  gone: queue -> what it has settled of that segment
         """
         held, emptied, pinned = self._held[member], self._emptied[member], self._pinned[member]
         batch = Batch(0, HEADER.unpack_from(source))
         if not self._rows:
             self._first = batch.first
-        place = batch.data_place
-        places: dict[int, int] = {}  # message number -> where its data begins in `source`
+        offset = batch.data_place
+        offsets: dict[int, int] = {}  # message number -> where its data begins in `source`
         copied = set()
         for number, queue, head, body, expires_at_ms, priority, flags in batch.read_rows(memoryview(source)):
             if not flags & AGAIN:
-                places[number] = place
-                place += head + (BODY_OF.size if flags & SHARED else body)
+                offsets[number] = offset
+                offset += head + (BODY_OF.size if flags & SHARED else body)
             # Skip a settled row, unless a dead letter still shares its body.
             alive = queue in held and number >= emptied.get(queue, 0) and number not in gone.get(queue, ())
             if not alive:
@@ -162,10 +163,10 @@ class SegmentCopy:
             else:
                 flags &= ~AGAIN
                 copied.add(number)
-                start = places[number]
+                start = offsets[number]
                 data = source[start : start + head + (BODY_OF.size if flags & SHARED else body)]
                 self._data.append(data)
-                self._octets += len(data)
+                self._data_bytes += len(data)
                 self.contents.messages += 1
                 if flags & SHARED:
                     self.contents.bodies.extend((number, *BODY_OF.unpack_from(source, start + head)))
@@ -175,7 +176,7 @@ class SegmentCopy:
                 self.contents.add_kept(queue, priority, array("Q", (number, body)))
                 if deliveries := self._deliveries.get(queue, {}).get(number):
                     self.contents.returned.setdefault(queue, array("Q")).extend((number, deliveries))
-        if self._octets >= OCTETS_AT_ONCE:
+        if self._data_bytes >= OCTETS_AT_ONCE:
             self._end_batch()
 
     def _end_batch(self) -> None:
@@ -184,7 +185,7 @@ class SegmentCopy:
                 self.contents.add_place(self._first, self.size)
             last = self.group[-1].last_batch
             self._append(encode_batch(last, last, self._first, self._rows, [], self._data))
-            self._rows, self._data, self._octets = [], [], 0
+            self._rows, self._data, self._data_bytes = [], [], 0
 
     def abandon(self) -> None:
         """Delete a cancelled or failed copy; the segments stay as they are."""

@@ -69,17 +69,17 @@ def source_of(cls: type[Method]) -> str:
 
 
 def text_octets(text: str) -> bytes:
-    """The octets of a short string without their length.  Raises ValueError for more than 255."""
-    octets = text.encode("utf-8", "surrogateescape")
-    if len(octets) > 255:
-        raise ValueError(f"a short string holds 255 octets, and {text[:20]!r}... has {len(octets)}")
-    return octets
+    """The bytes of a short string without their length.  Raises ValueError for more than 255."""
+    raw = text.encode("utf-8", "surrogateescape")
+    if len(raw) > 255:
+        raise ValueError(f"a short string holds 255 octets, and {text[:20]!r}... has {len(raw)}")
+    return raw
 
 
 def _decoder_source(cls: type[Method]) -> str:
     """Writes `decode(payload)`."""
     lines = ["def decode(payload):", "    try:", "        value = new(cls)"]
-    base, offset = "", 4  # the next octet to read: a variable, or nothing, and a number
+    base, offset = "", 4  # the next byte to read: a variable, or nothing, and a number
     run: list[str] = []  # neighbours of fixed size that no line reads yet: what they are assigned to,
     letters = ""  # and their letters
 
@@ -94,7 +94,7 @@ def _decoder_source(cls: type[Method]) -> str:
             run, letters = [], ""
 
     # Collect fields of fixed size into one `unpack`.  A bit or a field of variable size ends the run.
-    bits = 0  # bits of the last octet that are read
+    bits = 0  # bits of the last byte that are read
     for name, kind in cls.FIELDS.items():
         if kind == "Bit":
             if not bits:
@@ -142,7 +142,7 @@ def _encoder_source(cls: type[Method]) -> str:
             parts.append(f"pack_{letters}({', '.join(run)})")
             run, letters = [], ""
 
-    # Neighbouring bits share one octet, and neighbouring fields of fixed size share one `pack`.
+    # Neighbouring bits share one byte, and neighbouring fields of fixed size share one `pack`.
     for name, kind in cls.FIELDS.items():
         if kind == "Bit":
             bits.append(f"value.{name}")
@@ -155,8 +155,8 @@ def _encoder_source(cls: type[Method]) -> str:
             end_run()
             parts.append(f"encode_table(value.{name})")
         else:
-            octets = f"text_octets(value.{name})" if kind == "ShortString" else f"value.{name}"
-            strings.append(f"    {name} = {octets}")
+            raw = f"text_octets(value.{name})" if kind == "ShortString" else f"value.{name}"
+            strings.append(f"    {name} = {raw}")
             run.append(f"len({name})")
             letters += LENGTHS[kind]
             end_run()

@@ -1,4 +1,4 @@
-"""Fast encoders for the most frequent frames: deliveries, answers to Basic.Get, returned messages, and confirms.
+"""Fast encoders for the most frequent frames: deliveries, replies to Basic.Get, returned messages, and confirms.
 
 A message leaves in the slices in which it came, after a new method frame:
 
@@ -31,18 +31,18 @@ class Deliveries:
 
     channel        its channel
     consumer_tag   its name on the channel
-    frame_max      the largest frame that was agreed on, in octets
+    frame_max      the largest frame that was agreed on, in bytes
     """
 
     __slots__ = ("_address", "_after", "_before", "_header", "channel", "frame_max", "tag")
 
     def __init__(self, channel: int, consumer_tag: str, frame_max: int) -> None:
-        octets = consumer_tag.encode("utf-8", "surrogateescape")
+        raw = consumer_tag.encode("utf-8", "surrogateescape")
         self.channel = channel
         self.frame_max = frame_max
-        self.tag = b"%c%b" % (len(octets), octets)
+        self.tag = b"%c%b" % (len(raw), raw)
         self._address = self._header = b""  # of the last message,
-        self._before = self._after = b""  # and the octets before the delivery tag, and from there to the body
+        self._before = self._after = b""  # and the bytes before the delivery tag, and from there to the body
 
     def frames(self, delivery_tag: int, redelivered: bool, address: bytes, header: bytes, body: bytes) -> bytes:
         """Basic.Deliver with its content; the last three are `Message.address`, `Message.header` and `Message.body`."""
@@ -88,9 +88,9 @@ def with_content(channel: int, payload: bytes, header: bytes, body: bytes, frame
 
 
 def _until_body(channel: int, header: bytes, body_size: int, frame_max: int) -> bytes:
-    """All octets from the end of the method's payload to the first one of the body; an empty body has no frame."""
-    octets = next_frame(END, HEADER, channel, len(header)) + header
-    return octets + next_frame(END, BODY, channel, min(body_size, frame_max - OVERHEAD)) if body_size else octets
+    """All bytes from the end of the method's payload to the first one of the body; an empty body has no frame."""
+    raw = next_frame(END, HEADER, channel, len(header)) + header
+    return raw + next_frame(END, BODY, channel, min(body_size, frame_max - OVERHEAD)) if body_size else raw
 
 
 def _cut(channel: int, body: bytes, frame_max: int) -> bytes:

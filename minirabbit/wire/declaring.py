@@ -5,7 +5,7 @@ A declaration reads like a row of the specification's table; annotations give th
     @method(60, 80)
     class BasicAck(Method):
         delivery_tag: LongLong = 0
-        multiple: Bit = False                 neighbouring bits share one octet
+        multiple: Bit = False                 neighbouring bits share one byte
 
 Next: compiling.py turns declarations into functions, methods.py is the table itself.
 """
@@ -25,7 +25,7 @@ Long: TypeAlias = int
 LongLong: TypeAlias = int
 Bit: TypeAlias = bool
 ShortString: TypeAlias = str
-"""Up to 255 octets: names, keys, tags.  UTF-8 with surrogateescape."""
+"""Up to 255 bytes: names, keys, tags.  UTF-8 with surrogateescape."""
 LongString: TypeAlias = bytes
 """Up to 4 GiB that need not be text: passwords, lists of mechanisms."""
 Table: TypeAlias = types.Table
@@ -37,7 +37,7 @@ class Method:
     """One method of the protocol, with its arguments as attributes.  It can be encoded and decoded."""
 
     ID: ClassVar[bytes]
-    """The class and the method number, two octets each: how every payload begins."""
+    """The class and the method number, two bytes each: how every payload begins."""
     NAME: ClassVar[str]
     """The name in the specification, such as "queue.declare"."""
     CONTENT: ClassVar[bool]
@@ -85,7 +85,7 @@ class Method:
 
 
 METHODS: dict[bytes, type[Method]] = {}
-"""All methods by the first four octets of their payload."""
+"""All methods by the first four bytes of their payload."""
 
 M = TypeVar("M", bound=Method)
 

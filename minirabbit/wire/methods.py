@@ -1,10 +1,10 @@
 """All methods of AMQP 0-9-1, with RabbitMQ's extensions, in the order of the specification.
 
-A name ending in `Ok` answers the method before it; `no_wait` asks for no answer.  `ticket` and `reserved_...` mean nothing
-any more, but their octets are still there.  `METHODS` finds a class by the first four octets of a payload:
+A name ending in `Ok` is the reply to the method before it; `no_wait` asks for no reply.  `ticket` and `reserved_...` mean
+nothing any more, but their bytes are still there.  `METHODS` finds a class by the first four bytes of a payload:
 
     METHODS[payload[:4]].decode(payload)  ->  QueueDeclare(ticket=0, queue='jobs', passive=False, ...)
-    QueueDeclareOk("jobs", 3, 0).frame(channel=1)  ->  the octets to send
+    QueueDeclareOk("jobs", 3, 0).frame(channel=1)  ->  the bytes to send
 
 Source: amqp0-9-1.xml and its extensions, https://www.rabbitmq.com/amqp-0-9-1-reference.html.
 """
@@ -181,7 +181,7 @@ class ChannelCloseOk(Method):
 
 @method(30, 10)
 class AccessRequest(Method):
-    """Obsolete: asks for a ticket.  RabbitMQ still answers."""
+    """Obsolete: asks for a ticket.  RabbitMQ still replies."""
 
     realm: ShortString = ""
     exclusive: Bit = False
@@ -261,7 +261,7 @@ class ExchangeUnbind(Method):
 
 @method(40, 51)
 class ExchangeUnbindOk(Method):
-    """The answer to Exchange.Unbind.  RabbitMQ gave it the number 51, not the expected 41."""
+    """The reply to Exchange.Unbind.  RabbitMQ gave it the number 51, not the expected 41."""
 
 
 # ---------------------------------------------------------------------------------------------------------------- queue
@@ -335,7 +335,7 @@ class QueueDeleteOk(Method):
 
 @method(50, 50)
 class QueueUnbind(Method):
-    """Always answered: unlike its siblings it has no `no_wait`."""
+    """This method always gets a reply: unlike its siblings it has no `no_wait`."""
 
     ticket: Short = 0
     queue: ShortString = ""
@@ -473,7 +473,7 @@ class BasicReject(Method):
 
 @method(60, 100)
 class BasicRecoverAsync(Method):
-    """Deprecated: as Basic.Recover, without an answer."""
+    """Deprecated: as Basic.Recover, without a reply."""
 
     requeue: Bit = False
 
@@ -499,7 +499,7 @@ class BasicNack(Method):
     requeue: Bit = True
 
 
-# ----------------------------------------------------------------------------- confirm: RabbitMQ's answer to publishers
+# ----------------------------------------------------------------------------- confirm: RabbitMQ's acks for publishers
 
 
 @method(85, 10)

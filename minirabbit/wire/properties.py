@@ -4,8 +4,8 @@
     | class u16 | weight u16 | body size u64 | flags u16 | the properties whose flags are set, in order
     +-----------+------------+---------------+-----------+----------------------------- - - -
 
-A broker hands a message on as it came, so the header stays the octets that the publisher wrote.  `properties_of` reads them
-for the rules that ask; publishers repeat themselves, so most answers come from a cache.  A rule that changes a message, such
+A broker hands a message on as it came, so the header stays the bytes that the publisher wrote.  `properties_of` reads them
+for the rules that ask; publishers repeat themselves, so most results come from a cache.  A rule that changes a message, such
 as dead-lettering, calls `changed`, which encodes only what is new.
 
 Source: AMQP 0-9-1, section 4.2.6.1, "The Content Header".
@@ -38,7 +38,7 @@ PROPERTIES = {
     "cluster_id": TEXT,
 }
 """All properties, in the order of their flags from the highest bit down."""
-FLAGS = {name: 0x8000 >> place for place, name in enumerate(PROPERTIES)}
+FLAGS = {name: 0x8000 >> index for index, name in enumerate(PROPERTIES)}
 
 PLAIN = 0xFFFF ^ sum(FLAGS[name] for name in ("headers", "expiration", "priority", "reply_to", "user_id"))
 """The flags of the properties that no rule of the broker looks at."""
@@ -161,24 +161,22 @@ EMPTY = b"\x00\x3c" + bytes(12)
 def changed(header: bytes, body_size: int | None = None, **changes: object) -> bytes:
     """The header with some properties set, or removed where the new value is None.
 
-    `headers` may be a table, or its octets, as `with_entries` returns them.  Every octet of the other properties stays as the
+    `headers` may be a table, or its bytes, as `with_entries` returns them.  Every byte of the other properties stays as the
     client wrote it.  Raises ValueError for a value that does not fit.
     """
-    octets = _split(header)
+    raw = _split(header)
     for name, value in changes.items():
         if value is None:
-            octets.pop(name, None)
+            raw.pop(name, None)
         else:
-            octets[name] = _encoded(name, value)
-    flags = sum(FLAGS[name] for name in octets)
+            raw[name] = _encoded(name, value)
+    flags = sum(FLAGS[name] for name in raw)
     size = header[4:FLAGS_AT] if body_size is None else body_size.to_bytes(8, "big")
-    return b"".join(
-        [header[:4], size, flags.to_bytes(2, "big"), *(octets[name] for name in PROPERTIES if name in octets)]
-    )
+    return b"".join([header[:4], size, flags.to_bytes(2, "big"), *(raw[name] for name in PROPERTIES if name in raw)])
 
 
 def _split(header: bytes) -> dict[str, bytes]:
-    """The properties that a header has, each as its octets on the wire.  Raises SyntaxFault."""
+    """The properties that a header has, each as its bytes on the wire.  Raises SyntaxFault."""
     found = {}
     position, end = FIRST_AT, len(header)
     for name, kind in _present[int.from_bytes(header[FLAGS_AT:FIRST_AT])]:
@@ -196,13 +194,13 @@ def _split(header: bytes) -> dict[str, bytes]:
 
 
 def _encoded(name: str, value: Any) -> bytes:
-    """The octets of one property."""
+    """The bytes of one property."""
     kind = PROPERTIES[name]
     if kind is TEXT:
-        octets: bytes = value.encode("utf-8", "surrogateescape")
-        if len(octets) > 255:
-            raise ValueError(f"{name} holds 255 octets, and {value[:20]!r}... has {len(octets)}")
-        return b"%c%b" % (len(octets), octets)
+        raw: bytes = value.encode("utf-8", "surrogateescape")
+        if len(raw) > 255:
+            raise ValueError(f"{name} holds 255 octets, and {value[:20]!r}... has {len(raw)}")
+        return b"%c%b" % (len(raw), raw)
     if kind is TABLE:
         return value if isinstance(value, bytes) else encode_table(value)
     size = 1 if kind is OCTET else 8

@@ -10,7 +10,7 @@ A method travels in one frame.  Some methods carry a content: a header frame wit
 Contents of several channels may mix frame by frame.  Nearly all messages are small, though, and arrive as three frames, one
 after the other in one read.  So there are three paths, and each passes on to the next what is not simple enough for it:
 
-    1. A publisher repeats itself: for the same routing key, properties and size, all octets in front of the body are equal.
+    1. A publisher repeats itself: for the same routing key, properties and size, all bytes in front of the body are equal.
        One comparison replaces the parsing.
     2. The three frames lie side by side: they are read together, without keeping any state.
     3. Single frames (`_frame`): a content that is not complete waits in a `_Content`, and each error is reported exactly.
@@ -35,7 +35,7 @@ METHOD, HEADER, BODY, HEARTBEAT = 1, 2, 3, 8
 KINDS = frozenset((METHOD, HEADER, BODY, HEARTBEAT))
 END = 0xCE
 OVERHEAD = 8
-"""The octets of a frame around its payload."""
+"""The bytes of a frame around its payload."""
 BASIC = 60
 """The only class whose methods carry a content."""
 HEADER_MIN = 14
@@ -68,10 +68,10 @@ def announced_size(header: bytes) -> int:
 class Reader:
     """Turns the reads from one connection into items.
 
-    frame_max     the largest frame that was agreed on, in octets; a frame may be 8 octets larger, as with RabbitMQ
+    frame_max     the largest frame that was agreed on, in bytes; a frame may be 8 bytes larger, as with RabbitMQ
     body_max      the largest body that is accepted; 128 MiB is RabbitMQ's `max_message_size`
     error         what ended reading, or None; the items returned with it came before the mistake and still count
-    error_method  the first four octets of the method whose content was wrong, for Connection.Close; zeros if there is none
+    error_method  the first four bytes of the method whose content was wrong, for Connection.Close; zeros if there is none
     """
 
     __slots__ = (
@@ -86,10 +86,10 @@ class Reader:
         self.error_method = bytes(4)
         self._contents: dict[int, _Content] = {}  # half received, by channel
         self._contents_bytes = 0
-        self._rest = bytearray()  # the first octets of a frame,
+        self._rest = bytearray()  # the first bytes of a frame,
         self._wanted = 0  # and how many it takes to read on
         self._last = b"none yet", 0, b"", b"", 0
-        """The last message that came in one piece: all octets in front of its body, its channel, its method's payload, its
+        """The last message that came in one piece: all bytes in front of its body, its channel, its method's payload, its
         content header, and the size of its body."""
 
     @property
@@ -124,7 +124,7 @@ class Reader:
 
         The peer may have sent many frames before it learns of the error.  The discarding ends with its Channel.CloseOk
         or its own Channel.Close, which is the next item of the channel.  A Channel.Open ends it too, because the peer
-        waits for an answer.
+        waits for a reply.
         """
         self._forget(channel)
         self._contents[channel] = DROPPED
@@ -140,7 +140,7 @@ class Reader:
         body_max = min(frame_max, self.body_max)  # of a body that fits one frame
         before_body, last_channel, last_payload, last_header, last_size = self._last
         while length - position >= OVERHEAD:
-            # First path.  The last body came after these same octets, so only the body differs.
+            # First path.  The last body came after these same bytes, so only the body differs.
             if data.startswith(before_body, position) and not contents:
                 start = position + len(before_body)
                 end = start + last_size
@@ -237,7 +237,7 @@ class Reader:
             self._body(channel, content, payload, items)
 
     def _header(self, channel: int, content: _Content, payload: bytes, items: list[Item]) -> None:
-        """Takes a content header: from here on it is known how many octets are to come."""
+        """Takes a content header: from here on it is known how many bytes are to come."""
         if content.header:
             raise self._unexpected(content)
         if len(payload) < HEADER_MIN:
@@ -284,7 +284,7 @@ class Reader:
 class _Content:
     """A method whose content has not come whole.
 
-    The pieces of the body are copied into one growing buffer: a list of them would cost 50 octets for a piece of one octet.
+    The pieces of the body are copied into one growing buffer: a list of them would cost 50 bytes for a piece of one byte.
     """
 
     __slots__ = ("body", "header", "method", "missing")
@@ -293,7 +293,7 @@ class _Content:
         self.method = method
         self.header = b""
         self.body = bytearray()
-        self.missing = 0  # octets of the body that are still to come
+        self.missing = 0  # bytes of the body that are still to come
 
     def expected(self) -> str:
         """What should have come instead of another frame, in RabbitMQ's words."""

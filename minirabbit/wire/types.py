@@ -1,6 +1,6 @@
 """Field tables: the named, typed values of AMQP's arguments and message headers.
 
-A table on the wire is its length and its entries, each with a key, one octet for the type, and the value:
+A table on the wire is its length and its entries, each with a key, one byte for the type, and the value:
 
     +------------+-----+---------+-----+-----------+-----+----- - - -
     | length u32 | u8  | key     | tag | value     | u8  | the next entry
@@ -12,7 +12,7 @@ text is an `S`.  Python values stand for them so that each value comes back as w
     bool t    int b B s u I i l L    float f d    str S    bytes x    Decimal D    Timestamp T    list A    dict F    None V
 
 Integers are written as `l`, as RabbitMQ does, and clients choose other widths: compare them by value.  Text is UTF-8 with
-`surrogateescape`, so that octets that are not UTF-8 survive.  If a key occurs twice, the first entry counts.
+`surrogateescape`, so that bytes that are not UTF-8 survive.  If a key occurs twice, the first entry counts.
 
 Source: https://www.rabbitmq.com/amqp-0-9-1-errata.html, section 3, "Field types".
 """
@@ -80,7 +80,7 @@ def encode_table(table: Table) -> bytes:
 def with_entries(table: bytes, changes: Table) -> bytes:
     """An encoded table in which some entries are set, or removed where the new value is None.
 
-    An entry that was there keeps its place, and new ones come last.  Every octet of the others stays as the client wrote it.
+    An entry that was there keeps its place, and new ones come last.  Every byte of the others stays as the client wrote it.
     """
     left = dict(changes)
     parts = []
@@ -133,7 +133,7 @@ def _entries(data: bytes, position: int, end: int, depth: int) -> Table:
 
 
 def _value(data: bytes, position: int, end: int, depth: int) -> tuple[FieldValue, int]:
-    """The value whose tag is at `position`, and where the next octet after it is."""
+    """The value whose tag is at `position`, and where the next byte after it is."""
     tag = data[position]
     start = position + 1
     position = start + SIZES.get(tag, 0)
@@ -177,7 +177,7 @@ def _array(data: bytes, position: int, end: int, depth: int) -> list[FieldValue]
 def _check(data: bytes, position: int, end: int, has_keys: bool, depth: int) -> None:
     """Walks over the entries of a table, or the values of an array.
 
-    A position never moves back, so whatever reaches too far is found by the one comparison at the end, or runs out of octets.
+    A position never moves back, so whatever reaches too far is found by the one comparison at the end, or runs out of bytes.
     """
     while position < end:
         if has_keys:
@@ -209,8 +209,8 @@ def _entry(key: str, value: FieldValue) -> bytes:
 def _tagged(value: FieldValue) -> bytes:
     """A value after its tag."""
     if isinstance(value, str):
-        octets = value.encode("utf-8", "surrogateescape")
-        return b"S%b%b" % (u32.pack(len(octets)), octets)
+        raw = value.encode("utf-8", "surrogateescape")
+        return b"S%b%b" % (u32.pack(len(raw)), raw)
     if isinstance(value, bool):
         return b"t\x01" if value else b"t\x00"
     if isinstance(value, Timestamp):

@@ -41,17 +41,17 @@ function columnsOf(exchanges, bindings) {
 function drawing(exchanges, queues, bindings, choose) {
   const columns = columnsOf(exchanges, bindings);
   const last = Math.max(0, ...columns.values()) + 1;
-  const places = new Map();
+  const positions = new Map();
   const heights = [];
-  const place = (key, column) => {
+  const position = (key, column) => {
     const row = heights[column] ?? 0;
     heights[column] = row + 1;
-    places.set(key, { x: 12 + column * (BOX.width + BOX.between), y: 12 + row * (BOX.height + BOX.gap) });
+    positions.set(key, { x: 12 + column * (BOX.width + BOX.between), y: 12 + row * (BOX.height + BOX.gap) });
   };
   const shownExchanges = exchanges.slice(0, BOXES_MAX);
   const shownQueues = queues.slice(0, BOXES_MAX);
-  for (const exchange of shownExchanges) place("e:" + exchange.name, columns.get(exchange.name));
-  for (const queue of shownQueues) place("q:" + queue.name, last);
+  for (const exchange of shownExchanges) position("e:" + exchange.name, columns.get(exchange.name));
+  for (const queue of shownQueues) position("q:" + queue.name, last);
 
   const width = 24 + (last + 1) * BOX.width + last * BOX.between;
   const height = 12 + Math.max(1, ...heights.map((count) => count ?? 0)) * (BOX.height + BOX.gap);
@@ -61,8 +61,8 @@ function drawing(exchanges, queues, bindings, choose) {
   const ways = new Map();
   const fanouts = new Set(exchanges.filter((exchange) => exchange.type === "fanout").map((exchange) => exchange.name));
   for (const binding of bindings) {
-    const from = places.get("e:" + binding.source);
-    const to = places.get((binding.destination_type === "queue" ? "q:" : "e:") + binding.destination);
+    const from = positions.get("e:" + binding.source);
+    const to = positions.get((binding.destination_type === "queue" ? "q:" : "e:") + binding.destination);
     if (!from || !to) continue;
     const key = `${from.x},${from.y},${to.x},${to.y}`;
     if (!ways.has(key)) ways.set(key, { from, to, keys: [] });
@@ -89,12 +89,12 @@ function drawing(exchanges, queues, bindings, choose) {
   };
   for (const exchange of shownExchanges) {
     const name = exchange.name || "(default exchange)";
-    const group = box(name, "exchange", exchange.type, places.get("e:" + exchange.name), name);
+    const group = box(name, "exchange", exchange.type, positions.get("e:" + exchange.name), name);
     group.addEventListener("click", () => choose(exchange.name));
   }
   for (const queue of shownQueues) {
     const detail = `${queue.messages_ready} ready, ${queue.messages_unacknowledged} unacknowledged`;
-    box(queue.name, "queue", detail, places.get("q:" + queue.name), queue.name);
+    box(queue.name, "queue", detail, positions.get("q:" + queue.name), queue.name);
   }
   return picture;
 }

@@ -33,16 +33,16 @@ const number = (value) => (value ?? 0).toLocaleString("en");
 const rate = (value) => `${(value ?? 0).toLocaleString("en", { maximumFractionDigits: 1 })}/s`;
 
 async function ask(method, url, body) {
-  const answer = await fetch(url, {
+  const response = await fetch(url, {
     method,
     headers: { Authorization: `Basic ${login}`, "Content-Type": "application/json", "X-Requested-With": "fetch" },
     body: body === undefined ? undefined : JSON.stringify(body),
   });
-  const text = await answer.text();
+  const text = await response.text();
   const value = text ? JSON.parse(text) : null;
-  if (!answer.ok) {
-    const error = new Error(value?.reason ? String(value.reason) : `the broker answered ${answer.status}`);
-    error.status = answer.status;
+  if (!response.ok) {
+    const error = new Error(value?.reason ? String(value.reason) : `the broker answered ${response.status}`);
+    error.status = response.status;
     throw error;
   }
   return value;
@@ -240,9 +240,9 @@ function publishForm(vhost, exchange, key) {
   const publish = async () => {
     const properties = { delivery_mode: persistent.checked ? 2 : 1 };
     if (headers.value.trim()) properties.headers = JSON.parse(headers.value);
-    const answer = await ask("POST", path("exchanges", vhost, exchange, "publish"),
+    const response = await ask("POST", path("exchanges", vhost, exchange, "publish"),
       { properties, routing_key: routingKey.value, payload: payload.value, payload_encoding: "string" });
-    result.textContent = answer.routed ? "Published." : "No queue wanted it: the message is lost.";
+    result.textContent = response.routed ? "Published." : "No queue wanted it: the message is lost.";
   };
   return make("form", { class: "fields", on: { submit: (event) => { event.preventDefault(); act(publish); } } },
     make("label", {}, "Routing key", routingKey), make("label", {}, "Headers, as JSON", headers), make("label", {}, "Body", payload),
@@ -349,8 +349,8 @@ async function begin() {
 
 $("login").addEventListener("submit", (event) => {
   event.preventDefault();
-  const octets = new TextEncoder().encode(`${$("user").value}:${$("password").value}`);
-  login = btoa(String.fromCharCode(...octets));
+  const bytes = new TextEncoder().encode(`${$("user").value}:${$("password").value}`);
+  login = btoa(String.fromCharCode(...bytes));
   sessionStorage.setItem("login", login);
   begin();
 });

@@ -54,7 +54,7 @@ def test_what_a_lost_consumer_gave_back_leaves_memory_and_keeps_its_order(delive
 
 
 def test_many_short_queues_leave_memory_in_several_turns(monkeypatch):
-    monkeypatch.setattr("minirabbit.resources.paging.PAGE_OCTETS", 10_000)
+    monkeypatch.setattr("minirabbit.resources.paging.PAGE_BYTES", 10_000)
     broker, host = small_broker(MemoryLog())
     for number in range(30):
         host.declare_queue(None, f"q{number}")
