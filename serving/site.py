@@ -20,7 +20,7 @@ from dataclasses import dataclass
 from ssl import SSLContext
 from typing import Any
 
-from aiohttp import web
+from aiohttp import hdrs, web
 from aiohttp.http import HttpProcessingError
 
 from serving.listener import listen_error, shown
@@ -52,6 +52,11 @@ def is_from_another_site(request: Request) -> bool:
     """Return whether a page of another site has caused the request."""
     origin = request.headers.get("Origin")
     return origin is not None and origin.partition("://")[2].lower() != request.host.lower()
+
+
+def _may_be_browser(request: Request) -> bool:
+    headers = request.headers
+    return hdrs.ORIGIN in headers or "Mozilla/" in headers.get(hdrs.USER_AGENT, "")
 
 
 def _address_in(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
@@ -90,11 +95,10 @@ class Guard:
 
     def objection(self, request: Request) -> str | None:
         """Return why `request` is refused, or None if it may be served."""
-        headers = request.headers
-        if ("Origin" not in headers and "Mozilla/" not in headers.get("User-Agent", "")) or self.is_exempt(request):
+        if not _may_be_browser(request) or self.is_exempt(request):
             return None
         if request.method not in READING and is_from_another_site(request):
-            return f"a page of {_printable(headers['Origin'])} may not change anything here"
+            return f"a page of {_printable(request.headers['Origin'])} may not change anything here"
         if self._may_be_rebound(request) and not self.needs_secret(request):
             return (
                 f"a browser may not reach this port as {_printable(host_of(request))}: "
@@ -166,8 +170,14 @@ class Site:
         await port_of(runner).start()
         self.addresses = [(address[0], address[1]) for address in runner.addresses]
 
-    async def _guarded(self, request: Request) -> web.StreamResponse:
+    def _guarded(self, request: Request) -> Awaitable[web.StreamResponse]:
+        """Begin to serve a request.  Most need neither a pause nor the guard, and are spared a further coroutine."""
         self._requests += 1
+        if self._requests % REQUESTS_PER_TURN and not _may_be_browser(request):
+            return self._handle(request)
+        return self._pause_and_check(request)
+
+    async def _pause_and_check(self, request: Request) -> web.StreamResponse:
         if not self._requests % REQUESTS_PER_TURN:
             await asyncio.sleep(0)
         if (reason := self._guard.objection(request)) is not None:
