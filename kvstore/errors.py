@@ -40,7 +40,7 @@ class StaleRing(Unavailable):
 
 
 class NoAnswer(KvError):
-    """The request was sent, and no answer came.  It may have been carried out."""
+    """The request was sent, and no reply came.  It may have been carried out."""
 
     word = "TIMEOUT"
 

@@ -17,7 +17,7 @@ KEY_BYTES_MAX = 4096
 """The most bytes of type, bucket and name together.  Every key is kept in memory."""
 
 position_of = xxh64_intdigest
-"""Returns a key's place on the circle.  It is `hashring.position_of` without the cost of a call in Python."""
+"""Returns a key's position on the circle.  It is `hashring.position_of` without the cost of a call in Python."""
 
 
 def prefix_of(*names: bytes) -> bytes:

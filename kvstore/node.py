@@ -66,7 +66,7 @@ class Node:
         request_stop: Callable[[int], None],
         place: str = "",
     ) -> None:
-        """Load the folder.  `place` tells it from its copies.  Raises UnusableFolder, Conflict or OSError."""
+        """Load the folder.  Its location `place` tells it from its copies.  Raises UnusableFolder, Conflict or OSError."""
         self.settings, self.random, self._request_stop = settings, random, request_stop
         self.background = Background(on_vital_failure=lambda error: request_stop(1))
         self.counts: dict[str, int] = defaultdict(int)

@@ -45,7 +45,7 @@ class Server:
         place_of: Callable[[str], str] = lambda folder: "",
     ) -> None:
         """Prepare the node.  `place_of` returns a text that differs between a folder and its copies."""
-        self._settings, self._disk, self._place_of = settings, disk, place_of
+        self._settings, self._disk, self._location_of = settings, disk, place_of
         self._make_node = partial(Node, settings, disk, clock, random, request_stop)
         self._to_stop = AsyncExitStack()
         self.places: dict[str, Address] = {}
@@ -64,7 +64,7 @@ class Server:
         self.node.begin_work()
 
     async def stop(self) -> None:
-        """Let the clients take their answers, and close everything in the reverse order."""
+        """Let the clients take their replies, and close everything in the reverse order."""
         await self._to_stop.aclose()
 
     def _load(self) -> None:
@@ -72,7 +72,7 @@ class Server:
         try:
             self._disk.mkdir(folder)
             self._to_stop.callback(self._disk.lock(f"{folder}/lock").close)
-            self.node = self._make_node(self._place_of(folder))
+            self.node = self._make_node(self._location_of(folder))
         except BlockingIOError:
             raise StartError(f"Another node is using {folder}: give this one its own --name and --dir") from None
         except OSError as error:

@@ -44,7 +44,7 @@ def figures_of(node: Node) -> dict[str, int]:
 
 
 def stats_of(node: Node) -> dict[str, Any]:
-    """Return the answer to `/stats`.  A joining node is in `ring_members` once it has received its ranges."""
+    """Return the response to `/stats`.  A joining node is in `ring_members` once it has received its ranges."""
     view, ring = node.view, node.view.ring
     members = sorted(name for name in ring.members if name in ring.before or name not in ring.after)
     return {
@@ -62,7 +62,7 @@ def stats_of(node: Node) -> dict[str, Any]:
 
 
 def ring_of(node: Node) -> dict[str, Any]:
-    """Return the answer to `/admin/ring`: each member with its state and the number of partitions that it owns."""
+    """Return the response to `/admin/ring`: each member with its state and the number of partitions that it owns."""
     view, ring, members = node.view, node.view.ring, []
     owners = [ring.preference(partition, ring.n_val).owners for partition in range(PARTITIONS)]
     for name in sorted(view.membership.table.keys() & ring.members):

@@ -3,7 +3,7 @@
 import asyncio
 import json
 from collections.abc import AsyncIterator, Mapping
-from contextlib import asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
 from functools import cached_property
 from typing import Any
 from urllib.parse import unquote_to_bytes
@@ -54,15 +54,10 @@ class Call:
         """Return whether the query has `name=true`.  Raises BadRequest."""
         return switch_of(name, self.request.query.get(name, "false"))
 
-    @asynccontextmanager
-    async def deadline(self) -> AsyncIterator[None]:
-        """Raise NoAnswer if the block takes longer than the milliseconds of `?timeout=`.  Raises BadRequest too."""
+    def deadline(self) -> AbstractAsyncContextManager[None]:
+        """Return a block that raises NoAnswer after the milliseconds of `?timeout=`, if that is given.  Raises BadRequest."""
         given = self.request.query.get("timeout")
-        try:
-            async with asyncio.timeout(None if given is None else count_of("timeout", given, TIMEOUT_MS_MAX) / 1000):
-                yield
-        except TimeoutError:
-            raise NoAnswer("request timed out") from None
+        return nullcontext() if given is None else _within(count_of("timeout", given, TIMEOUT_MS_MAX) / 1000)
 
     async def body(self, size_max: int) -> bytes:
         """Return the request's body.  Raises TooLarge or BadRequest."""
@@ -97,6 +92,15 @@ class Call:
         if not isinstance(document, dict) or not isinstance(document.get(name), kind):
             raise BadRequest(f"the body must be JSON of the form {json.dumps({name: kind()})}")
         return document
+
+
+@asynccontextmanager
+async def _within(seconds: float) -> AsyncIterator[None]:
+    try:
+        async with asyncio.timeout(seconds):
+            yield
+    except TimeoutError:
+        raise NoAnswer("request timed out") from None
 
 
 def _unquoted(name: str) -> bytes:

@@ -44,7 +44,7 @@ async def ring(call: Call) -> web.Response:
 
 
 async def leave(call: Call) -> web.Response:
-    """Make this node hand over its keys and stop.  The answer comes before that is done."""
+    """Make this node hand over its keys and stop.  The response comes before that is done."""
     call.node.changes.leave()
     return web.json_response({"leaving": call.node.view.name}, status=202)
 
@@ -60,7 +60,7 @@ async def remove(call: Call) -> web.Response:
 
 
 async def repair(call: Call) -> web.Response:
-    """Make every member deliver its hints and compare its trees now.  The answer says how many keys each one mended."""
+    """Make every member deliver its hints and compare its trees now.  The response says how many keys each one mended."""
     return web.json_response({"repaired": await call.node.repairs.everywhere()})
 
 
@@ -87,13 +87,13 @@ LACKING: dict[str, Handler] = dict.fromkeys(("GET", "PUT", "POST"), not_supporte
 
 ROUTES: dict[str, dict[str, Handler]] = {
     KEY: OBJECT,
+    "/ping": {"GET": ping},
     KEY + "/preflist": {"GET": objects.preflist},
     BUCKET + "/keys": {"GET": buckets.list_names, "POST": objects.create},
     BUCKET + "/props": {**PROPERTIES, "DELETE": buckets.reset_properties},
     TYPE + "/buckets": {"GET": buckets.list_names},
     "/types/(?P<type>[^/]+)/props": PROPERTIES,
     "": {"GET": resources},
-    "/ping": {"GET": ping},
     "/stats": {"GET": stats},
     "/admin/ring": {"GET": ring},
     "/admin/leave": {"POST": leave},
@@ -112,7 +112,10 @@ ROUTES: dict[str, dict[str, Handler]] = {
     BUCKET + "/(?:index|counters|datatypes)(?:/.*)?": LACKING,
     "/(?:mapred|search|solr)(?:/.*)?": LACKING,
 }
-"""Patterns of the path as it was sent.  A router that decodes first could not tell `a+b` from `a%2Bb`."""
+"""Patterns of the path as it was sent.  A router that decodes first could not tell `a+b` from `a%2Bb`.
+
+They are tried in this order, so the most frequent ones come first.
+"""
 _COMPILED = [(re.compile(pattern + "/?"), handlers) for pattern, handlers in ROUTES.items()]
 
 
@@ -122,8 +125,9 @@ async def answer(node: Node, request: web.BaseRequest) -> web.StreamResponse:
     if method != "GET" and "Origin" in request.headers:  # a browser lets any web page POST to this machine
         return web.Response(status=403, text="requests from web pages may only read\n")
     try:
+        path = request.rel_url.raw_path
         for pattern, handlers in _COMPILED:
-            if match := pattern.fullmatch(request.rel_url.raw_path):
+            if match := pattern.fullmatch(path):
                 if method not in handlers:
                     return web.Response(status=405, headers={"Allow": ", ".join(handlers)}, text="method not allowed\n")
                 return await handlers[method](Call(node, request, match.groupdict()))

@@ -165,7 +165,7 @@ class Changes:
     # The claimant
 
     async def _on_change(self, wish: str, names: Names, rumours: dict[str, Any]) -> Any:
-        """Begin a change if this node may, and return the news.  If the news lacks the change, the sender asks again."""
+        """Begin a change if this node may, and return the cluster state.  If that lacks the change, the sender asks again."""
         view, name = self._view, names[0]
         if wish == "remove":
             await self._gossip.spread([other for other in view.others if other not in names])
@@ -183,8 +183,8 @@ class Changes:
     async def _finish_step(self, ring: Ring) -> None:
         """Make the next ring if all nodes that had something to do under this one have done it."""
         working = ring.receivers if ring.is_moving else tuple(name for name in ring.members if name not in ring.after)
-        answers = await self._peers.ask_all(working, PROGRESS, version=ring.version)
-        if all(answers.get(name) for name in working):
+        replies = await self._peers.ask_all(working, PROGRESS, version=ring.version)
+        if all(replies.get(name) for name in working):
             await self._publish(ring, ring.moved() if ring.is_moving else ring.without(working), {})
 
     async def _publish(self, ring: Ring, following: Ring, rumours: dict[str, Any]) -> None:

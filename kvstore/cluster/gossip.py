@@ -1,6 +1,6 @@
 """Gossip and failure detection: in each round a node pings one member, and the two exchange what they know.
 
-    a ── ping ──▶ b                      no answer
+    a ── ping ──▶ b                      no reply
     a ── ping-req ──▶ c ── ping ──▶ b    if b answers c, only the link from a to b is broken, and b stays alive
 
 Sources: SWIM §3.1 and §4.1; Dynamo §4.8.  SWIM sends only recent rumours.  The table is small here, so all of it is sent.
@@ -30,11 +30,11 @@ class Gossip:
             self._peers.background.start(self._probe(target, self._membership.table[target].incarnation), "probe")
 
     async def ping(self, name: str, seconds: float = PATIENCE_S) -> bool:
-        """Exchange news with a member, and return whether it has answered within `seconds`."""
+        """Exchange the cluster state with a member, and return whether it has answered within `seconds`."""
         answered = asyncio.get_running_loop().create_future()
 
         def on_answer(_: str, result: Any) -> None:
-            if not isinstance(result, KvError):  # a late answer is news too
+            if not isinstance(result, KvError):  # a late reply is merged too
                 rumours, news = result
                 if news:
                     self._view.learn(news)
@@ -46,14 +46,14 @@ class Gossip:
         return answered.done() and bool(answered.result())
 
     async def spread(self, names: Sequence[str] | None = None, seconds: float = 4 * PATIENCE_S) -> list[str]:
-        """Exchange news at once with `names`, by default with all others that are up.  Return those that have answered."""
+        """Gossip at once with `names`, by default with all others that are up.  Return those that have replied."""
         if names is None:
             names = [name for name in self._view.others if self._membership.is_up(name)]
-        answers = await asyncio.gather(*(self.ping(name, seconds) for name in names))
-        return [name for name, has_answered in zip(names, answers, strict=True) if has_answered]
+        replies = await asyncio.gather(*(self.ping(name, seconds) for name in names))
+        return [name for name, has_answered in zip(names, replies, strict=True) if has_answered]
 
     async def _probe(self, target: str, incarnation: int) -> None:
-        """Ping a member, then through others, and suspect it if nobody gets an answer."""
+        """Ping a member, then through others, and suspect it if nobody gets a reply."""
         if (
             not await self.ping(target)
             and self._membership.is_up(target)
@@ -63,13 +63,13 @@ class Gossip:
 
     async def ping_through_others(self, target: str) -> bool:
         """Ask some members to ping `target`, and return whether it has answered any of them."""
-        helpers, answers = self._membership.helpers_for(target), asyncio.Queue[Any]()
+        helpers, replies = self._membership.helpers_for(target), asyncio.Queue[Any]()
         for helper in helpers:
-            self._peers.call(helper, PING_REQ, 0, (target,), lambda _, result: answers.put_nowait(result))
+            self._peers.call(helper, PING_REQ, 0, (target,), lambda _, result: replies.put_nowait(result))
         try:
             async with asyncio.timeout(2 * PATIENCE_S):
                 for _ in helpers:
-                    if await answers.get() is True:
+                    if await replies.get() is True:
                         return True
         except TimeoutError:
             pass

@@ -1,15 +1,15 @@
 """Which folder is the member?  A name cannot tell, since a copy of a folder has the same name and the same cluster.
 
-A node records the *place* of its folder: the path and the inode.  Its lineage and its generation follow from that.
+A node records the *location* of its folder: the path and the inode.  Its lineage and its generation follow from that.
 
-The *lineage* of a member lists the folders that it has had, each as a hash of its place.  A folder that replaces another
+The *lineage* of a member lists the folders that it has had, each as a hash of its location.  A folder that replaces another
 adds itself to the list, and gossip spreads the list.  So a replaced folder is refused, with the deleted keys in it.
 
     the cluster knows    n3: [a, b]
     a node greets as     n3: [a, b]  or  [a, b, c]    it has the member's folder, or the next one
                          n3: [a]     or  [a, c]       its folder was replaced, or is a copy
 
-The *generation* of a folder rises by one when the folder is found in a new place.  Only nodes of one generation work
+The *generation* of a folder rises by one when the folder is found in a new location.  Only nodes of one generation work
 together.  So a copy of all folders is a cluster of its own, even while it tries the addresses of the original.  Other
 ports alone change nothing.  A single folder that was moved returns to the generation of its cluster if the operator shows
 that this is wanted: `--join` or `--dial` leads there, or no address has changed.  Next: network/copies.py.
@@ -41,7 +41,7 @@ def lineage_in(rows: Iterable[Row], name: str) -> Lineage:
 
 
 def next_lineage(rows: Iterable[Row], name: str, place: str) -> Row:
-    """Return the row that makes the folder at `place` the next folder of the member `name`.
+    """Return the row that makes the folder at the location `place` the next folder of the member `name`.
 
     The row depends on nothing random.  So a node that crashes before it has saved the row makes the same one again.
     """
@@ -60,14 +60,14 @@ def outranks(lineage: Lineage, other: Lineage) -> bool:
 
 
 def generation_in(news: Sequence[Any]) -> int:
-    """Return the generation of the node whose greeting has `news`.  A node of an older version sends none."""
+    """Return the generation in `news`, the cluster state in a greeting.  A node of an older version sends none."""
     return int(news[3]) if len(news) > 3 else 0
 
 
 def folder_objection(name: str, news: Sequence[Any], other: str, its_news: Sequence[Any]) -> str | None:
     """Return why the folders of two nodes of one cluster do not belong together, or None if they do.
 
-    The two are called `name` and `other`, and each has greeted with its news.
+    The two are called `name` and `other`, and each has greeted with its cluster state.
     """
     if not continues(lineage_in(its_news[2], other), lineage_in(news[2], other)):
         return f"A node calls itself {other}, but its folder was replaced or belongs to another copy of this cluster"

@@ -1,10 +1,10 @@
 """SWIM's table of members: who is believed to be up, and where it listens.  It has no clock and sends nothing.
 
-    alive ── no answer, direct or through others ──▶ suspect ── no denial in time ──▶ dead
+    alive ── no reply, direct or through others ──▶ suspect ── no denial in time ──▶ dead
       ▲─────────────── the member hears of it, and raises its incarnation ──────────────┘
 
 Only a member itself raises its incarnation.  A rumour with a higher incarnation wins; at the same incarnation the worse
-news wins.  Time is counted in rounds of gossip, so a node that was frozen does not declare the others dead when it wakes.
+state wins.  Time is counted in rounds of gossip, so a node that was frozen does not declare the others dead when it wakes.
 
 Source: Das, Gupta and Motivala, "SWIM" (2002), §4.2 and §4.3.  Next: gossip.py sends the pings.
 """

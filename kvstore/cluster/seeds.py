@@ -29,7 +29,7 @@ def check_options(settings: Settings, ring: Ring) -> None:
 
 
 async def ask_seeds(peers: Peers, settings: Settings) -> None:
-    """Greet all seeds once, and enter or found a cluster if their answers allow it.
+    """Greet all seeds once, and enter or found a cluster if their replies allow it.
 
     Raises Conflict if this node must not enter the cluster that it has found.
     """

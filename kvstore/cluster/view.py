@@ -1,11 +1,11 @@
 """What one node knows of its cluster, how it learns more, and the file in which that survives a restart.
 
-    news = (ring, rumours about the members, catalog of buckets)
+    the cluster state, `news` = (ring, rumours about the members, catalog of buckets)
     node.state = | CRC-32 u32 | msgpack map: format, name, since, ring, addresses, catalog, leaving, refilling,
                                              place, generation, inventory, trusted_from, stopped |
 
-Each part of the news merges in any order and any number of times.  So nodes send it at every opportunity: in a greeting,
-in gossip, and ahead of the first request after a change.  Source: Dynamo §4.8.1.
+Each part of the cluster state merges in any order and any number of times.  So nodes send it at every opportunity: in a
+greeting, in gossip, and ahead of the first request after a change.  Source: Dynamo §4.8.1.
 """
 
 import logging
@@ -40,11 +40,11 @@ News = tuple[tuple[Any, ...], dict[str, Any], tuple[Row, ...]]
 class View:
     """One node's view of the cluster.
 
-    since          the version of the ring at which this node's folder began
+    since          the version that the ring had when this node first entered it with this folder
     leaving        whether an operator has asked this node to leave
     refilling      whether this node has lost data and has not compared its trees with all members since
-    generation     how often the folder was found in a new place; identity.py explains it
-    last_address   where this node listened before this start, unless its folder is in a new place
+    generation     how often the folder was found in a new location; identity.py explains it
+    last_address   where this node listened before this start, unless its folder is in a new location
     refusal        why this node must not go on as a member, or None
     inventory      the data files as they were last listed
     trusted_from   the data file before which copies are withheld, or 0
@@ -57,12 +57,15 @@ class View:
     """
 
     def __init__(self, settings: Settings, disk: Disk, random: Random, place: str = "") -> None:
-        """Load the view from the node's folder, which is at `place`, if it has one.  Raises UnusableFolder or OSError."""
+        """Load the view from the node's folder, if it has one.  `place` is the folder's location.
+
+        Raises UnusableFolder or OSError.
+        """
         self.name: str = settings.name
         self._settings, self._disk, self._random, self._path = settings, disk, random, f"{settings.dir}/node.state"
         self.ring, self.catalog, self.since = NO_RING, Catalog(), 0
         self.leaving = self.refilling = self.unsaved = self._is_failing = False
-        self._place, self.generation, self.trusted_from, self.stopped = place, 0, 0, False
+        self._location, self.generation, self.trusted_from, self.stopped = place, 0, 0, False
         self.last_address: Address | None = None
         self.refusal: str | None = None
         self._may_return: bool = settings.accept_data_loss
@@ -115,7 +118,7 @@ class View:
         alone, settings = (self.name,), self._settings
         self.since = 1
         ring = Ring(1, self._random.randbytes(16), settings.n_val, settings.virtual_nodes, alone, alone, alone)
-        self.change(ring, [next_lineage((), self.name, self._place)])
+        self.change(ring, [next_lineage((), self.name, self._location)])
 
     def enter(self, news: News) -> None:
         """Take an existing cluster as ours.  If its ring names this node already, the node has lost its disk."""
@@ -128,7 +131,7 @@ class View:
         self.generation, self.catalog = generation_in(news), Catalog()
         properties = [row for row in self._rows if row[0] != member_prefix(self.name)]
         self.membership.hear(news[1], ring.members)
-        self.change(ring, [*properties, *news[2], next_lineage(news[2], self.name, self._place)])
+        self.change(ring, [*properties, *news[2], next_lineage(news[2], self.name, self._location)])
 
     def learn(self, news: News) -> None:
         """Merge what another node of this cluster knows."""
@@ -159,7 +162,7 @@ class View:
     # The identity of the folder
 
     def is_replaced_in(self, news: News) -> bool:
-        """Return whether `news` says that a later folder has this node's name."""
+        """Return whether the cluster state `news` says that a later folder has this node's name."""
         return outranks(lineage_in(news[2], self.name), lineage_in(self._rows, self.name))
 
     def on_replaced(self, news: News) -> None:
@@ -169,23 +172,23 @@ class View:
             return
         logger.warning("This folder was replaced, and is the member %s again.  Deleted keys can return", self.name)
         self._may_return, self.refilling = False, True  # only once, or two running nodes could take turns forever
-        self.change(self.ring, [next_lineage(news[2], self.name, self._place)])
+        self.change(self.ring, [next_lineage(news[2], self.name, self._location)])
 
     def become_copy(self, place: str) -> None:
-        """Note that this folder, which is at `place`, is not the one that the other members know."""
+        """Note that this folder, whose location is `place`, is not the one that the other members know."""
         logger.info("%s is a copy, or was moved", self._settings.dir)
         self.generation, self.last_address, self.unsaved = self.generation + 1, None, True
         self.catalog.merge([next_lineage(self.catalog.rows(), self.name, place)])
         self._derive()
 
     def refuse(self, reason: str) -> None:
-        """Tell the listeners that this node must stop, because another has its place in the cluster."""
+        """Tell the listeners that this node must stop, because another node has replaced it in the cluster."""
         if not self.refusal:
             self.refusal = reason
             for listener in self.listeners:
                 listener()
 
-    # What follows from the news
+    # What follows from the cluster state
 
     def _derive(self) -> None:
         """Compute what follows from the ring and the catalog."""
@@ -223,7 +226,7 @@ class View:
             "catalog": self._rows,
             "leaving": self.leaving,
             "refilling": self.refilling,
-            "place": self._place.encode(errors="surrogateescape"),
+            "place": self._location.encode(errors="surrogateescape"),
             "generation": self.generation,
             "inventory": self.inventory,
             "trusted_from": self.trusted_from,
@@ -258,7 +261,7 @@ class View:
         # An older version has not written the following fields.
         self.generation, self.trusted_from = state.get("generation", 0), state.get("trusted_from", 0)
         self.inventory, self.stopped = tuple(map(Listed._make, state.get("inventory", ()))), state.get("stopped", False)
-        if "place" in state and state["place"].decode(errors="surrogateescape") != self._place:
-            self.become_copy(self._place)
+        if "place" in state and state["place"].decode(errors="surrogateescape") != self._location:
+            self.become_copy(self._location)
         elif not lineage_in(state["catalog"], self.name):
-            self.catalog.merge([next_lineage((), self.name, self._place)])
+            self.catalog.merge([next_lineage((), self.name, self._location)])

@@ -1,6 +1,6 @@
 """What a node on a copied or moved folder does about its original.  cluster/identity.py says how it knows that it is one.
 
-    the original runs at the node's last address           the folder is a copy, even if its place does not show that
+    the original runs at the node's last address           the folder is a copy, even if its location does not show that
     the operator leads the node to the original cluster    it becomes the member, or stops if the original still runs
     anything else                                          it works only with the folders that were copied with it
 
@@ -26,7 +26,7 @@ logger = logging.getLogger("kvstore")
 async def look_for_original(peers: Peers, address: Address) -> None:
     """Note that the folder is a copy if its node still runs at its last address.  This node will listen at `address`.
 
-    This finds the copies of a whole machine, and those of a folder in which an older version has recorded no place.
+    This finds the copies of a whole machine, and those of a folder in which an older version has recorded no location.
     """
     view, last = peers.view, peers.view.last_address
     if last and last != address and await _member_at(peers, last, view.name, view.generation):
@@ -50,7 +50,7 @@ async def replace_original(peers: Peers, other: Greeting) -> None:
     if other.name != view.name and not continues(lineage_in(theirs, other.name), lineage_in(ours, other.name)):
         return  # this node has met a copy of `other`, and stays with that
 
-    # The news of this node would replace every member whose copy it has met.  So none of those may be running.
+    # The cluster state of this node would replace every member whose copy it has met.  So none of those may be running.
     for name, rumour in other.news[1].items():
         host, port = Rumour(*rumour).address
         if continues(lineage_in(theirs, name), lineage_in(ours, name)):

@@ -122,7 +122,7 @@ class Answering(Channel):
     """The end that has accepted.  It serves a node that has greeted, belongs to this cluster, and is still a member."""
 
     _sender: Greeting | None = None
-    _accepted_under = 0  # the fingerprint of the news under which the sender was last checked
+    _accepted_under = 0  # the fingerprint of the cluster state under which the sender was last checked
 
     def frame_received(self, time: float, content: Any) -> None:
         peers = self.peers
@@ -142,7 +142,7 @@ class Answering(Channel):
                     peers.dispatch(message, version, arguments, reply, number)
 
     def _greet(self, number: int, message: str, version: int, arguments: tuple[Any, ...]) -> None:
-        """Answer a greeting.  A node that is refused gets the answer too, since the ring in it shows the reason."""
+        """Answer a greeting.  A node that is refused gets the reply too, since the ring in it shows the reason."""
         if message != HELLO.name:
             raise ValueError("the first request must be a greeting")
         sender = Greeting(*arguments)

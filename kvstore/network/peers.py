@@ -104,11 +104,11 @@ class Peers:
         self, names: Iterable[str], message: Message, *arguments: Any, version: int = 0
     ) -> dict[str, Any]:
         """Send a request to several nodes at once, and return the results of those that have answered without an error."""
-        names, answers = list(names), asyncio.Queue[tuple[str, Any]]()
+        names, replies = list(names), asyncio.Queue[tuple[str, Any]]()
         for name in names:
-            self.call(name, message, version, arguments, lambda name, result: answers.put_nowait((name, result)))
+            self.call(name, message, version, arguments, lambda name, result: replies.put_nowait((name, result)))
         await asyncio.sleep(0)  # a loop that asks only this node must let clients in, too
-        results = [await answers.get() for _ in names]
+        results = [await replies.get() for _ in names]
         return {name: result for name, result in results if not isinstance(result, KvError)}
 
     def route(self, name: str, lane: str = REQUESTS) -> Route:
@@ -175,7 +175,7 @@ class Peers:
     # Greetings
 
     def greeting(self, to: Greeting | None = None) -> Greeting:
-        """Return this node's greeting, or its answer to the greeting `to`."""
+        """Return this node's greeting, or its reply to the greeting `to`."""
         view = self.view
         keeps_apart = view.generation or (to and self.is_of_this_cluster(to) and self._folder_objection(to))
         protocol = PROTOCOL_WITH_FOLDERS if keeps_apart else PROTOCOL
@@ -224,7 +224,7 @@ class Peers:
             self.warn_once(objection)
 
     def _learn_from(self, other: Greeting) -> str | None:
-        """Take the news in a greeting, unless there is an objection to its sender.  Return that objection."""
+        """Take the cluster state in a greeting, unless there is an objection to its sender.  Return that objection."""
         view = self.view
         if not (objection := self.objection_to(other)):
             view.learn(other.news)
@@ -312,7 +312,7 @@ class Peers:
             route = self.route(name)
             if route.silence(now) > PATIENCE_S:
                 self.slow.append(name)
-            if not view.membership.is_up(name):  # gossip says that it is dead, but an answer of its own counts for more
+            if not view.membership.is_up(name):  # gossip says that it is dead, but a reply of its own counts for more
                 if not route.is_open:
                     self.down.add(name)
                 elif not route.silence(now):

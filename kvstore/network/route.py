@@ -26,7 +26,7 @@ IDLE_S = 60.0
 
 
 def ignore(name: str, result: Any) -> None:
-    """Do nothing with an answer."""
+    """Do nothing with a reply."""
 
 
 class Route:
@@ -37,7 +37,7 @@ class Route:
         self.channel: Asking | None = None
         self._connecting_since: float | None = None
         self._unsent: list[tuple[str, int, tuple[Any, ...], Callback]] = []
-        self._told = 0  # the fingerprint of the news that the node has got on this connection
+        self._told = 0  # the fingerprint of the cluster state that the node has got on this connection
         self._silent_ticks, self._retry_at = 0, 0.0
 
     def request(self, message: str, version: int, arguments: tuple[Any, ...], callback: Callback) -> None:

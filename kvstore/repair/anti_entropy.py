@@ -1,7 +1,7 @@
 """Anti-entropy: two nodes compare their Merkle trees from the root down, and merge the keys that differ.
 
-If the two agree, that costs one hash.  The same exchange fills a node that has lost its disk, and a node that joins.
-Source: Dynamo §4.7.
+`exchange` is this descent.  If the two nodes agree, it costs one hash.
+The same exchange fills a node that has lost its disk, and a node that joins.  Source: Dynamo §4.7.
 """
 
 import asyncio
@@ -25,7 +25,7 @@ PROGRESS_KEYS = 50_000
 
 
 class AntiEntropy:
-    """Compares this node's trees with those of others, and answers their questions."""
+    """Compares this node's trees with those of others, and answers their requests for hashes."""
 
     def __init__(self, peers: Peers, replica: Replica, transfer: Transfer) -> None:
         self._peers, self._view, self._replica, self._transfer = peers, peers.view, replica, transfer
@@ -62,6 +62,7 @@ class AntiEntropy:
         """Make this node and `name` equal below `parents`, and return how many keys differed.  Raises KvError."""
         theirs = await self._peers.ask(name, HASHES, self._view.name, depth, parents, version=version)
         ours = self._hashes(name, depth, parents)
+        # Equal branches are done.  Descend into the others, unless they are leaves or one node has nothing in them.
         to_list: list[int] = []
         to_descend: list[int] = []
         for branch in sorted(ours.keys() | theirs.keys()):
@@ -94,7 +95,9 @@ class AntiEntropy:
         """Return the trees of the ranges that both this node and `name` must hold."""
         preference, both = self._view.preference, {name, self._view.name}
         trees = self._replica.trees.items()
-        return {place: tree for place, tree in trees if tree.keys and both.issubset(preference(*place).holders)}
+        return {
+            key_range: tree for key_range, tree in trees if tree.keys and both.issubset(preference(*key_range).holders)
+        }
 
     def _hashes(self, name: str, depth: int, parents: Sequence[int]) -> dict[int, int]:
         return hashes_at(self._shared(name), depth, parents)

@@ -9,7 +9,7 @@ A copy is dropped when all N owners have it durably, and only if it has not chan
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from functools import partial
 
@@ -33,7 +33,7 @@ class Hints:
 
     def count(self) -> int:
         """Return how many copies this node holds for others."""
-        return sum(self._replica.trees[place].keys for ranges in self._by_owners().values() for place in ranges)
+        return sum(self._replica.trees[key_range].keys for ranges in self._by_owners().values() for key_range in ranges)
 
     async def round(self) -> None:
         """Offer all hints to their owners that are up, and drop those that all owners have."""
@@ -42,26 +42,29 @@ class Hints:
             failed: set[str] = set()
             for owners, ranges in self._by_owners().items():
                 up = tuple(name for name in owners if self._view.membership.is_up(name) and name not in failed)
-                states = {place: (up, self._replica.trees[place].root) for place in ranges}
-                due = [place for place in ranges if up == owners or self._delivered.get(place) != states[place]]
-                for batch in batches(pair for place in due if up for pair in list(self._replica.digests_in(*place))):
-                    digests = dict(batch)
-                    for name in up:
-                        if name not in failed and not await self._deliver(name, digests):
-                            failed.add(name)
+                # While an owner is down, its hints stay here.  The other owners are not offered an unchanged range again.
+                offers = {each: (up, self._replica.trees[each].root) for each in ranges}
+                to_offer = [each for each in ranges if up == owners or self._delivered.get(each) != offers[each]]
+                for digests in self._batches_of(to_offer if up else []):
+                    failed |= {name for name in up if name not in failed and not await self._deliver(name, digests)}
                     if self._view.fingerprint != fingerprint:  # the owners may be others now, or this node itself
                         return
                     if up == owners and failed.isdisjoint(owners):
                         self._drop(digests)
                 if failed.isdisjoint(up):
-                    self._delivered.update(states)
+                    self._delivered.update(offers)
+
+    def _batches_of(self, ranges: list[Range]) -> Iterator[dict[bytes, int]]:
+        """Yield the keys of `ranges` with their digests, one batch at a time."""
+        for batch in batches(pair for key_range in ranges for pair in list(self._replica.digests_in(*key_range))):
+            yield dict(batch)
 
     def _by_owners(self) -> dict[Names, list[Range]]:
         """Return the ranges in which this node holds hints, grouped by the nodes that must hold them."""
         grouped = defaultdict(list)
-        for place, tree in self._replica.trees.items():
-            if tree.keys and self._view.name not in (holders := self._view.preference(*place).holders):
-                grouped[tuple(sorted(holders))].append(place)
+        for key_range, tree in self._replica.trees.items():
+            if tree.keys and self._view.name not in (holders := self._view.preference(*key_range).holders):
+                grouped[tuple(sorted(holders))].append(key_range)
         return grouped
 
     async def _deliver(self, name: str, digests: Mapping[bytes, int]) -> bool:

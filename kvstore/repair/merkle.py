@@ -1,4 +1,6 @@
-"""Merkle trees: two nodes find the keys in which they differ, without listing those in which they agree.
+"""Merkle trees: the hashes by which two nodes find the keys in which they differ, without listing all keys.
+
+This file only keeps the hashes.  `AntiEntropy.exchange` in anti_entropy.py compares two trees.
 
     depth 0     1 root         all that the two nodes share     computed for each pair of nodes
     depth 1     32 groups      of 32 partitions each            computed for each pair of nodes
@@ -9,7 +11,7 @@
 A branch is named by its depth and by the first bits of its keys' positions on the ring.  Its hash is the XOR of the digests
 below it.  XOR needs no order and undoes itself, so a write updates a tree in two steps, whatever the tree's size.
 
-Sources: Dynamo §4.7; Riak's "Tictac" trees, which use XOR too.  Next: anti_entropy.py walks down two trees.
+Sources: Dynamo §4.7; Riak's "Tictac" trees, which use XOR too.
 """
 
 from array import array

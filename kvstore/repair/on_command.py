@@ -31,7 +31,7 @@ class Repairs:
         return results
 
     async def _on_repair(self, begin: bool) -> tuple[bool, int | None]:
-        """Begin a repair or wait for it.  It may outlast a request, so the answer says whether it is done."""
+        """Begin a repair or wait for it.  It may outlast a request, so the reply says whether it is done."""
         if begin or self._running is None:
             self._running = self._peers.background.start(self._repair(), "repair")
         done, _ = await asyncio.wait([self._running], timeout=self._peers.request_timeout / 2)

@@ -29,7 +29,7 @@ allows for clocks that run at different rates."""
 
 
 class Tombstones:
-    """Removes the tombstones whose first owner this node is, and answers the questions of other nodes."""
+    """Removes the tombstones whose first owner this node is, and answers the requests of other nodes about theirs."""
 
     def __init__(self, peers: Peers, replica: Replica) -> None:
         self._peers, self._view, self._replica = peers, peers.view, replica
@@ -56,10 +56,10 @@ class Tombstones:
 
     async def _settled(self, digests: Mapping[bytes, int], version: int) -> dict[bytes, int]:
         """Return the tombstones of which every member says that it holds nothing older and no hint."""
-        answers = await self._peers.ask_all(self._view.up if digests else (), SETTLED, digests, version=version)
-        if len(answers) < len(self._view.ring.members) or self._view.ring.version != version:
+        replies = await self._peers.ask_all(self._view.up if digests else (), SETTLED, digests, version=version)
+        if len(replies) < len(self._view.ring.members) or self._view.ring.version != version:
             return {}
-        agreed = set(digests).intersection(*answers.values())
+        agreed = set(digests).intersection(*replies.values())
         return {key: digest for key, digest in digests.items() if key in agreed}
 
     def _on_settled(self, reply: Reply, digests: Mapping[bytes, int]) -> None:

@@ -1,1 +1,1 @@
-"""The coordination of clients' requests: whom to ask, and when the answers are enough."""
+"""The coordination of clients' requests: whom to ask, and when the replies are enough."""

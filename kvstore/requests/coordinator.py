@@ -39,7 +39,7 @@ _as_quorum = partial(tuple.__new__, Quorum)  # `Quorum._make` without a call in 
 
 
 class Coordinator:
-    """The reads and writes of one node, and its answers to those of the others.
+    """The reads and writes of one node, and its replies to those of the others.
 
     when_written    calls a function when a write may be acknowledged: at once, or after an fsync
     """
@@ -82,7 +82,7 @@ class Coordinator:
         """Write `key`.  `reply` gets a KvError, or bytes, which are the new encoded copy if `wants_copy` is set."""
         self.counts["node_puts_total"] += 1
         if not self.view.is_alone:
-            self._place((key, change, quorum, wants_copy), reply, (), "no owner of the key can be reached")
+            self._route_write((key, change, quorum, wants_copy), reply, (), "no owner of the key can be reached")
             return
         try:
             copy, _ = self.replica.make_version(key, change, self._clock.now_us())
@@ -96,18 +96,18 @@ class Coordinator:
         for operation in list(self.operations):
             operation.tick(now)
 
-    def _place(self, write: ClientWrite, reply: Reply, tried: Names, refusal: str) -> None:
+    def _route_write(self, write: ClientWrite, reply: Reply, tried: Names, refusal: str) -> None:
         """Find the node that makes the version.  The nodes `tried` have certainly not made one."""
         key, change, quorum, _ = write
         me, preference = self.peers.name, self.preference(key, quorum)
-        on_answer = partial(self._on_placed, write, reply, tried, self.view.version)
+        on_reply = partial(self._on_placed, write, reply, tried, self.view.version)
         owners = preference.owners
         if tried or self.peers.down:
             owners = without(owners, (*tried, *self.peers.down))
         if me in owners:
-            self._make(key, change, quorum, preference, partial(on_answer, me))
+            self._make(key, change, quorum, preference, partial(on_reply, me))
         elif owners:
-            self._forward(owners, write, on_answer)
+            self._forward(owners, write, on_reply)
         elif quorum.sloppy and me in self.view.ring.after and me not in tried:
             me_first = tuple(sorted(preference.fallbacks, key=lambda name: name != me))
             self._make(key, change, quorum, preference._replace(fallbacks=me_first), reply)
@@ -116,25 +116,25 @@ class Coordinator:
             reply(Unavailable(refusal))
 
     def _on_placed(self, write: ClientWrite, reply: Reply, tried: Names, version: int, name: str, result: Any) -> None:
-        """Give the client the answer of the node `name`, or try another node if that one has certainly written nothing."""
+        """Give the client the reply of the node `name`, or try another node if that one has certainly written nothing."""
         if type(result) is bytes:
             reply(result)
         elif isinstance(result, Unavailable):
             has_new_ring = isinstance(result, StaleRing) and self.view.version > version
-            self._place(write, reply, tried if has_new_ring else (*tried, name), str(result))
+            self._route_write(write, reply, tried if has_new_ring else (*tried, name), str(result))
         else:
             reply(NoAnswer(f"{result}; the write may still appear") if isinstance(result, NoAnswer) else result)
 
-    def _forward(self, owners: Names, write: ClientWrite, on_answer: Callback) -> None:
+    def _forward(self, owners: Names, write: ClientWrite, on_reply: Callback) -> None:
         """Pass a write to one of `owners`.  It cannot be taken back, so it goes to one that has just been heard."""
         self.counts["coord_redirs_total"] += 1
         for name in owners:
             if (route := self.peers.route(name)).was_heard_within(PROMPT_S):
-                route.request(FORWARD.name, self.view.version, write, on_answer)
+                route.request(FORWARD.name, self.view.version, write, on_reply)
                 return
-        self._forward_to_first_awake(owners, write, on_answer)
+        self._forward_to_first_awake(owners, write, on_reply)
 
-    def _forward_to_first_awake(self, owners: Names, write: ClientWrite, on_answer: Callback) -> None:
+    def _forward_to_first_awake(self, owners: Names, write: ClientWrite, on_reply: Callback) -> None:
         """Nudge all `owners`, and pass the write to the first that answers."""
         peers, version, silent = self.peers, self.view.version, set(owners)
 
@@ -144,9 +144,9 @@ class Coordinator:
             silent.remove(name)
             if not isinstance(result, KvError):
                 silent.clear()
-                peers.call(name, FORWARD, version, write, on_answer)
+                peers.call(name, FORWARD, version, write, on_reply)
             elif not silent:
-                on_answer(name, Unavailable(f"{result}; nothing was written"))
+                on_reply(name, Unavailable(f"{result}; nothing was written"))
 
         for name in owners:
             peers.call(name, NUDGE, 0, (), on_sign_of_life)

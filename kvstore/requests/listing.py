@@ -24,7 +24,7 @@ START_BYTES = 2048
 
 
 class Listing:
-    """Asks all nodes for their names, and answers that question."""
+    """Asks all nodes for their keys or buckets, and answers such requests."""
 
     def __init__(self, coordinator: Coordinator, replica: Replica) -> None:
         self._coordinator, self._peers, self._view = coordinator, coordinator.peers, coordinator.view
@@ -44,16 +44,18 @@ class Listing:
         for first in range(0, PARTITIONS, PAGE_PARTITIONS):
             partitions = tuple(range(first, first + PAGE_PARTITIONS))
             asked = [self._view.name] if local else [name for name in self._view.up if name not in failed]
-            answers = await self._peers.ask_all(asked, LIST, prefix, partitions)
-            failed.update(asked - answers.keys())
+            replies = await self._peers.ask_all(asked, LIST, prefix, partitions)
+            failed.update(asked - replies.keys())
             if not local:
-                self._check_owners(prefix, partitions, set(answers), complete)
-            elif not answers:
+                self._check_owners(prefix, partitions, set(replies), complete)
+            elif not replies:
                 raise NoQuorum("this node has lost records and withholds copies, so the list would be incomplete")
 
             # If one replica has a value and another a tombstone, a read decides.
-            names = {name for answer in answers.values() for name, has_value in answer.items() if has_value}
-            deleted = {name for answer in answers.values() for name, has_value in answer.items() if not has_value}
+            names = {name for node_reply in replies.values() for name, has_value in node_reply.items() if has_value}
+            deleted = {
+                name for node_reply in replies.values() for name, has_value in node_reply.items() if not has_value
+            }
             for name in sorted(names & deleted):
                 read = await result_of(partial(self._coordinator.get, prefix + name, quorum_of(properties, {})))
                 if not (read if keeps_siblings(properties) else read.last_write()).exists:

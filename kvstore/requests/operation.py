@@ -1,7 +1,7 @@
 """What a read and a write have in common: ask all owners at once, replace those that fail, and answer the client once.
 
-An operation goes on after the client has its answer, until the remaining replicas have answered too.  It is a state machine:
-answers and ticks come in, and requests go out through the `Peers` that it is handed.
+An operation goes on after the client has its reply, until the remaining replicas have answered too.  It is a state machine:
+replies and ticks come in, and requests go out through the `Peers` that it is handed.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 class Operation:
-    """One read or write under one version of the ring.  `reply` is None once the client has its answer."""
+    """One read or write under one version of the ring.  `reply` is None once the client has its reply."""
 
     __slots__ = (
         "_impatient_at", "_last_failure", "agreed", "coordinator", "deadline", "is_over", "key", "peers",
@@ -57,7 +57,7 @@ class Operation:
         raise NotImplementedError
 
     def take(self, name: str, result: Any) -> None:
-        """Note a node's answer."""
+        """Note a node's reply."""
         raise NotImplementedError
 
     def judge(self) -> None:
@@ -73,7 +73,7 @@ class Operation:
         raise NotImplementedError
 
     def conclude(self) -> None:
-        """Do what is left when no more answers are expected."""
+        """Do what is left when no more replies are expected."""
 
     # What a read and a write share
 
@@ -149,7 +149,7 @@ class Operation:
             self._fail()
 
     def _fail(self) -> None:
-        """Tell the client that the quorum is not met, unless it has its answer."""
+        """Tell the client that the quorum is not met, unless it has its reply."""
         if self.reply is not None:
             self.coordinator.counts["quorum_failures"] += 1
             self.answer(NoQuorum("; ".join(filter(None, (self.shortfall(), self._last_failure)))))

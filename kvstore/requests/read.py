@@ -21,7 +21,7 @@ from .operation import Operation
 class Read(Operation):
     """One read.  The client's reply gets the encoded merge, which is empty if the key is not found."""
 
-    __slots__ = ("_arguments", "_copies", "_lent", "_merged", "_own")
+    __slots__ = ("_arguments", "_copies", "_hinted", "_merged", "_own")
 
     counts_of = attrgetter("r", "pr")
 
@@ -30,7 +30,7 @@ class Read(Operation):
         self._copies: dict[str, bytes] = {}
         is_holder = self.peers.name in self.tally.holders
         self._merged = self._own = self.coordinator.replica.read(self.key) if is_holder else b""
-        self._arguments, self._lent = (self.key, digest_of(self.key, self._own) if self._own else 0), b""
+        self._arguments, self._hinted = (self.key, digest_of(self.key, self._own) if self._own else 0), b""
         self.ask_holders()
 
     def ask(self, name: str) -> None:
@@ -40,8 +40,8 @@ class Read(Operation):
             self.peers.call(name, GET, self.version, self._arguments, self.on_answer)
 
     def take(self, name: str, result: Any) -> None:
-        if name in self._copies:  # the node's second answer confirms the copy that was lent to it
-            self._copies[name] = self._lent
+        if name in self._copies:  # the node's second reply confirms the hint that it was sent
+            self._copies[name] = self._hinted
             return
         copy, is_refilling = result
         self._copies[name] = copy = self._own if copy is None else copy
@@ -54,8 +54,8 @@ class Read(Operation):
         votes = self._votes()
         if self.is_met(votes):
             self.answer(self._merged)
-        elif not self.tally.expects_more and self._merged and not self._lent and votes[1] >= self.primary_needed:
-            self._lend()
+        elif not self.tally.expects_more and self._merged and not self._hinted and votes[1] >= self.primary_needed:
+            self._copy_to_fallbacks()
 
     def _votes(self) -> tuple[int, int]:
         """Return the votes so far: all of them, and those of owners alone."""
@@ -74,18 +74,18 @@ class Read(Operation):
         holding = {name for name, copy in copies.items() if copy}
         return tally.votes(self.agreed | holding)[0], tally.votes(self.agreed)[1]
 
-    def _lend(self) -> None:
-        """Give an owner's copy to the empty fallbacks.  They hold a hint then, and count.
+    def _copy_to_fallbacks(self) -> None:
+        """Send an owner's copy to the empty fallbacks.  Each keeps it as a hint, and then counts for the quorum.
 
         This keeps a key readable while two of its three owners are dead, and it puts the last copy on more disks.
         """
         if not any(owner in self.agreed for owner in self.tally.preference.owners):
             return
-        self._lent = self._merged
+        self._hinted = self._merged
         empty = [name for name, copy in self._copies.items() if not copy and name not in self.agreed]
         self.tally.waiting.update(empty)
         for name in empty:
-            self.peers.call(name, PUT, self.version, (self.key, self._lent, 0), self.on_answer)
+            self.peers.call(name, PUT, self.version, (self.key, self._hinted, 0), self.on_answer)
 
     def conclude(self) -> None:
         """Send the merge to every owner that has answered with something else.  This is read repair."""

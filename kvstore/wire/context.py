@@ -1,4 +1,4 @@
-"""The context as clients see it: X-Riak-Vclock, and the first element of the answer to KV.GET.
+"""The context as clients see it: X-Riak-Vclock, and the first element of the reply to KV.GET.
 
     base64( signature, 8 bytes | msgpack of the vector )
 

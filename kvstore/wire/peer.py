@@ -22,11 +22,15 @@ HEADER = Struct(">Id")
 HEADER_AND_ARRAY = Struct(">IdBI")
 HEADER_BYTES, ARRAY_BYTES = HEADER.size, HEADER_AND_ARRAY.size - HEADER.size
 ARRAY_32 = 0xDD
+"""In msgpack, this byte and a count of 32 bits begin an array.  Writing them by hand saves packing the items again."""
 GREETING_BYTES_MAX = 8 * 1024 * 1024
 FRAME_BYTES_MAX = 1024 * 1024 * 1024
 
 GOSSIP, REQUESTS, BULK = "gossip", "requests", "bulk"
-"""The lanes.  Each has a connection of its own, so a handoff delays no client and does not look like a death."""
+"""The three lanes between two nodes.  Each has a connection of its own.
+
+So a large transfer delays neither the requests of clients nor the pings, whose delay would make a node look dead.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,24 +43,27 @@ class Message:
 
 
 # fmt: off
-HELLO     = Message("hello",     GOSSIP,   "greeting -> greeting.  The first request of every connection.")
-LEARN     = Message("learn",     GOSSIP,   "news -> nothing.  Sent on any lane, ahead of the first request after a change.")
-PING      = Message("ping",      GOSSIP,   "rumours, fingerprint -> rumours, and the news if the fingerprints differ")
-PING_REQ  = Message("ping-req",  GOSSIP,   "member -> whether it has answered a ping")
-CHANGE    = Message("change",    GOSSIP,   "join, leave or remove; names; rumours -> news.  Sent to the claimant.")
-PROGRESS  = Message("progress",  GOSSIP,   "-> whether the node has done its part of the ring's change")
-NUDGE     = Message("nudge",     REQUESTS, "-> nothing.  Asks for a sign of life.")
-GET       = Message("get",       REQUESTS, "key, digest -> the copy, or nil if it has that digest; whether refilling")
-PUT       = Message("put",       REQUESTS, "key, copy, digest of the copy it was made from -> nothing")
-FORWARD   = Message("forward",   REQUESTS, "key, change, quorum, whether the copy is wanted -> copy.  Never repeated.")
-HASHES    = Message("hashes",    BULK,     "sender, depth, parents -> the hashes of the branches below them")
-DIGESTS   = Message("digests",   BULK,     "sender, depth, branches -> the digests of their keys")
-REFILLING = Message("refilling", BULK,     "-> whether the node is refilling")
-PULL      = Message("pull",      BULK,     "keys -> the copies of as many as fit into a batch")
-PUSH      = Message("push",      BULK,     "copies by key -> nothing, when they are durable")
-OFFER     = Message("offer",     BULK,     "digests by key -> the keys that differ, when the others are durable")
-SETTLED   = Message("settled",   BULK,     "digests of tombstones by key -> the keys of which nothing else is held")
-REAP      = Message("reap",      BULK,     "digests of tombstones by key -> nothing")
+HELLO     = Message("hello",     GOSSIP,   "greeting -> greeting.  It is the first request of every connection.")
+LEARN     = Message("learn",     GOSSIP,   "cluster state -> nothing.  After a change, it precedes the next request.")
+PING      = Message("ping",      GOSSIP,   "rumours, fingerprint -> rumours, and the cluster state if fingerprints differ")
+PING_REQ  = Message("ping-req",  GOSSIP,   "member -> whether that member has answered the receiver's ping")
+CHANGE    = Message("change",    GOSSIP,   "join, leave or remove; names; rumours -> cluster state.  The claimant gets it.")
+PROGRESS  = Message("progress",  GOSSIP,   "-> whether the receiver has done its part of the ring's change")
+NUDGE     = Message("nudge",     REQUESTS, "-> nothing.  The reply shows that the receiver is not frozen.")
+GET       = Message("get",       REQUESTS, "key, digest of our copy -> the receiver's copy, or nil if it equals ours; "
+                                           "whether the receiver is refilling after a loss of data")
+PUT       = Message("put",       REQUESTS, "key, copy, digest of the copy that it replaces -> nothing")
+FORWARD   = Message("forward",   REQUESTS, "key, change, quorum, whether the copy is wanted -> copy.  It is never repeated.")
+HASHES    = Message("hashes",    BULK,     "sender, depth, parents -> the hashes of the branches below the parents")
+DIGESTS   = Message("digests",   BULK,     "sender, depth, branches -> the digests of the keys in these branches")
+REFILLING = Message("refilling", BULK,     "-> whether the receiver is refilling after a loss of data")
+PULL      = Message("pull",      BULK,     "keys -> the copies of the first keys, as many as fit into a batch")
+PUSH      = Message("push",      BULK,     "copies by key -> nothing.  The reply waits until the copies are durable.")
+OFFER     = Message("offer",     BULK,     "digests of hints by key -> the keys whose copies differ at the receiver.  "
+                                           "The reply waits until the receiver's copies are durable.")
+SETTLED   = Message("settled",   BULK,     "digests of tombstones by key -> the keys whose tombstones may be removed, "
+                                           "because the receiver holds no other version and no hint")
+REAP      = Message("reap",      BULK,     "digests of tombstones by key -> nothing.  The receiver removes these tombstones.")
 REPAIR    = Message("repair",    BULK,     "whether to begin -> whether the repair is done, and how many keys differed")
 LIST      = Message("list",      BULK,     "prefix, partitions -> for each name below the prefix, whether it has a value")
 # fmt: on
@@ -66,8 +73,8 @@ class Greeting(NamedTuple):
     """What two nodes tell each other first.
 
     process    a random number that tells two processes of one name apart
-    since      the version of the ring at which the node's folder began
-    news       what the node knows of its cluster, followed by the generation of its folder
+    since      the version that the ring had when the node first entered it with this folder
+    news       the cluster state as the node knows it, followed by the generation of its folder
     """
 
     protocol: int
@@ -86,7 +93,7 @@ def encode_frame(time: float, packed: list[bytes], size: int) -> bytes:
 
 
 class FrameReader:
-    """Cuts a stream of bytes into frames.  `size_max` is raised when the peer has greeted."""
+    """Cuts a stream of bytes into frames.  The owner increases the limit `size_max` after the greeting."""
 
     def __init__(self) -> None:
         self.size_max = GREETING_BYTES_MAX

@@ -59,7 +59,7 @@ def modified_s(siblings: Sequence[Sibling]) -> int:
 
 
 def answer_for(versions: Versions, accept: str) -> Answer:
-    """Return the answer that shows `versions` to a client with the given Accept header, except for X-Riak-Vclock."""
+    """Return the response that shows `versions` to a client with the given Accept header, except for X-Riak-Vclock."""
     siblings = versions.siblings
     if not versions.exists:
         return Answer(404, (TEXT, DELETED) if siblings else (TEXT,), b"not found\n")

@@ -256,7 +256,7 @@ BUGS = {
         test_a_copy_that_is_told_to_join_its_running_original_stops, copies, "_member_at", "other.name == name", "False"),
     "a replaced folder is not told so": (
         partial(test_a_replaced_folder_is_refused_and_revives_nothing, old_node="was stopped"),
-        View, "enter", ", next_lineage(news[2], self.name, self._place)", ""),
+        View, "enter", ", next_lineage(news[2], self.name, self._location)", ""),
     "a store with data is adopted": (
         partial(test_a_store_with_data_enters_another_cluster_only_when_it_is_told_to, has_data="at its start"),
         Peers, "greeted_by", "self.is_new()", "True"),
