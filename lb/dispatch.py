@@ -46,7 +46,9 @@ class Dispatch(ABC, Generic[Connection]):
         self.deadline = inf  # of all attempts together
         self._ticket: Ticket | None = None
         self._has_blamed = False  # whether a backend that got this request has been blamed for failing on it
-        self._pending: asyncio.Task[None] | asyncio.TimerHandle | None = None  # the dialling, or the queue's timeout
+        self._pending: asyncio.Task[None] | asyncio.TimerHandle | None = (
+            None  # the task that connects, or the queue's timeout
+        )
 
     @abstractmethod
     def value_of(self, source: KeySource) -> bytes | None:

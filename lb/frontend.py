@@ -39,7 +39,7 @@ class Shared:
     log: AccessLog
     stores: Stores
     request_ids: Iterator[bytes]
-    statuses: list[int] = field(default_factory=lambda: [0] * 1000)  # how many answers have had each status
+    statuses: list[int] = field(default_factory=lambda: [0] * 1000)  # how many responses have had each status
     refusals: Counter[str] = field(default_factory=Counter)  # what was turned away before it became a request, by kind
 
 
@@ -56,6 +56,6 @@ class Frontend:
 
 @dataclass(slots=True, eq=False)
 class Port:
-    """The place where connections find the current frontend of their listener."""
+    """Holds the current frontend of a listener, so that its connections find it after a reload."""
 
     frontend: Frontend

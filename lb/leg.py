@@ -121,14 +121,14 @@ class Leg(Connection):
             if self._timer is not None:
                 self._timer.cancel()
             self._timer_at = deadline
-            self._timer = self.loop.call_later(max(deadline - self.now(), 0.001), self._look_at_deadline)
+            self._timer = self.loop.call_later(max(deadline - self.now(), 0.001), self._check_deadline)
 
-    def _look_at_deadline(self) -> None:
+    def _check_deadline(self) -> None:
         self._timer, self._timer_at = None, inf
         if self.closing:
             return
         if self.partner is not None:
-            self._look_at_tunnel(self.partner)
+            self._check_tunnel(self.partner)
         elif self.now() < self.deadline:
             self.expire_at(self.deadline)
         else:
@@ -145,7 +145,7 @@ class Leg(Connection):
         for leg, partner in (self, other), (other, self):
             leg.partner, leg._timeouts, leg._active_at = partner, timeouts, self.now()
             leg._relay = partner.sender()
-        self._look_at_tunnel(other)
+        self._check_tunnel(other)
 
         # Catch up: first the bytes of both directions, and then their ends.
         for leg, partner in (self, other), (other, self):
@@ -182,9 +182,9 @@ class Leg(Connection):
         else:
             partner.write_eof()
             self._active_at = self.now()
-            self._look_at_tunnel(partner)
+            self._check_tunnel(partner)
 
-    def _look_at_tunnel(self, partner: Leg) -> None:
+    def _check_tunnel(self, partner: Leg) -> None:
         """End a tunnel that has been silent for too long.
 
         A half-closed tunnel gets the shorter time, unless output waits in it.  A socket at its end is no longer read, so

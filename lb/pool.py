@@ -9,7 +9,8 @@ The backends are sorted into tiers, and a request goes to the first tier that ha
 Within the tier a sticky session decides, or else the algorithm.  If the tier is full, the request waits in the queue.  It
 does not go to a standby then: a standby replaces failed backends, and is not extra capacity.
 
-There is no socket and no clock here.  Next: dispatch.py takes one request through its attempts.
+`_sort_into_tiers` builds the tiers, and so decides about a failover.  There is no socket and no clock here.
+Next: dispatch.py takes one request through its attempts.
 """
 
 from __future__ import annotations
@@ -118,7 +119,7 @@ class Pool:
             self.sessions = CookieSessions(settings.sticky, self.name, self.backends.values(), self._secret)
         elif settings.sticky != before.sticky:
             self.sessions = TableSessions(settings.sticky) if settings.sticky else None
-        self._changed(now)
+        self._sort_into_tiers(now)
 
     def set_mode(self, backend: Backend, mode: Mode, now: float) -> None:
         """Enable, drain or disable a backend.  Requests in flight are finished in any case."""
@@ -128,7 +129,7 @@ class Pool:
         else:
             backend.close_idle()
         logger.info("%s/%s is %s by the operator's command", self.name, backend.name, mode)
-        self._changed(now)
+        self._sort_into_tiers(now)
 
     def fail_over(self, to_standbys: bool, now: float) -> None:
         """Put the standbys first, or the primaries again."""
@@ -136,7 +137,7 @@ class Pool:
         logger.info(
             "%s prefers its %s by the operator's command", self.name, "standbys" if to_standbys else "primaries"
         )
-        self._changed(now)
+        self._sort_into_tiers(now)
 
     # Choosing
 
@@ -145,13 +146,13 @@ class Pool:
         tier = self.tier(seeker.tried, now)
 
         # A sticky session comes before the algorithm.
-        sessions, mark = self.sessions, None
-        if sessions is not None and (mark := seeker.value_of(sessions.source)):
-            own = sessions.backend_of(mark, now)
+        sessions, session_id = self.sessions, None
+        if sessions is not None and (session_id := seeker.value_of(sessions.source)):
+            own = sessions.backend_of(session_id, now)
             if own is not None and (own in tier or (own not in seeker.tried and self._keeps_sessions(own, now))):
                 if 0 < self.capacity <= own.active:
                     return NoBackend.OWN_FULL
-                return self._remembered(mark, own, now)
+                return self._remembered(session_id, own, now)
 
         # Narrow the tier to the candidates.
         if not tier:
@@ -165,12 +166,12 @@ class Pool:
             tier = self._warm_enough(tier, key, now)
 
         backend = self.algorithm.choose(tier, key, now)
-        return self._remembered(mark, backend, now) if mark else backend
+        return self._remembered(session_id, backend, now) if session_id else backend
 
     def tier(self, tried: Collection[Backend], now: float) -> list[Backend]:
         """Return the backends that are not among `tried`, from the first tier that has any."""
         if now >= self._tiers_until:
-            self._changed(now)
+            self._sort_into_tiers(now)
         for tier in self._tiers:
             if left := _except(tier, tried) if tried else tier:
                 return left
@@ -188,7 +189,7 @@ class Pool:
         return (backend.mode == "draining" or not backend.weight) and backend.healthy(now)
 
     def home_of(self, mark: bytes | None, served_by: Backend, now: float) -> Backend:
-        """Return the backend of the session `mark` after one of its requests has gone to `served_by`.
+        """Return the backend of the sticky session with the id `mark` after one of its requests has gone to `served_by`.
 
         A request that was repeated on another backend does not move its session, unless its own backend is really out.
         """
@@ -197,9 +198,9 @@ class Pool:
             return served_by
         return own if own in self.tier((), now) or self._keeps_sessions(own, now) else served_by
 
-    def _remembered(self, mark: bytes, backend: Backend, now: float) -> Backend:
+    def _remembered(self, session_id: bytes, backend: Backend, now: float) -> Backend:
         if isinstance(self.sessions, TableSessions):
-            self.sessions.remember(mark, self.home_of(mark, backend, now), now)
+            self.sessions.remember(session_id, self.home_of(session_id, backend, now), now)
         return backend
 
     def _warm_enough(self, tier: list[Backend], key: bytes, now: float) -> list[Backend]:
@@ -208,12 +209,13 @@ class Pool:
         This works with every algorithm.  A request's key replaces the random draw, so a key that has moved does not
         move back.
         """
-        lot = position_of(b"slow start" + key) / 2**64 if key else self.random.random()
+        draw = position_of(b"slow start" + key) / 2**64 if key else self.random.random()
         seconds = self.settings.slow_start or inf
-        return [each for each in tier if lot < max(COLD_SHARE, (now - each.well_since) / seconds)] or tier
+        return [each for each in tier if draw < max(COLD_SHARE, (now - each.well_since) / seconds)] or tier
 
-    def _changed(self, now: float) -> None:
-        """Sort the backends into tiers, and note until when the result holds if nothing else happens."""
+    def _sort_into_tiers(self, now: float) -> None:
+        """Sort the backends into tiers, and note until when the result holds.  Failover and panic are decided here."""
+        # Note which backends have just become healthy, for their slow start.
         enabled = [backend for backend in self.backends.values() if backend.mode == "enabled" and backend.weight]
         healthy = dict.fromkeys(backend for backend in enabled if backend.healthy(now))
         for backend in self.backends.values():
@@ -223,6 +225,7 @@ class Pool:
         slow_start = self.settings.slow_start
         self._warm_at = max(each.well_since for each in healthy) + slow_start if slow_start and healthy else -inf
 
+        # Order the tiers.
         primaries = [backend for backend in healthy if not backend.standby]
         standbys = [backend for backend in healthy if backend.standby]
         ejected = [backend for backend in enabled if not backend.well and backend.health.up and backend.admits(now)]
@@ -235,6 +238,7 @@ class Pool:
             # The few healthy ones would break under all the traffic, and perhaps it is the check that is broken.
             self._tiers = [[backend for backend in enabled if backend.admits(now)]]
 
+        # Sort again when the next ejection ends, or the next breaker allows a trial.
         ends = [backend.ejection.until for backend in enabled]
         ends += [now + each.breaker.retry_after_ms(int(now * 1000)) / 1000 for each in enabled if each.breaker]
         self._tiers_until = min((end for end in ends if end > now), default=inf)
@@ -263,7 +267,7 @@ class Pool:
             logger.warning("%s/%s is down: %s", self.name, backend.name, trouble)
             backend.last_failure = f"check: {trouble}"
             backend.close_idle()
-        self._changed(now)
+        self._sort_into_tiers(now)
 
     def failed(self, backend: Backend, reason: str, now: float, confirmed: bool = True) -> None:
         """Count a failure of the transport to `backend`, which may eject it.  Unless `confirmed`, it is a suspicion."""
@@ -276,14 +280,14 @@ class Pool:
                 "%s/%s is ejected for %.3g s: %s", self.name, backend.name, backend.ejection.until - now, reason
             )
             backend.close_idle()
-            self._changed(now)
+            self._sort_into_tiers(now)
         elif confirmed and was_suspected:
-            self._changed(now)
+            self._sort_into_tiers(now)
 
     def readmit(self, backend: Backend, now: float) -> None:
         """End the ejection of a backend that has answered a later request or check."""
         backend.ejection.end(now)
-        self._changed(now)
+        self._sort_into_tiers(now)
 
     def ask_breaker(self, backend: Backend, now: float) -> Ticket | None:
         """Tell the breaker of `backend` that an attempt begins, and return the ticket for `tell_breaker`."""
@@ -291,7 +295,7 @@ class Pool:
         if breaker is None or (number := breaker.begin(int(now * 1000))) is None:
             return None
         if breaker.state is not State.CLOSED:
-            self._changed(now)
+            self._sort_into_tiers(now)
         return breaker, number
 
     def tell_breaker(self, backend: Backend, ticket: Ticket, succeeded: bool | None, now: float) -> None:
@@ -305,7 +309,7 @@ class Pool:
         if breaker.state is not before:
             logger.warning("The circuit of %s/%s is %s", self.name, backend.name, breaker.state.value)
         if breaker.state is not before or before is State.HALF_OPEN:
-            self._changed(now)
+            self._sort_into_tiers(now)
 
 
 Ticket = tuple[CircuitBreaker, int]

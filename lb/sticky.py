@@ -39,11 +39,11 @@ class CookieSessions:
         self._pool, self._looks_for_clash = pool, bool(settings.by.name)
 
     def backend_of(self, mark: bytes, now: float) -> Backend | None:
-        """Return the backend that the cookie `mark` stands for, or None if it stands for none."""
+        """Return the backend that the cookie value `mark` stands for, or None if it stands for none."""
         return self._backends.get(mark)
 
     def look_for_clash(self, answer: Fields) -> None:
-        """Warn once if the fields of a backend's `answer` set a cookie with the name of the balancer's own."""
+        """Warn once if the fields of a backend's response set a cookie with the name of the balancer's own."""
         if not self._looks_for_clash:
             return
         cookies = (value.partition(b"=")[0].strip() for name, value in answer if name.lower() == b"set-cookie")
@@ -57,7 +57,7 @@ class CookieSessions:
             )
 
     def fields(self, backend: Backend, mark: bytes | None, secure: bool) -> Fields:
-        """Return the fields that give a client the cookie of `backend`, unless its `mark` is that cookie already."""
+        """Return the fields that give a client the cookie of `backend`, unless it has sent that cookie as `mark`."""
         token = self._tokens.get(backend)
         if token is None or token == mark:
             return ()
@@ -75,12 +75,12 @@ class TableSessions:
         self._table: OrderedDict[bytes, tuple[Backend, float]] = OrderedDict()
 
     def backend_of(self, mark: bytes, now: float) -> Backend | None:
-        """Return the backend that the client with `mark` had last, or None if the client is not remembered."""
+        """Return the backend that the session with the id `mark` had last, or None if the session is unknown."""
         backend, until = self._table.get(_short(mark), (None, now))
         return backend if now < until else None
 
     def remember(self, mark: bytes, backend: Backend, now: float) -> None:
-        """Note that the client with `mark` has been sent to `backend`."""
+        """Note that the session with the id `mark` has been sent to `backend`."""
         name = _short(mark)
         self._table[name] = backend, now + self._seconds
         self._table.move_to_end(name)
@@ -88,6 +88,6 @@ class TableSessions:
             self._table.popitem(last=False)
 
 
-def _short(mark: bytes) -> bytes:
-    """Return 16 bytes that stand for `mark`, whose length the client chooses."""
-    return blake2b(mark, digest_size=16).digest()
+def _short(session_id: bytes) -> bytes:
+    """Return 16 bytes that stand for a session id, whose length the client chooses."""
+    return blake2b(session_id, digest_size=16).digest()

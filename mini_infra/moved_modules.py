@@ -255,6 +255,8 @@ MOVED = {
 SPLIT: dict[str, tuple[str, ...]] = {
     "cli.kafka_groups": ("minikafka.client.reset_offsets",),
     "lab.servers": tuple(f"lab.processes.{name}" for name in ("demo", "kafka", "lb", "rabbit", "ratelimit", "redis")),
+    "ratelimit.redis_link": ("ratelimit.stores.redis_connection",),
+    "ratelimit.rules_file": ("ratelimit.config.rules_schema",),
 }
 """For a former module that was also split: the further modules that have some of its names."""
 

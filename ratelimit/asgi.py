@@ -63,7 +63,7 @@ class RateLimitMiddleware:
     charge       returns the final cost, from the scope and the response's status; the rest of `cost` is given back.
                  `lambda scope, status: status >= 400` counts only failures
     denied       an ASGI application that answers denied requests, such as a Starlette response; it finds the
-                 Verdict in the scope, and the fields of the limits are added to its answer
+                 Verdict in the scope, and the fields of the limits are added to its response
     websockets   whether handshakes count as requests
     now_ms       the wall clock, used only for legacy fields
     """
@@ -166,9 +166,9 @@ class RateLimitMiddleware:
             spared = cost - int(cast(Callable[[Scope, int], int], self._charge)(scope, status))
             if spared > 0:
                 store: Any = self.store
-                answer = store.give_back([ask._replace(cost=ask.cost // cost * spared) for ask in asked.asks])
-                if answer is not None:
-                    await answer
+                given_back = store.give_back([ask._replace(cost=ask.cost // cost * spared) for ask in asked.asks])
+                if given_back is not None:
+                    await given_back
 
     async def _starts(self, receive: Receive, send: Send) -> bool:
         """Report a mistake in the setup, or else connect to the store.  Return whether the server may start."""

@@ -1,4 +1,4 @@
-"""The question to every store and the answer of every algorithm, in milliseconds.
+"""What every store is asked, and what every algorithm decides.  Times are in milliseconds.
 
 Both are named tuples, because they are created for every request and Python creates tuples fastest.
 """

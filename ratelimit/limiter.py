@@ -87,7 +87,7 @@ def check_for_threads(store: object) -> None:
 
 
 def check_for_loops(store: object) -> None:
-    """Raise TypeError for a store whose answers cannot be awaited."""
+    """Raise TypeError for a store whose results cannot be awaited."""
     if not awaits(store) and getattr(store, "answers_at_once", False):
         raise TypeError(f"{type(store).__name__} answers at once, which would block the event loop: take a RedisStore")
 
@@ -218,25 +218,25 @@ class AsyncLimiter:
 
     async def hit(self, key: str, cost: int = 1, now_ms: int | None = None) -> Decision:
         """Decide whether a hit may pass, and consume its cost if so.  Raises CostTooHigh."""
-        answer: Any = self.store.hit([Ask(self.limit, key, cost)], now_ms)
-        return (answer if isinstance(answer, list) else await answer)[0]  # type: ignore[no-any-return]
+        result: Any = self.store.hit([Ask(self.limit, key, cost)], now_ms)
+        return (result if isinstance(result, list) else await result)[0]  # type: ignore[no-any-return]
 
     async def peek(self, key: str, cost: int = 1, now_ms: int | None = None) -> Decision:
         """Return what `hit` would decide, without changing anything."""
-        answer: Any = self.store.peek([Ask(self.limit, key, cost)], now_ms)
-        return (answer if isinstance(answer, list) else await answer)[0]  # type: ignore[no-any-return]
+        result: Any = self.store.peek([Ask(self.limit, key, cost)], now_ms)
+        return (result if isinstance(result, list) else await result)[0]  # type: ignore[no-any-return]
 
     async def reset(self, key: str) -> bool:
         """Forget what `key` has spent, and return whether it was known."""
-        answer: Any = self.store.reset(self.limit, key)
-        return answer if isinstance(answer, bool) else await answer
+        result: Any = self.store.reset(self.limit, key)
+        return result if isinstance(result, bool) else await result
 
     async def give_back(self, key: str, cost: int = 1) -> None:
         """Undo a hit, because its work failed or cost less than expected."""
         store: Any = self.store
-        answer = store.give_back([Ask(self.limit, key, cost)])
-        if answer is not None:
-            await answer
+        result = store.give_back([Ask(self.limit, key, cost)])
+        if result is not None:
+            await result
 
     async def acquire(self, key: str, cost: int = 1, timeout_s: float | None = None) -> Decision:
         """Wait until a hit passes.  Raises RateLimited as soon as it is clear that `timeout_s` is not enough."""

@@ -56,10 +56,10 @@ def arguments_of(argv: Sequence[str]) -> list[str]:
     rest = iter(argv)
     for word in rest:
         if word == "--override" or word.startswith("--override="):
-            said = word.partition("=")[2] if "=" in word else next(rest, "")
-            key, equals, value = said.partition("=")
+            values = word.partition("=")[2] if "=" in word else next(rest, "")
+            key, equals, value = values.partition("=")
             if not equals or not key:
-                raise SettingError("--override", said, "arguments", "expected key=value")
+                raise SettingError("--override", values, "arguments", "expected key=value")
             words += [f"--{key.replace('_', '-')}", value]
         else:
             words.append(word)

@@ -118,8 +118,8 @@ class RouteLimit:
             return {}
         key = f"{{{short(str(self._key(request)))}}}:{self._name or route_of(request)}"
         try:
-            answer = self.store.hit([Ask(limit, key, self._cost) for limit in limits])
-            decisions = await answer if inspect.isawaitable(answer) else answer
+            result = self.store.hit([Ask(limit, key, self._cost) for limit in limits])
+            decisions = await result if inspect.isawaitable(result) else result
         except CostTooHigh as error:
             raise HTTPException(400, str(error)) from None
         spoken = [

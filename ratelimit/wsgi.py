@@ -45,7 +45,7 @@ class RateLimitMiddleware:
              SyncGuardedStore, unless it is one
     user     returns the signed-in user from the environment, as text or number
     cost     returns the request's cost from the environment, which multiplies the rules' own cost; 0 passes uncounted
-    denied   a WSGI application that answers denied requests; the fields of the limits are added to its answer
+    denied   a WSGI application that answers denied requests; the fields of the limits are added to its response
     sleep    the function that a queued request waits with; it takes seconds
     """
 

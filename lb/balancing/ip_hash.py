@@ -3,7 +3,7 @@
 A client keeps its backend, and nothing has to be stored.  But all clients behind one NAT land on one backend, and if a
 backend is added or removed, the modulus changes and nearly every client moves.  ring_hash.py mends that.
 
-A backend that is merely down keeps its place in the table, so only its own clients are hashed a second time.
+A backend that is merely down keeps its slot in the table, so only its own clients are hashed a second time.
 """
 
 from collections.abc import Sequence

@@ -1,6 +1,6 @@
 """Peak EWMA, as in Finagle: two choices, compared by a response time that rises at once and falls slowly.
 
-One slow answer is enough to turn traffic away.  The new request counts in the cost, so a slow backend is avoided even while
+One slow response is enough to turn traffic away.  The new request counts in the cost, so a slow backend is avoided even while
 it is idle.  It gets another chance because its peak fades with time (response_times.py).
 """
 

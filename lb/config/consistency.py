@@ -24,7 +24,7 @@ THIS_MACHINE = {"127.0.0.1", "localhost", "0.0.0.0"}
 
 
 def contradictions(listeners: Sequence[ListenerSettings], pools: Pools) -> Mistakes:
-    """Yield the place and the reason of each mistake."""
+    """Yield the key path and the reason of each mistake."""
     if not listeners:
         yield (), "there are no [[listeners]]; `mini lb example` prints a file to start from"
     taken = set()
@@ -56,70 +56,73 @@ def _with_fallbacks(name: str | None, pools: Pools) -> list[str]:
     return chain
 
 
-def _of_listener(place: Place, listener: ListenerSettings, pools: Pools) -> Mistakes:
-    yield from _without_effect(place, listener, {listener.mode})
-    yield from _of_handling(place, listener, pools, needed=not listener.routes)
+def _of_listener(key_path: Place, listener: ListenerSettings, pools: Pools) -> Mistakes:
+    yield from _without_effect(key_path, listener, {listener.mode})
+    yield from _of_handling(key_path, listener, pools, needed=not listener.routes)
     for index, route in enumerate(listener.routes):
-        yield from _of_handling((*place, "routes", index), route, pools, needed=True)
+        yield from _of_handling((*key_path, "routes", index), route, pools, needed=True)
         if not (route.host or route.path or route.method or route.wanted) and route is not listener.routes[-1]:
-            yield (*place, "routes", index), "this route has no condition, so the routes below it are never reached"
+            yield (*key_path, "routes", index), "this route has no condition, so the routes below it are never reached"
     if listener.limit and listener.limit_rules is not None:
-        yield (*place, "limit"), "give either limit or limit_rules"
+        yield (*key_path, "limit"), "give either limit or limit_rules"
     if listener.client_authorities is not None and not listener.tls:
-        yield (*place, "client_authorities"), "clients can show a certificate only if the listener has tls"
+        yield (*key_path, "client_authorities"), "clients can show a certificate only if the listener has tls"
 
 
-def _of_handling(place: Place, handling: Handling, pools: Pools, needed: bool) -> Mistakes:
+def _of_handling(key_path: Place, handling: Handling, pools: Pools, needed: bool) -> Mistakes:
     actions = sum(each is not None for each in (handling.pool, handling.redirect, handling.answer))
     if actions > 1 or (needed and not actions):
-        yield place, "give exactly one of pool, redirect and answer"
+        yield key_path, "give exactly one of pool, redirect and answer"
     if handling.redirect_status in (304, 305, 306):
-        yield (*place, "redirect_status"), "expected 301, 302, 303, 307 or 308"
-    yield from _unknown_pool((*place, "pool"), handling.pool, pools)
+        yield (*key_path, "redirect_status"), "expected 301, 302, 303, 307 or 308"
+    yield from _unknown_pool((*key_path, "pool"), handling.pool, pools)
     if handling.split is not None:
-        yield from _unknown_pool((*place, "split", "pool"), handling.split.pool, pools)
+        yield from _unknown_pool((*key_path, "split", "pool"), handling.split.pool, pools)
         if handling.pool is None:
-            yield (*place, "split"), "a split needs a pool beside it for the other users"
+            yield (*key_path, "split"), "a split needs a pool beside it for the other users"
 
 
-def _unknown_pool(place: Place, name: str | None, pools: Pools) -> Mistakes:
+def _unknown_pool(key_path: Place, name: str | None, pools: Pools) -> Mistakes:
     if name is not None and name not in pools:
-        yield place, f"there is no [pools.{name}]{meant(name, pools)}"
+        yield key_path, f"there is no [pools.{name}]{meant(name, pools)}"
 
 
 def _of_pool(name: str, pools: Pools, users: Sequence[ListenerSettings]) -> Mistakes:
-    pool, place = pools[name], ("pools", name)
+    pool, key_path = pools[name], ("pools", name)
     if not re.fullmatch(r"[A-Za-z0-9_-]{1,64}", name):
-        yield place, "a name has 1 to 64 letters, digits, dashes and underscores"
+        yield key_path, "a name has 1 to 64 letters, digits, dashes and underscores"
 
     # The backends.
     if (not pool.backends and pool.backends_file is None) or len(pool.backends) > BACKENDS_MAX:
-        yield place, f"give 1 to {BACKENDS_MAX} backends, or a backends_file"
+        yield key_path, f"give 1 to {BACKENDS_MAX} backends, or a backends_file"
     for address, count in Counter(backend.address for backend in pool.backends if backend.address).items():
         if count > 1:
-            yield (*place, "backends"), f"{address} is listed twice; give it a weight instead"
+            yield (*key_path, "backends"), f"{address} is listed twice; give it a weight instead"
         for own in (user.listen for user in users if user.listen and user.listen.port == address.port):
             if own.host == address.host or {own.host, address.host} <= THIS_MACHINE:
-                yield (*place, "backends"), f"{address} is the balancer itself, so traffic would go round in a circle"
+                yield (
+                    (*key_path, "backends"),
+                    f"{address} is the balancer itself, so traffic would go round in a circle",
+                )
 
     # The algorithm and the checks.
     if pool.hash_by.kind != "source" and not ALGORITHMS[pool.algorithm or "round_robin"].keyed:
-        yield (*place, "hash_by"), "only ip_hash, ring_hash and maglev look at a key"
+        yield (*key_path, "hash_by"), "only ip_hash, ring_hash and maglev look at a key"
     if 0 < pool.load_factor < 1:
-        yield (*place, "load_factor"), "expected 0, or 1 and more: not all backends can stay below the average"
+        yield (*key_path, "load_factor"), "expected 0, or 1 and more: not all backends can stay below the average"
     check = pool.check
     if check is not None and check.path is None and (check.body or check.host or check.status != Check().status):
-        yield (*place, "check"), "status, body and host need a path"
+        yield (*key_path, "check"), "status, body and host need a path"
 
     # The fallback.
-    yield from _unknown_pool((*place, "fallback_pool"), pool.fallback_pool, pools)
+    yield from _unknown_pool((*key_path, "fallback_pool"), pool.fallback_pool, pools)
     if name in _with_fallbacks(pool.fallback_pool, pools):
-        yield (*place, "fallback_pool"), "the fallbacks lead back to this pool"
+        yield (*key_path, "fallback_pool"), "the fallbacks lead back to this pool"
     if pool.fallback_pool is not None and pool.fallback_answer is not None:
-        yield (*place, "fallback_answer"), "give either fallback_pool or fallback_answer"
+        yield (*key_path, "fallback_answer"), "give either fallback_pool or fallback_answer"
 
 
-def _without_effect(place: Place, table: Any, modes: set[str]) -> Mistakes:
+def _without_effect(key_path: Place, table: Any, modes: set[str]) -> Mistakes:
     """Yield the keys of `table` and of the tables inside it that were set, but mean nothing in any of the `modes`."""
     defaults = {each.name: each.default for each in fields(table)}
     for name, key in keys_of(type(table)).items():
@@ -127,9 +130,9 @@ def _without_effect(place: Place, table: Any, modes: set[str]) -> Mistakes:
         needs_http = isinstance(value, KeySource) and value.kind != "source"
         if (needs_http and "http" not in modes) or (value != defaults[name] and modes.isdisjoint(key.modes)):
             advice = '; use "source"' if needs_http else ""
-            yield (*place, name), f"this has no effect in mode {' or '.join(sorted(modes))}{advice}"
+            yield (*key_path, name), f"this has no effect in mode {' or '.join(sorted(modes))}{advice}"
         elif key.table is not None and key.many:
             for index, each in enumerate(value):
-                yield from _without_effect((*place, name, index), each, modes)
+                yield from _without_effect((*key_path, name, index), each, modes)
         elif key.table is not None and value is not None:
-            yield from _without_effect((*place, name), value, modes)
+            yield from _without_effect((*key_path, name), value, modes)

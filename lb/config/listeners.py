@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from functools import cached_property
 
-from ratelimit.config import rules_file
+from ratelimit.config import rules_schema
 from ratelimit.config.toml_reading import choice, number, one_or_more, text, truth
 from ratelimit.matching.paths import Where
 from ratelimit.matching.who import Network
@@ -30,8 +30,8 @@ from .values import (
     utf8,
 )
 
-HOSTS, NETWORKS = one_or_more(host_pattern), one_or_more(rules_file.network)
-PATHS, METHODS = one_or_more(rules_file.path), one_or_more(rules_file.method)
+HOSTS, NETWORKS = one_or_more(host_pattern), one_or_more(rules_schema.network)
+PATHS, METHODS = one_or_more(rules_schema.path), one_or_more(rules_schema.method)
 OWNER = key_source("header:NAME", "cookie:NAME", "source", "anyone")
 PAGES = pairs(matching(r"[45]\d\d", "a status from 400 to 599"))
 

@@ -20,7 +20,7 @@ from .pools import PoolSettings
 from .values import KeySource, duration, duration_or_off, host_matches, timeout
 
 Pitfalls = Iterator[tuple[Place, str, bool]]
-"""The place of each pitfall, the reason, and whether it leaves open what a route is meant to close."""
+"""The key path of each pitfall, the reason, and whether it leaves open what a route is meant to close."""
 
 UNSUPPORTED = {
     "max_body": "a limit on the size of bodies is not supported; only idempotency has one, for requests with a key",
@@ -57,55 +57,59 @@ def of_time(value: Any) -> str | None:
 def pitfalls(listeners: Sequence[ListenerSettings], pools: Pools) -> Pitfalls:
     """Yield the pitfalls of all listeners and pools."""
     for index, listener in enumerate(listeners):
-        place = ("listeners", index)
-        yield from _of_handling(place, listener, listener)
+        key_path = ("listeners", index)
+        yield from _of_handling(key_path, listener, listener)
         for number, route in enumerate(listener.routes):
-            yield from _of_handling((*place, "routes", number), route, listener)
-            yield from _of_route((*place, "routes", number), route, listener.routes[:number])
+            yield from _of_handling((*key_path, "routes", number), route, listener)
+            yield from _of_route((*key_path, "routes", number), route, listener.routes[:number])
     for name, pool in pools.items():
         yield from _of_pool(("pools", name), pool, [each for each in listeners if name in pools_used(each, pools)])
 
 
-def _of_handling(place: Place, handling: Handling, listener: ListenerSettings) -> Pitfalls:
+def _of_handling(key_path: Place, handling: Handling, listener: ListenerSettings) -> Pitfalls:
     if handling.redirect is not None and VARIABLE.search(handling.redirect.replace(b"{host}", b"")):
-        yield (*place, "redirect"), "this is sent as it is written; the only variables are {host} and {target}", False
+        yield (
+            (*key_path, "redirect"),
+            "this is sent as it is written; the only variables are {host} and {target}",
+            False,
+        )
     for key, edits in ("request_headers", handling.request_headers), ("response_headers", handling.response_headers):
         for name, value in (*edits.set, *edits.add) if edits else ():
             if VARIABLE.search(value):
                 reason = f"variables in edits are not supported, so {name.decode()} is sent as it is written"
-                yield (*place, key), f"{reason}; backends find the client in X-Forwarded-For", False
+                yield (*key_path, key), f"{reason}; backends find the client in X-Forwarded-For", False
     for source, _ in handling.wanted if isinstance(handling, Route) else ():
-        yield from _of_source((*place, "header"), source, [listener])
+        yield from _of_source((*key_path, "header"), source, [listener])
     if handling.split is not None:
-        yield from _of_source((*place, "split"), handling.split.by, [listener])
+        yield from _of_source((*key_path, "split"), handling.split.by, [listener])
     if handling.idempotency is not None:
-        yield from _of_source((*place, "idempotency"), handling.idempotency.who, [listener])
+        yield from _of_source((*key_path, "idempotency"), handling.idempotency.who, [listener])
 
 
-def _of_source(place: Place, source: KeySource | None, listeners: Sequence[ListenerSettings]) -> Pitfalls:
+def _of_source(key_path: Place, source: KeySource | None, listeners: Sequence[ListenerSettings]) -> Pitfalls:
     is_claim = source is not None and source.kind == "header" and CLAIMS.match(b"\n" + source.name)
     if is_claim and not all(listener.trusted_proxies for listener in listeners):
         reason = f"without trusted_proxies, {source} of a request is dropped, and only the balancer's own value counts"
-        yield place, f"{reason}; if a proxy stands in front, name it in trusted_proxies", False
+        yield key_path, f"{reason}; if a proxy stands in front, name it in trusted_proxies", False
 
 
-def _of_route(place: Place, route: Route, earlier: Sequence[Route]) -> Pitfalls:
+def _of_route(key_path: Place, route: Route, earlier: Sequence[Route]) -> Pitfalls:
     closes = route.answer is not None and route.answer.status >= 400
     for path in route.path:
         habits = ((certain, advice) for pattern, certain, advice in PATH_HABITS if re.search(pattern, path))
         if habit := next(habits, None):
-            yield (*place, "path"), f"{path}: {habit[1]}", closes and habit[0]
+            yield (*key_path, "path"), f"{path}: {habit[1]}", closes and habit[0]
     for method in route.method:
         if not _is_known(method):
             reason = (
                 f"no request with the method {method} is accepted; without the key method, a route takes all methods"
             )
-            yield (*place, "method"), reason, closes and method in ("ANY", "ALL")
+            yield (*key_path, "method"), reason, closes and method in ("ANY", "ALL")
     for number, other in enumerate(earlier, 1):
         has_condition = other.host or other.path or other.method or other.wanted  # consistency.py reports the others
         if has_condition and _covers(other, route):
             reason = f"this route is never reached, since route {number} takes all its traffic; move it above that one"
-            yield place, reason, closes and other.pool is not None
+            yield key_path, reason, closes and other.pool is not None
             break
 
 
@@ -132,16 +136,16 @@ def _sample(pattern: str, depth: int) -> str:
     return normal_path(PART.sub(lambda part: "\0" if part[3] else "/\0" * depth, pattern))
 
 
-def _of_pool(place: Place, pool: PoolSettings, users: Sequence[ListenerSettings]) -> Pitfalls:
+def _of_pool(key_path: Place, pool: PoolSettings, users: Sequence[ListenerSettings]) -> Pitfalls:
     for host in (backend.address.host for backend in pool.backends if backend.address):
         if re.fullmatch(r"\d+(\.\d+){3,}", host) and pack(host) is None:
-            yield (*place, "backends"), f"{host} is not an IP address, so it is looked up as a name", False
+            yield (*key_path, "backends"), f"{host} is not an IP address, so it is looked up as a name", False
     if pool.check and not pool.check.port and any(user.mode == "udp" for user in users):
         reason = "checks use TCP, so a backend that has only UDP is always down; drop the check, or name its TCP port"
-        yield (*place, "check"), reason, False
-    yield from _of_source((*place, "hash_by"), pool.hash_by, users)
+        yield (*key_path, "check"), reason, False
+    yield from _of_source((*key_path, "hash_by"), pool.hash_by, users)
     if pool.sticky is not None:
-        yield from _of_source((*place, "sticky"), by := pool.sticky.by, users)
+        yield from _of_source((*key_path, "sticky"), by := pool.sticky.by, users)
         if by.kind == "cookie" and APPLICATION_COOKIE.fullmatch(by.name.lower()):
             reason = f"the balancer sets {by} itself and hides it from backends, which breaks a login that uses it"
-            yield (*place, "sticky"), f'{reason}; write by = "cookie"', False
+            yield (*key_path, "sticky"), f'{reason}; write by = "cookie"', False

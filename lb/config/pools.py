@@ -109,7 +109,7 @@ class Sticky:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FixedAnswer:
-    """An answer that the balancer gives itself."""
+    """A response that the balancer gives itself."""
 
     status: int = key(number(200, 599), 200, "Its status.")
     body: bytes = key(utf8, "", "Its body.")

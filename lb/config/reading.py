@@ -61,7 +61,11 @@ class _Reading(Reading):
     def section(self, place: Place, value: Any, keys: Mapping[str, Reader]) -> dict[str, Any]:
         """Read a table.  A key that is known elsewhere gets its own advice, in place of a guess at a misspelling."""
         if isinstance(value, dict):
-            known = {name for name in value if name in UNSUPPORTED or any(name in home for home in HOMES.values())}
+            known = {
+                name
+                for name in value
+                if name in UNSUPPORTED or any(name in section_name for section_name in HOMES.values())
+            }
             misplaced = [name for name in value if name in known and name not in keys]
             for name in misplaced:
                 self.error((*place, name), UNSUPPORTED.get(name) or f"unknown{self.hint(name)}")
@@ -69,8 +73,10 @@ class _Reading(Reading):
         return super().section(place, value, keys)
 
     def hint(self, key: str) -> str:
-        homes = [title for title, keys in HOMES.items() if key in keys]
-        return f"; it belongs in {' or '.join(homes)}" if homes else "; `mini lb settings` lists all keys"
+        section_names = [title for title, keys in HOMES.items() if key in keys]
+        return (
+            f"; it belongs in {' or '.join(section_names)}" if section_names else "; `mini lb settings` lists all keys"
+        )
 
     def configuration(self, document: Mapping[str, Any]) -> Configuration:
         """Run the three passes.  Raises ConfigError."""
@@ -83,13 +89,13 @@ class _Reading(Reading):
         listeners = [self.table(("listeners", i), raw, ListenerSettings) for i, raw in enumerate(raw_listeners)]
         pools = {name: self.table(("pools", name), raw, PoolSettings) for name, raw in raw_pools.items()}
 
-        for place, reason in contradictions(listeners, pools):
-            self.error(place, reason)
-        for place, reason, leaves_open in pitfalls(listeners, pools):
+        for key_path, reason in contradictions(listeners, pools):
+            self.error(key_path, reason)
+        for key_path, reason, leaves_open in pitfalls(listeners, pools):
             if leaves_open:
-                self.error(place, f"{reason}.  As it is, the route does not close what it is meant to close")
+                self.error(key_path, f"{reason}.  As it is, the route does not close what it is meant to close")
             else:
-                self.doubts.append((place, reason))
+                self.doubts.append((key_path, reason))
 
         loaded = tuple(self.load_listener(("listeners", i), settings) for i, settings in enumerate(listeners))
         discovered = {}
@@ -100,8 +106,8 @@ class _Reading(Reading):
         if self.errors:
             raise ConfigError("\n".join(self.messages()))
         warnings = Reading(self.name, self.lines)
-        for place, reason in self.doubts:
-            warnings.error(place, reason)
+        for key_path, reason in self.doubts:
+            warnings.error(key_path, reason)
         return Configuration(loaded, pools, discovered, tuple(warnings.messages()))
 
     def table(self, place: Place, raw: Any, kind: type[T]) -> T:
@@ -134,7 +140,7 @@ class _Reading(Reading):
 
     @contextmanager
     def loading(self, place: Place, path: str) -> Iterator[None]:
-        """Report what goes wrong with the file `path` as a mistake at `place`."""
+        """Report what goes wrong with the file `path` as a mistake at the key path `place`."""
         try:
             yield
         except OSError as error:

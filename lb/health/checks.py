@@ -5,7 +5,7 @@
            ◀─────────────────────────────
                `rise` passes in a row
 
-Several results in a row are needed, so that one lost packet takes no backend out, and one lucky answer brings none back.  A
+Several results in a row are needed, so that one lost packet takes no backend out, and one lucky response brings none back.  A
 new backend counts as up, so the balancer serves from its first moment.  Next: probes.py produces the results.
 """
 

@@ -1,7 +1,7 @@
 """Passive health checks: a backend whose real connections fail is ejected for a while.
 
 An active check needs seconds to find a dead backend, but a refused connection shows it at once.  Only failures of the
-transport count here: refused, reset, timed out, malformed.  An answer with 500 is a matter for the circuit breaker.
+transport count here: refused, reset, timed out, malformed.  A response with 500 is a matter for the circuit breaker.
 
 A backend that fails again soon after its return is ejected for longer, so a flapping one disturbs ever fewer requests.
 

@@ -41,7 +41,7 @@ async def probe(backend: Backend, check: Check, send_proxy: str | None) -> str |
                 if writer.is_closing():
                     return "the connection was reset"
                 writer.write(request)
-                return None if check.path is None else await _judge_answer(stream, check)
+                return None if check.path is None else await _check_response(stream, check)
             except OSError:
                 await writer.wait_closed()  # asyncio keeps the error there too, and may log it if nobody takes it
                 raise
@@ -51,12 +51,12 @@ async def probe(backend: Backend, check: Check, send_proxy: str | None) -> str |
         return reason_of(error)
 
 
-async def _judge_answer(stream: asyncio.StreamReader, check: Check) -> str | None:
-    """Read an answer, and return what is wrong with it, or None.  Raises OSError and BadMessage."""
+async def _check_response(stream: asyncio.StreamReader, check: Check) -> str | None:
+    """Read a response, and return what is wrong with it, or None.  Raises OSError and BadMessage."""
     reader = answer_reader()
     while (head := reader.next_head(BYTES_MAX)) is None or head.status < 200:
         if head is not None:
-            reader.begin_body(0, False)  # an interim answer is skipped
+            reader.begin_body(0, False)  # an interim response is skipped
         elif data := await stream.read(BYTES_MAX):
             reader.buffer += data
         else:

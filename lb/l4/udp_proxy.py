@@ -5,7 +5,7 @@
                       └──────────┘
 
 A reply arrives at the socket of its session, and so the balancer knows whose it is.  Nothing signals that a client is done,
-so a session ends after `timeouts.idle` of silence.  There is no back pressure: what cannot be sent is dropped, as a router
+so a session ends after `timeouts.idle` of silence.  There is no backpressure: what cannot be sent is dropped, as a router
 does.
 
 A DNS client takes a new port for each query, so most of its sessions are finished long before they end.  If the table is
@@ -30,7 +30,7 @@ from ..frontend import Port
 logger = logging.getLogger("lb")
 
 REPLY_SECONDS = 1.0
-"""A session that waits for a reply keeps its place for this long, even if the table is full."""
+"""A session that waits for a reply is not evicted for this long, even if the table is full."""
 WARNING_SECONDS = 60.0
 EARLY_BYTES_MAX, EARLY_DATAGRAMS_MAX = 64 * 1024, 128
 """The most that is kept while a session has no backend yet."""
@@ -121,7 +121,7 @@ class Session(Dispatch[asyncio.DatagramTransport], asyncio.DatagramProtocol):
 
     def connected(self, connection: asyncio.DatagramTransport, now: float) -> None:
         self._upstream, self._active_at = connection, now
-        self._look_at_silence()
+        self._check_idle()
         early, self._early = self._early, []
         for data in early:
             self.send(data)
@@ -154,10 +154,10 @@ class Session(Dispatch[asyncio.DatagramTransport], asyncio.DatagramProtocol):
             self.blame(reason_of(error), self.frontend.now())
             self.end(reason_of(error))
 
-    def _look_at_silence(self) -> None:
+    def _check_idle(self) -> None:
         left = self._active_at + self.settings.timeouts.idle - self.frontend.now()
         if left > 0:
-            self._timer = asyncio.get_running_loop().call_later(min(left + 0.001, 3600), self._look_at_silence)
+            self._timer = asyncio.get_running_loop().call_later(min(left + 0.001, 3600), self._check_idle)
         else:
             self.end("")
 

@@ -1,9 +1,9 @@
-"""The HTTP/1 face towards a backend: a connection that carries one request at a time, and is kept for the next one.
+"""An HTTP/1 connection to a backend.  It carries one request at a time, and is kept for the next one.
 
-Connections are shared between clients, and that is their danger: a byte that is left over from one answer would be read as
-the start of the next client's answer.  So a connection is kept only if both the request and the answer have ended exactly,
-and it is closed if anything arrives while it is unused.  Nor is it kept after a 5xx, since many servers then close it
-without notice.
+Connections are shared between clients, and that is their danger: a byte that is left over from one response would be read as
+the start of the next client's response.  So a connection is kept only if both the request and the response have ended
+exactly, and it is closed if anything arrives while it is unused.  Nor is it kept after a 5xx, since many servers then
+close it without notice.
 """
 
 from __future__ import annotations
@@ -139,7 +139,7 @@ class BackendConnection(Leg):
                     self._read_body(forward, now)
                 elif (head := reader.next_head(HEAD_BYTES_MAX)) is None:
                     if len(data) > EARLY_BYTES_MAX:
-                        self.give_way()  # empty lines before an answer could go on without end
+                        self.give_way()  # empty lines before a response could go on without end
                     break
                 else:
                     body = reader.begin_body(0 if self._head.method == b"HEAD" else head.length, head.chunked)
@@ -155,7 +155,7 @@ class BackendConnection(Leg):
                         self._answer_read(forward, now)
                     forward.answer_head(head, body, now)
         except BadMessage as error:
-            # A backend that speaks HTTP is alive, and its other answers may be good.
+            # A backend that speaks HTTP is alive, and its other responses may be good.
             speaks_http = reader.trailers is None or reader.buffer.lstrip().startswith(b"HTTP/1.")
             self._fail(502, f"the answer is malformed: {error}", Fault.UNKNOWN if speaks_http else Fault.BACKEND)
 
@@ -219,7 +219,7 @@ class BackendConnection(Leg):
     def lost(self, why: Exception | str | None) -> None:
         super().lost(why)
         if isinstance(why, OSError):
-            # A backend may refuse an upload and close.  Our next write then fails, perhaps before its answer was read.
+            # A backend may refuse an upload and close.  Our next write then fails, perhaps before its response was read.
             if self._forward is not None and (data := self.last_input()):
                 self.reusable = self.giving_way = False
                 self.data_received(data)

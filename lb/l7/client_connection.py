@@ -1,15 +1,15 @@
-"""The HTTP/1 face towards a client: bytes become calls of an Exchange, and its calls become bytes.
+"""The HTTP/1 connection of a client: bytes become calls of an Exchange, and its calls become bytes.
 
-One request is served at a time.  Pipelined requests wait in the reader as bytes, so their answers cannot get out of order.
+One request is served at a time.  Pipelined requests wait in the reader as bytes, so their responses cannot get out of order.
 
     the connection waits for ...      for at most       and then
     the next request                  idle_timeout      it is closed
     the rest of a head                head_timeout      408; further bytes do not extend the time
     the next KB of a body             body_timeout      408
-    the answer                        (the backend's connection keeps these timeouts)
+    the response                        (the backend's connection keeps these timeouts)
 
 A client that has closed and a client that has only ended its direction both send a FIN, but the second still wants its
-answer.  Only a write shows the difference, because a closed socket replies with a reset.  So after a FIN, one byte that is
+response.  Only a write shows the difference, because a closed socket replies with a reset.  So after a FIN, one byte that is
 certain to come next is sent early: the "H" of "HTTP/1.1", or a leading zero of the next chunk's size.
 
 Source: RFC 9112 §9 (connection management), §9.6 (lingering close).
@@ -35,7 +35,7 @@ LINGER_SECONDS = 5.0
 PROGRESS_BYTES = 1024
 REQUESTS_PER_TURN = 32
 FIRST_LOOK_SECONDS, LOOK_SECONDS_MAX = 0.05, 1.0
-"""After a FIN, the pauses between two looks at the client double from the first of these times to the second."""
+"""After a FIN, the pauses between two checks of the client double from the first of these times to the second."""
 CLOSE, KEEP_ALIVE = (b"Connection", b"close"), (b"Connection", b"keep-alive")
 UNREADABLE = RequestHead(b"", b"", b"", (), {}, b"-", keep_alive=False)
 """Stands in for a request that is refused without having been understood."""
@@ -55,11 +55,11 @@ class ClientConnection(ClientLeg):
         self._exchange: Exchange | None = None
         self._head = UNREADABLE  # of the current request
         self._head_begun = True  # the deadline for a head is already set
-        self._last = False  # the connection ends after the current answer
+        self._last = False  # the connection ends after the current response
         self._paused = False  # the exchange takes nothing of the request's body now
         self._progress = 0  # bytes of the body since the deadline was last moved
-        self._chunked = self._unframed = False  # how the end of the current answer is shown, if not by its length
-        self._streaming = False  # the head of the current answer has been sent, and its end has not
+        self._chunked = self._unframed = False  # how the end of the current response is shown, if not by its length
+        self._streaming = False  # the head of the current response has been sent, and its end has not
         self._sent_early = b""  # the byte that was sent to find out whether the client has left
         self._working = False
 
@@ -104,7 +104,7 @@ class ClientConnection(ClientLeg):
         finally:
             self._working = False
         if reader.buffer or self.held or self.peer_ended:
-            self._look_at_input()
+            self._check_input()
 
     def go_on(self) -> None:
         if self.partner is None:
@@ -128,7 +128,7 @@ class ClientConnection(ClientLeg):
             self.post(self._sent_early)
         self.loop.call_later(seconds, self._look_for_departure, min(2 * seconds, LOOK_SECONDS_MAX))
 
-    def _look_at_input(self) -> None:
+    def _check_input(self) -> None:
         """Stop reading if too much input waits, and give up if the client has ended and more input is needed."""
         needed = not self.is_crowded if self._exchange is None else self._reader.trailers is None and not self._paused
         needed = needed and not self.giving_way
@@ -200,7 +200,7 @@ class ClientConnection(ClientLeg):
     # From calls to bytes
 
     def _encode(self, head: AnswerHead, fields: Fields) -> bytes:
-        """Return the bytes of an answer's head that have not been sent early."""
+        """Return the bytes of a response's head that have not been sent early."""
         early, self._sent_early = self._sent_early, b""
         return encode_answer(head, fields)[len(early) :]
 
@@ -233,7 +233,7 @@ class ClientConnection(ClientLeg):
             self.post(data + body)
         else:
             self.write_pieces([data, body])
-        self._answer_sent()
+        self._response_sent()
 
     def send_data(self, data: bytes) -> None:
         self._sent_early = b""
@@ -243,10 +243,10 @@ class ClientConnection(ClientLeg):
         self._streaming, self._sent_early = False, b""
         if self._chunked:
             self.post(encode_last_chunk(trailers))
-        self._answer_sent()
+        self._response_sent()
 
     def send_abort(self) -> None:
-        """Break an answer off so that the client notices: its last chunk or its last bytes never come."""
+        """Break a response off so that the client notices: its last chunk or its last bytes never come."""
         self._exchange = None
         if self._unframed or self.is_crowded or self._sent_early:  # an early zero would look like the last chunk
             self.abort("the answer was broken off")
@@ -266,7 +266,7 @@ class ClientConnection(ClientLeg):
 
     # Between requests, and the end
 
-    def _answer_sent(self) -> None:
+    def _response_sent(self) -> None:
         self._exchange, self._head_begun, reader = None, False, self._reader
         if not self._last:
             self.expire_at(self.now() + self.port.frontend.settings.idle_timeout)
@@ -276,7 +276,7 @@ class ClientConnection(ClientLeg):
         may_send_more = reader.buffer or reader.trailers is None or self._head.keep_alive or self._head is UNREADABLE
         reader.buffer = b""
         if may_send_more and not self.peer_ended:
-            # Closing a socket with unread input sends a reset, which can destroy the answer on its way.  So only our
+            # Closing a socket with unread input sends a reset, which can destroy the response on its way.  So only our
             # direction is ended, and the input is thrown away for a while.
             self.write_eof()
             self.resume(NOT_YET)

@@ -15,7 +15,7 @@ def edited(fields: Fields, of_listener: Edits | None, of_route: Edits | None) ->
 
 
 def without_edited(fields: Fields, *all_edits: Edits | None) -> Fields:
-    """Drop the fields that the edits remove or set.  This is for trailers and interim answers, which get no new fields."""
+    """Drop the fields that the edits remove or set.  This is for trailers and interim responses, which get no new fields."""
     return without_names(fields, [name for edits in all_edits if edits for name in (*edits.remove, *dict(edits.set))])
 
 

@@ -1,10 +1,10 @@
-"""One request and its answer, from the head to the line in the access log.
+"""One request and its response, from the head to the line in the access log.
 
     log ─▶ limits ─▶ route ─▶ idempotency ─▶ split ─▶ sticky or choose ─▶ retry ─▶ backend
            └── here ─────┘    idempotency.py   here    pool.py            forward.py
 
 The order is fixed.  Everything is logged, so the log is outermost.  A limit must be cheap, so it comes before all other work.
-A stored answer must not depend on which pool a repetition would reach, so idempotency comes before the split.
+A stored response must not depend on which pool a repetition would reach, so idempotency comes before the split.
 """
 
 from __future__ import annotations
@@ -27,25 +27,25 @@ from .idempotency import IdempotentRequest
 from .sides import Answerer, Asker, Face, Failure
 
 CLIENT_LEFT = 499
-"""The status in the log if the client has left before its answer began, as nginx writes it."""
+"""The status in the log if the client has left before its response began, as nginx writes it."""
 
 
 class Exchange:
-    """The Answerer of a client's face, and the Asker of the next step.
+    """The first step of a request.  Its downstream side is the client's connection, which is called `face`.
 
     client    the client's address, as reported by trusted proxies if there are any
     fields    the fields that the backend gets
-    added     fields that the answer gets
+    added     fields that the response gets
     waiting   a task, while the request waits for a rate limit
     """
 
     __slots__ = (
-        "_began", "_face", "_forward", "_id", "_next", "_sent", "_status", "added", "body", "caller", "client",
+        "_began", "_downstream", "_forward", "_id", "_next", "_sent", "_status", "added", "body", "caller", "client",
         "fields", "frontend", "handling", "head", "waiting",
     )  # fmt: skip
 
     def __init__(self, face: Face, frontend: Frontend, caller: Caller, head: RequestHead, body: Body | None) -> None:
-        self._face, self.frontend, self.caller = face, frontend, caller
+        self._downstream, self.frontend, self.caller = face, frontend, caller
         self.head, self.body = head, body
         self._began = frontend.now()
         self.client, self.fields = caller.forwarding(head, frontend)
@@ -68,7 +68,7 @@ class Exchange:
     # The way in
 
     def start(self) -> None:
-        """Take the request through the steps.  Its answer may be complete before this returns."""
+        """Take the request through the steps.  Its response may be complete before this returns."""
         rules = self.frontend.config.rules
         if rules is None:
             self.admitted()
@@ -104,7 +104,7 @@ class Exchange:
             forward.seek(self._began if self.waiting is None else self.frontend.now())
 
     def forward(self, asker: Asker) -> Forward:
-        """Choose the pool, and return the step that gets an answer from it for `asker`."""
+        """Choose the pool, and return the step that gets a response from it for `asker`."""
         pool, split = self.handling.pool, self.handling.split
         assert pool is not None
         if split is not None and routes.is_in_share(split, self.value_of(split.by) or self.client):
@@ -156,60 +156,60 @@ class Exchange:
             self._next.resume_answer()
 
     def client_is_reading(self) -> bool:
-        """Return whether the client has taken some of the answer since the last call."""
-        return self._face.is_delivering()
+        """Return whether the client has taken some of the response since the last call."""
+        return self._downstream.is_delivering()
 
     # The way back
 
     def answer(self, head: AnswerHead, body: bytes, trouble: str = "") -> None:
-        """Send a complete answer that does not come directly from a backend."""
+        """Send a complete response that does not come directly from a backend."""
         if self.head.method == b"HEAD":
             body = b""
         self._status, self._sent = head.status, len(body)
         self._finish(trouble)
-        self._face.send_head(head, self._fields_of(head), body)
+        self._downstream.send_head(head, self._fields_of(head), body)
 
     def answer_interim(self, head: AnswerHead) -> None:
-        self._face.send_interim(replace(head, fields=self._without_edited(head.fields)))
+        self._downstream.send_interim(replace(head, fields=self._without_edited(head.fields)))
 
     def answer_upgrade(self, head: AnswerHead, upstream: Leg, timeouts: Timeouts) -> None:
         self._status = head.status
-        self._face.send_upgrade(head, self._fields_of(head), upstream, timeouts)
+        self._downstream.send_upgrade(head, self._fields_of(head), upstream, timeouts)
 
     def answer_head(self, head: AnswerHead, body: Body | None) -> None:
         self._status, fields = head.status, self._fields_of(head)
         if body is not None:
             self._sent = len(body)
             self._finish("")
-        self._face.send_head(head, fields, body)
+        self._downstream.send_head(head, fields, body)
 
     def answer_data(self, data: bytes) -> None:
         self._sent += len(data)
-        self._face.send_data(data)
+        self._downstream.send_data(data)
 
     def answer_end(self, trailers: Fields) -> None:
         self._finish("")
-        self._face.send_end(trailers and self._without_edited(trailers))
+        self._downstream.send_end(trailers and self._without_edited(trailers))
 
     def answer_abort(self, failure: Failure) -> None:
         if self._status:
             self._finish(failure.reason)
-            self._face.send_abort()
+            self._downstream.send_abort()
             return
         fallback = self._forward.settings.fallback_answer if self._forward and failure.status == 503 else None
         self.answer(*own_answers.error(self.frontend, failure, fallback), failure.reason)
 
     def pause_request(self) -> None:
-        self._face.pause_request()
+        self._downstream.pause_request()
 
     def resume_request(self) -> None:
-        self._face.resume_request()
+        self._downstream.resume_request()
 
     def _without_edited(self, fields: Fields) -> Fields:
         return without_edited(fields, self.frontend.settings.response_headers, self.handling.response_headers)
 
     def _fields_of(self, head: AnswerHead) -> Fields:
-        """Return the fields that the client gets with an answer."""
+        """Return the fields that the client gets with a response."""
         listener, forward = self.frontend.settings, self._forward
         fields = head.fields + (self.added[1:] if b"x-request-id" in head.values else self.added)
         if b"date" not in head.values:  # RFC 9110 §6.6.1
@@ -219,9 +219,9 @@ class Exchange:
         if forward is not None and type(sessions := forward.pool.sessions) is CookieSessions:
             if b"set-cookie" in head.values:
                 sessions.look_for_clash(head.fields)
-            mark = self.value_of(sessions.source)
-            home = forward.pool.home_of(mark, forward.tried[-1], self.frontend.now())
-            fields += sessions.fields(home, mark, self.caller.secure)
+            session_id = self.value_of(sessions.source)
+            session_backend = forward.pool.home_of(session_id, forward.tried[-1], self.frontend.now())
+            fields += sessions.fields(session_backend, session_id, self.caller.secure)
         return fields
 
     def _finish(self, trouble: str) -> None:

@@ -1,9 +1,11 @@
-"""The retry step: one request is sent to one backend after another, until an answer begins or nothing more may be tried.
+"""The retry step: one request is sent to one backend after another, until a response begins or nothing more may be tried.
 
-retries.py has the rules.  One case needs care beyond them.  A backend may close an unused connection just when the balancer
-sends a request on it.  That is a race and not a failure, so the request is sent again on a new connection, and nobody is
-blamed.  But the balancer cannot tell this race from a crash in the middle of the request.  So a request that must not be
-repeated avoids the race: it takes only a connection that was used within the last second.
+`attempt_failed` decides whether a failed request is sent again, by the rules in retries.py.
+
+One case needs care beyond these rules.  A backend may close an unused connection just when the balancer sends a request
+on it.  That is a race and not a failure, so the request is sent again on a new connection, and nobody is blamed.  But the
+balancer cannot tell this race from a crash in the middle of the request.  So a request that must not be repeated avoids
+the race: it takes only a connection that was used within the last second.
 
 NTLM and Negotiate (RFC 4559) log in a connection, and not a request.  So a backend's connection that has carried such a
 login belongs to that client's connection, and nobody else gets it.
@@ -126,11 +128,11 @@ class Forward(Dispatch[BackendConnection]):
     # Calls from the backend's connection
 
     def client_is_reading(self) -> bool:
-        """Return whether the client has taken some of the answer since the last call."""
+        """Return whether the client has taken some of the response since the last call."""
         return self._exchange.client_is_reading()
 
     def answer_head(self, head: AnswerHead, body: Body | None, now: float) -> None:
-        """Pass the head of the final answer on, unless its status is one to retry."""
+        """Pass the head of the final response on, unless its status is one to retry."""
         self.answered(now, head.status)
         if body is not None:
             self._attempt_succeeded()
@@ -149,7 +151,7 @@ class Forward(Dispatch[BackendConnection]):
         self.asker.answer_upgrade(head, connection, self.settings.timeouts)
 
     def answer_end(self, trailers: Fields) -> None:
-        """Pass the end of a streamed answer on."""
+        """Pass the end of a streamed response on."""
         self._attempt_succeeded()
         self.asker.answer_end(trailers)
 
@@ -159,7 +161,7 @@ class Forward(Dispatch[BackendConnection]):
         assert backend is not None
         self._connection = None
         self.asker.pause_request()
-        if fault is Fault.STALE_CONNECTION and self.repeatable:
+        if fault is Fault.STALE_CONNECTION and self.repeatable:  # perhaps only a race, so the backend is tried again
             self.dial(backend)
             return
         if fault is Fault.BACKEND:

@@ -1,11 +1,11 @@
-"""The step of idempotency keys: a POST or PATCH reaches a backend once for each key, and repetitions get its answer.
+"""The step of idempotency keys: a POST or PATCH reaches a backend once for each key, and repetitions get its response.
 
-    gather the body ──▶ acquire the key ──▶ forward ──▶ gather the answer ──▶ store it ──▶ tell the client
+    gather the body ──▶ acquire the key ──▶ forward ──▶ gather the response ──▶ store it ──▶ tell the client
      413 if too long     or replay, 409, 422
 
 The package `ratelimit.idempotency` keeps the keys.  A client that leaves stops nothing, since it will come back for the
-answer.  If the backend fails after the request was sent, nobody knows whether it was executed.  The key then stays taken, and
-repetitions get 409.  Unlike other requests, these have a task, because the store must be awaited.
+response.  If the backend fails after the request was sent, nobody knows whether it was executed.  The key then stays
+taken, and repetitions get 409.  Unlike other requests, these have a task, because the store must be awaited.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ CONTINUE = AnswerHead(100, b"Continue", (), {})
 
 
 class IdempotentRequest:
-    """The Answerer of an Exchange and the Asker of a Forward.  It holds both the request and the answer back."""
+    """The step between an Exchange and a Forward.  It buffers both the request and the response."""
 
     @staticmethod
     def applies(head: RequestHead, settings: Idempotency) -> bool:
@@ -47,12 +47,12 @@ class IdempotentRequest:
         self._has_owner = bool(who) or settings.who.kind == "anyone"
         head, owner = exchange.head, b"%b %b" % (authority.lower(), who or b"")
         self._request = Request(head.method.decode(), head.target, _lowered(head.fields), user=owner.decode("latin-1"))
-        self._gathered = bytearray()  # first the body of the request, then that of the answer
+        self._gathered = bytearray()  # first the body of the request, then that of the response
         self._forward: Forward | None = None
         self._head: AnswerHead | None = None
-        self._end: Fields | Failure | None = None  # how the answer has ended
-        self._enough = asyncio.Event()  # the answer has ended, or it cannot be kept
-        self._passing = False  # an answer that cannot be kept is being streamed to the client
+        self._end: Fields | Failure | None = None  # how the response has ended
+        self._enough = asyncio.Event()  # the response has ended, or it cannot be kept
+        self._passing = False  # a response that cannot be kept is being streamed to the client
         self._client_left = False
 
     # The request
@@ -61,22 +61,22 @@ class IdempotentRequest:
         """Refuse the request if its head is enough for that, and otherwise gather its body."""
         exchange, key = self._exchange, self._handler.key(self._request)
         if isinstance(key, Answer):
-            self._tell(key)
-        elif not self._has_owner:  # all such clients would count as one user, and get each other's answers
+            self._respond(key)
+        elif not self._has_owner:  # all such clients would count as one user, and get each other's responses
             exchange.answer_abort(Failure(400, f"an Idempotency-Key needs {self._who}, which says whose key it is"))
         elif (exchange.head.length or 0) > self._bytes_max:
-            self._tell(self._handler.too_large())
+            self._respond(self._handler.too_large())
         elif exchange.body is not None:
             self._gathered += exchange.body
             self.request_end(())
         else:
-            exchange.answer_interim(CONTINUE)  # the face sends it only to a client that waits for it
+            exchange.answer_interim(CONTINUE)  # this is sent only to a client that waits for it
             exchange.resume_request()
 
     def request_data(self, data: bytes) -> None:
         self._gathered += data
         if len(self._gathered) > self._bytes_max:
-            self._tell(self._handler.too_large())
+            self._respond(self._handler.too_large())
 
     def request_end(self, trailers: Fields) -> None:
         exchange, body = self._exchange, bytes(self._gathered)
@@ -105,7 +105,7 @@ class IdempotentRequest:
         decision = await self._handler.begin(self._request._replace(body=body))
         assert decision is not None, "the request has a key, and the handler does not fail open"
         if isinstance(decision, Answer):
-            self._tell(decision)
+            self._respond(decision)
         else:
             await self._execute(decision)
         if not self._passing:
@@ -117,7 +117,7 @@ class IdempotentRequest:
         forward.seek(exchange.frontend.now())
         await self._enough.wait()
 
-        # Without an answer, the key is free again only if no backend can have seen the request.
+        # Without a response, the key is free again only if no backend can have seen the request.
         if isinstance(failure := self._end, Failure):
             if forward.sent:
                 execution.abandon()
@@ -127,23 +127,23 @@ class IdempotentRequest:
                 exchange.answer_abort(failure)
             return
 
-        # The answer is stored before the client sees it.  Of an answer that is too long, only the status is.
+        # The response is stored before the client sees it.  Of a response that is too long, only the status is.
         assert self._head is not None
-        answer = Answer(self._head.status, self._head.fields, None if self._end is None else bytes(self._gathered))
-        told = await execution.complete(answer)
-        if told is not answer or self._client_left:
+        response = Answer(self._head.status, self._head.fields, None if self._end is None else bytes(self._gathered))
+        to_send = await execution.complete(response)
+        if to_send is not response or self._client_left:
             forward.request_abort()
-            self._tell(told)
+            self._respond(to_send)
         else:
             self._pass_on(self._head, forward)
 
-    def _tell(self, answer: Answer) -> None:
+    def _respond(self, response: Answer) -> None:
         if not self._client_left:
             frontend = self._exchange.frontend
-            self._exchange.answer(*own_answers.whole(frontend, answer.status, answer.headers, answer.body or b""))
+            self._exchange.answer(*own_answers.whole(frontend, response.status, response.headers, response.body or b""))
 
     def _pass_on(self, head: AnswerHead, forward: Forward) -> None:
-        """Give the client what has been held back, and let the rest of the answer follow directly."""
+        """Give the client what has been held back, and let the rest of the response follow directly."""
         exchange, self._passing = self._exchange, self._end is None
         forward.asker = exchange
         forward.resume_answer()
@@ -156,7 +156,7 @@ class IdempotentRequest:
         elif self._end is not None:
             exchange.answer_end(self._end)
 
-    # The answer
+    # The response
 
     def answer_head(self, head: AnswerHead, body: Body | None) -> None:
         self._head = head
@@ -181,7 +181,7 @@ class IdempotentRequest:
         self._enough.set()
 
     def answer_interim(self, head: AnswerHead) -> None:
-        """Drop an interim answer, since a repetition could not be given it."""
+        """Drop an interim response, since a repetition could not be given it."""
 
     def answer_upgrade(self, head: AnswerHead, upstream: Leg, timeouts: Timeouts) -> None:
         raise AssertionError("a request with a key is forwarded without its Upgrade field")

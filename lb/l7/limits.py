@@ -1,4 +1,4 @@
-"""The step of rate limits.  The package `ratelimit` decides, and this file turns its verdict into an answer.
+"""The step of rate limits.  The package `ratelimit` decides, and this file turns its verdict into a response.
 
 With the store in memory the verdict comes at once.  A task is started only if the request has to wait: for a Redis, or for
 its turn in a leaking queue.
@@ -35,21 +35,21 @@ def check(exchange: Exchange, rules: RuleSet) -> None:
     if isinstance(store, GuardedStore):
         exchange.waiting = shared.background.start(_ask_redis(exchange, rules, request, store), "rate limit")
     elif (verdict := rules.check(request, store)).delay_ms:
-        exchange.waiting = shared.background.start(_obey_in_turn(exchange, rules, verdict), "rate limit")
+        exchange.waiting = shared.background.start(_apply_after_delay(exchange, rules, verdict), "rate limit")
     else:
-        _obey(exchange, rules, verdict)
+        _apply(exchange, rules, verdict)
 
 
 async def _ask_redis(exchange: Exchange, rules: RuleSet, request: Request, store: GuardedStore) -> None:
-    await _obey_in_turn(exchange, rules, await rules.check_async(request, store))
+    await _apply_after_delay(exchange, rules, await rules.check_async(request, store))
 
 
-async def _obey_in_turn(exchange: Exchange, rules: RuleSet, verdict: Verdict) -> None:
+async def _apply_after_delay(exchange: Exchange, rules: RuleSet, verdict: Verdict) -> None:
     await asyncio.sleep(verdict.delay_ms / 1000)
-    _obey(exchange, rules, verdict)
+    _apply(exchange, rules, verdict)
 
 
-def _obey(exchange: Exchange, rules: RuleSet, verdict: Verdict) -> None:
+def _apply(exchange: Exchange, rules: RuleSet, verdict: Verdict) -> None:
     frontend = exchange.frontend
     if verdict.allowed:
         exchange.added += tuple(rules.fields(verdict, frontend.shared.wall_ms))

@@ -1,4 +1,4 @@
-"""The answers that the balancer gives itself: errors, redirects and fixed answers.
+"""The responses that the balancer gives itself: errors, redirects and fixed responses.
 
 An error names no backend, and repeats nothing that the client has sent.
 """
@@ -31,7 +31,7 @@ def date_field(seconds: int) -> Field:
 
 
 def whole(frontend: Frontend, status: int, fields: Iterable[Field], body: bytes) -> Answer:
-    """Return an answer with the given fields, and with its length and the date."""
+    """Return a response with the given fields, and with its length and the date."""
     date = date_field(frontend.shared.wall_ms() // 1000)
     fields = (*without(tuple(fields), {b"content-length", b"date"}), date)
     if status in (204, 304):
@@ -43,7 +43,7 @@ def whole(frontend: Frontend, status: int, fields: Iterable[Field], body: bytes)
 
 
 def error(frontend: Frontend, failure: Failure, fallback: FixedAnswer | None = None) -> Answer:
-    """Return the answer for `failure`: the `fallback`, the listener's error page, or a line of text."""
+    """Return the response for `failure`: the `fallback`, the listener's error page, or a line of text."""
     status = failure.status
     page = fallback or frontend.config.error_pages.get(status)
     if page is None:
@@ -55,7 +55,7 @@ def error(frontend: Frontend, failure: Failure, fallback: FixedAnswer | None = N
 
 
 def in_place_of_a_backend(exchange: Exchange) -> Answer:
-    """Return the answer to a request that is not to be forwarded."""
+    """Return the response to a request that is not to be forwarded."""
     frontend, handling, head = exchange.frontend, exchange.handling, exchange.head
     if handling.redirect is not None:
         # A browser would take a Location that begins with two slashes for another site.
@@ -66,6 +66,6 @@ def in_place_of_a_backend(exchange: Exchange) -> Answer:
         return whole(frontend, fixed.status, [(b"Content-Type", fixed.content_type)], fixed.body)
     if handling.pool is None:
         return error(frontend, Failure(404, "no route matches this request"))
-    if head.method == b"OPTIONS":  # Max-Forwards has run out, so the question is meant for the balancer
+    if head.method == b"OPTIONS":  # Max-Forwards has run out, so the request is meant for the balancer
         return whole(frontend, 200, [], b"")
     return error(frontend, Failure(501, "the balancer does not answer TRACE itself"))

@@ -39,8 +39,8 @@ def ambiguous_target(head: RequestHead) -> str:
 def _first(routes: Sequence[Route], head: RequestHead, path: str, value_of: ValueOf) -> Route | None:
     host, method = host_of(head).decode().lower(), head.method.decode()
     for route in routes:
-        at_its_place = (not route.host or host_matches(route.host, host)) and route.where.matches(method, path)
-        if at_its_place and all(_fits(value_of(source), wanted) for source, wanted in route.wanted):
+        user_number = (not route.host or host_matches(route.host, host)) and route.where.matches(method, path)
+        if user_number and all(_fits(value_of(source), wanted) for source, wanted in route.wanted):
             return route
     return None
 
@@ -52,7 +52,7 @@ def _fits(value: bytes | None, wanted: bytes) -> bool:
 def is_in_share(split: Split, user: bytes) -> bool:
     """Return whether `user` belongs to the share that goes to the other pool.
 
-    Each user has a fixed place between 0 and 100, so a user stays on one side.  The pool's name is hashed too, or the same
+    Each user has a fixed number between 0 and 100, so a user stays on one side.  The pool's name is hashed too, or the same
     users would be the first in every split.
     """
     return position_of(b"%b %b" % (split.pool.encode(), user)) % 1_000_000 < split.percent * 10_000

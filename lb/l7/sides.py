@@ -1,4 +1,4 @@
-"""The calls by which a request and its answer pass through the balancer.  No task is started for a request.
+"""The calls by which a request and its response pass through the balancer.  No task is started for a request.
 
                       request_data, request_end, request_abort; pause_answer, resume_answer
                     ─────────────────────────────────────────────────────────────────────────▶
@@ -6,8 +6,9 @@
                     ◀─────────────────────────────────────────────────────────────────────────
                       answer_head, answer_data, answer_end, answer_abort; pause_request, resume_request
 
-Each step is an `Answerer` to its left neighbour and an `Asker` to its right one.  Only the two connections, the faces, know
-HTTP/1.  A face for HTTP/2 would make the same calls for each stream, and a cache would be one more step before Forward.
+The client's side is *downstream*, and the backend's side is *upstream*.  Each step sees its upstream neighbour as an
+`Answerer`, and its downstream neighbour as an `Asker`.  Only the two connections know HTTP/1.  A connection for HTTP/2 would
+make the same calls for each stream, and a cache would be one more step before Forward.
 
 A head comes with its `body` if all of that is at hand, as it mostly is, and the message is then complete.  If `body` is None,
 the message is streamed: data follows any number of times, and then either the end or an abort.
@@ -21,14 +22,14 @@ from ..wire.heads import AnswerHead, Body, Fields
 
 
 class Failure(NamedTuple):
-    """Why there is no whole answer, and the status that says so if the answer has not begun."""
+    """Why there is no whole response, and the status that says so if the response has not begun."""
 
     status: int
     reason: str
 
 
 class Answerer(Protocol):
-    """A step as the client's side sees it.  It gets the head of the request when it is created."""
+    """The upstream neighbour of a step.  It takes the request, whose head it gets when it is created."""
 
     def request_data(self, data: bytes) -> None:
         """Take the next piece of the request's body, which is not empty."""
@@ -40,32 +41,32 @@ class Answerer(Protocol):
         """Give the exchange up, since the client is gone.  No further call is made in either direction."""
 
     def pause_answer(self) -> None:
-        """Stop reading the answer, since the client does not keep up.  It may be called repeatedly."""
+        """Stop reading the response, since the client does not keep up.  It may be called repeatedly."""
 
     def resume_answer(self) -> None:
-        """Go on reading the answer."""
+        """Go on reading the response."""
 
 
 class Asker(Protocol):
-    """A step as the backend's side sees it."""
+    """The downstream neighbour of a step.  It takes the response."""
 
     def answer_interim(self, head: AnswerHead) -> None:
-        """Take an answer such as 100 Continue.  The final one is still to come."""
+        """Take a response such as 100 Continue.  The final one is still to come."""
 
     def answer_upgrade(self, head: AnswerHead, upstream: Leg, timeouts: Timeouts) -> None:
         """Take 101 Switching Protocols and the backend's connection.  The end of the tunnel is a `request_abort`."""
 
     def answer_head(self, head: AnswerHead, body: Body | None) -> None:
-        """Take the head of the final answer."""
+        """Take the head of the final response."""
 
     def answer_data(self, data: bytes) -> None:
-        """Take the next piece of the answer's body, which is not empty."""
+        """Take the next piece of the response's body, which is not empty."""
 
     def answer_end(self, trailers: Fields) -> None:
-        """Take the end of a streamed answer."""
+        """Take the end of a streamed response."""
 
     def answer_abort(self, failure: Failure) -> None:
-        """Learn that there will be no answer, or no end of it."""
+        """Learn that there will be no response, or no end of it."""
 
     def pause_request(self) -> None:
         """Send nothing of the request until `resume_request`.  It may be called repeatedly."""
@@ -75,7 +76,7 @@ class Asker(Protocol):
 
 
 class Face(Protocol):
-    """A client as an Exchange sees it.  A head is sent with `fields` in place of the fields that it came with."""
+    """The client's connection as an Exchange sees it.  A head is sent with `fields` instead of its own fields."""
 
     def send_interim(self, head: AnswerHead) -> None: ...
     def send_upgrade(self, head: AnswerHead, fields: Fields, upstream: Leg, timeouts: Timeouts) -> None: ...

@@ -8,38 +8,41 @@ Sources: RFC 8446 §4.1.2 and §5.1; RFC 6066 §3.
 """
 
 HANDSHAKE_RECORD, CLIENT_HELLO, SERVER_NAME = 22, 1, b"\0\0"
+RECORD_HEADER_BYTES, MESSAGE_HEADER_BYTES = 5, 4
 BYTES_MAX, RECORDS_MAX = 32 * 1024, 64
 
 
 def server_name(data: bytes) -> str | None:
-    """Return the name in the ClientHello at the start of `data` in lower case, or None until more bytes have come.
+    """Return the server name that a TLS client asks for, in lower case.  `data` is all that the client has sent so far.
 
-    Returns "" if the client names no server or does not speak TLS.
+    Returns None if the ClientHello is not complete yet.  Returns "" if the client names no server or does not speak TLS.
     """
+    # Join the contents of the records until they hold one whole message.
     message, start = b"", 0
     for _ in range(RECORDS_MAX):
         if len(data) > start and data[start] != HANDSHAKE_RECORD:
             break
-        end = start + 5 + int.from_bytes(data[start + 3 : start + 5])
+        content = start + RECORD_HEADER_BYTES
+        end = content + int.from_bytes(data[content - 2 : content])  # the header ends with the length
         if end > BYTES_MAX:
             break
         if len(data) < end:
             return None
-        message, start = message + data[start + 5 : end], end
-        if len(message) >= 4 + int.from_bytes(message[1:4]):
+        message, start = message + data[content:end], end
+        if len(message) >= MESSAGE_HEADER_BYTES + int.from_bytes(message[1:MESSAGE_HEADER_BYTES]):
             return _name_in(message) if message[0] == CLIENT_HELLO else ""
     return ""
 
 
 def _name_in(hello: bytes) -> str:
-    position = 4 + 2 + 32  # the type and length, the version, the random bytes
+    position = MESSAGE_HEADER_BYTES + 2 + 32  # skip the version and the random bytes
     for length_bytes in (1, 2, 1):  # the session, the ciphers, the methods of compression
         _, position = _vector(hello, position, length_bytes)
     extensions, position = _vector(hello, position, 2)[0], 0
     while position < len(extensions):
         kind = extensions[position : position + 2]
         content, position = _vector(extensions, position + 2, 2)
-        if kind == SERVER_NAME:
+        if kind == SERVER_NAME:  # the name follows the length of the list and one byte for its type
             return _vector(content, 3, 2)[0].decode("latin-1").lower()
     return ""
 

@@ -1,8 +1,10 @@
-"""The head of a request and of an answer, whichever version of HTTP has carried it.
+"""The head of a request and of a response: the start line and the header fields.  These classes fit every version of HTTP.
 
-A head holds the end-to-end fields as they were received: in their order and their spelling.  Fields that describe one
-connection (Connection, Transfer-Encoding, Upgrade) are not among them, since a proxy must not pass them on; what they said
-is kept in attributes.  Heads are shared between requests, so nobody changes one.
+A head holds the end-to-end fields as they were received, in their order and their spelling.  It does not hold the
+hop-by-hop fields (Connection, Transfer-Encoding, Upgrade), since a proxy must not pass them on.  Their meaning is kept in
+attributes such as `keep_alive`.
+
+reader.py caches parsed heads, so several requests may share one object.  Therefore a head must never be changed.
 
 Source: RFC 9110 §6 (message abstraction) and §7.6.1 (hop-by-hop fields).
 """
@@ -23,7 +25,7 @@ CLAIMS = re.compile(rb"\n(x[-_]forwarded[-_].*|x[-_]real[-_]ip$|forwarded$)", re
 
 
 class BadMessage(Exception):
-    """The peer has broken a rule of HTTP.  `status` is the answer that a client gets for it."""
+    """The peer has broken a rule of HTTP.  `status` is the response that a client gets for it."""
 
     def __init__(self, status: int, reason: str) -> None:
         super().__init__(reason)
@@ -32,7 +34,7 @@ class BadMessage(Exception):
 
 @dataclass(slots=True, eq=False)
 class RequestHead:
-    """A request without its body."""
+    """The head of a request: its method, its target and its header fields."""
 
     method: bytes
     target: bytes  # the path and the query, byte for byte
@@ -54,7 +56,7 @@ class RequestHead:
 
 @dataclass(slots=True, eq=False)
 class AnswerHead:
-    """An answer without its body."""
+    """The head of a response: its status and its header fields."""
 
     status: int
     reason: bytes

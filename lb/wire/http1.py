@@ -143,7 +143,7 @@ def parse_request(data: bytes) -> RequestHead:
 
 
 def parse_answer(data: bytes) -> AnswerHead:
-    """Parse the head of an answer.  The caller must know that an answer to HEAD has no body.  Raises BadMessage."""
+    """Parse the head of a response.  The caller must know that a response to HEAD has no body.  Raises BadMessage."""
     line = STATUS_LINE.match(data)
     if line is None:
         raise BadMessage(502, "the status line is malformed")
@@ -156,7 +156,7 @@ def parse_answer(data: bytes) -> AnswerHead:
         fields, length = without(fields, {b"content-length"}), 0
     elif status == 304:
         length = 0
-    elif status == 426 and b"upgrade" in section.apart:  # the field is the point of this answer (RFC 9110 §15.5.22)
+    elif status == 426 and b"upgrade" in section.apart:  # the field is the point of this response (RFC 9110 §15.5.22)
         fields += ((b"Upgrade", section.apart[b"upgrade"]), (b"Connection", b"Upgrade"))
     return AnswerHead(status, reason, fields, section.values, length, chunked, keep_alive, upgrade)
 
@@ -174,7 +174,7 @@ def encode_request(head: RequestHead, fields: Fields) -> bytes:
 
 
 def encode_answer(head: AnswerHead, fields: Fields) -> bytes:
-    """Return an answer's head for a client, with `fields` in place of the fields that it came with."""
+    """Return a response's head for a client, with `fields` in place of the fields that it came with."""
     return b"\r\n".join([b"HTTP/1.1 %d %b" % (head.status, head.reason), *map(b": ".join, fields), b"\r\n"])
 
 

@@ -29,9 +29,9 @@ ENDS_PER_PIECE = 1000
 VIEW_BYTES = 16 * 1024
 """From this size on, copying a body costs more than making a view of it."""
 CACHED_BYTES_MAX = 2048
-"""Heads repeat themselves: clients poll, and answers differ only by their Date.  Heads up to this size are cached."""
+"""Heads repeat themselves: clients poll, and responses differ only by their Date.  Heads up to this size are cached."""
 
-_cached_request, _cached_answer = lru_cache(256)(parse_request), lru_cache(256)(parse_answer)
+_cached_request, _cached_response = lru_cache(256)(parse_request), lru_cache(256)(parse_answer)
 
 
 class Reader(Generic[Head]):
@@ -107,7 +107,7 @@ def request_reader() -> Reader[RequestHead]:
 
 def answer_reader() -> Reader[AnswerHead]:
     """Return a reader of what a backend sends."""
-    return Reader(parse_answer, _cached_answer)
+    return Reader(parse_answer, _cached_response)
 
 
 class ChunkedBody:

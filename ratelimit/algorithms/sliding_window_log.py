@@ -43,7 +43,7 @@ class SlidingWindowLog(Algorithm):
                 del log[:]
             else:
                 now_ms = log[-1]
-        # Entries that have left the window free their places.
+        # Entries that have left the window no longer count.
         free, since = capacity - len(log), now_ms - per
         if log and log[0] <= since:
             old = bisect_right(log, since)

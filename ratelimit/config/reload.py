@@ -70,7 +70,7 @@ class RulesFile(WatchedFile):
 
     def current(self) -> RuleSet:
         """Return the current rules.  About once a second, first check whether the file has changed."""
-        if self._now_ms() >= self._look_at_ms:
+        if self._now_ms() >= self._check_at_ms:
             self.follow()
         return self.rules
 

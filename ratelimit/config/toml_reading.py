@@ -75,7 +75,7 @@ def meant(word: str, known: Iterable[str]) -> str:
 
 
 Place = tuple[str | int, ...]
-"""The keys from the top of the file to a value: ("rules", 0, "limit")."""
+"""A key path, which lists the keys from the top of the file to a value: ("rules", 0, "limit")."""
 
 HEADING = re.compile(r"\s*(\[\[?)\s*([^\]]+?)\s*\]")
 KEY = re.compile(r"""\s*((?:[A-Za-z0-9_-]+|"[^"]*"|'[^']*')(?:\s*\.\s*(?:[A-Za-z0-9_-]+|"[^"]*"|'[^']*'))*)\s*=""")
@@ -136,7 +136,7 @@ class Reading:
         self.errors.append((line, f"{where}: {title}: {reason}" if title else f"{where}: {reason}"))
 
     def title(self, place: Place) -> str:
-        """Return a name for `place`, such as `rules.per-address.limit`.  A rule without a name is given by its number."""
+        """Return a key path as text, such as `rules.per-address.limit`.  A rule without a name is given by its number."""
         words: list[str] = []
         for end in range(1, len(place) + 1):
             part = self.titles.get(place[:end], place[end - 1])

@@ -51,27 +51,27 @@ class WatchedFile(ABC):
         self.path, self._now_ms, self._sign = path, now_ms, sign
         self._signature = self._seen = sign(path)
         self._unread = False  # the last change could not be read at all
-        self._look_at_ms = now_ms() + LOOK_MS
+        self._check_at_ms = now_ms() + LOOK_MS
 
     @property
     def wait_ms(self) -> int:
         """The time until the next check of the file."""
-        return max(0, self._look_at_ms - self._now_ms())
+        return max(0, self._check_at_ms - self._now_ms())
 
     def follow(self) -> bool:
         """Reload if the file has changed and then settled.  Returns whether new content was taken."""
         now_ms, found = self._now_ms(), self._sign(self.path)
-        self._look_at_ms = now_ms + LOOK_MS
+        self._check_at_ms = now_ms + LOOK_MS
         if found == self._signature and not self._unread:
             return False
         if found != self._seen:
-            self._seen, self._look_at_ms = found, now_ms + SETTLE_MS
+            self._seen, self._check_at_ms = found, now_ms + SETTLE_MS
             return False
         return self.reload()
 
     def look(self) -> bool:
         """Reload at once if the file has changed.  Returns whether new content was taken."""
-        self._look_at_ms = self._now_ms() + LOOK_MS
+        self._check_at_ms = self._now_ms() + LOOK_MS
         return (self._unread or self._sign(self.path) != self._signature) and self.reload()
 
     def note_version(self) -> bool:

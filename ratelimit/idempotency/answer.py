@@ -1,7 +1,7 @@
-"""An answer: what is stored, what is replayed, and what the handler says itself.
+"""The responses of the handler: how they are stored and replayed, and its own error responses.
 
     stored     [status, [[name, value], ...], body] in msgpack, header lines in order, without those that belong to one
-               connection; [status, nil, nil] if the answer was too long to keep or was an event stream
+               connection; [status, nil, nil] if the response was too long to keep or was an event stream
     replayed   the same, with `Idempotent-Replayed: true`
     problems   application/problem+json, one row each below
 
@@ -31,7 +31,7 @@ class Answer(NamedTuple):
     body: bytes | None
 
     def encode(self) -> bytes:
-        """Return the answer as it is stored."""
+        """Return the response as it is stored."""
         if self.body is None:
             return bytes(msgpack.packb([self.status, None, None]))
         headers = [line for line in self.headers if line[0] not in OF_ONE_CONNECTION]
@@ -39,7 +39,7 @@ class Answer(NamedTuple):
 
     @classmethod
     def decode(cls, data: bytes) -> "Answer":
-        """Return the answer in bytes that came from `encode`.  Raises ValueError for any other bytes."""
+        """Return the response in bytes that came from `encode`.  Raises ValueError for any other bytes."""
         try:
             status, headers, body = msgpack.unpackb(data)
             return cls(status, [(name, value) for name, value in headers or ()], body)
@@ -47,7 +47,7 @@ class Answer(NamedTuple):
             raise ValueError(f"not a stored answer: {error}") from error
 
     def replayed(self, replay_status: int | None) -> "Answer":
-        """Return the answer for a duplicate.  A success gets `replay_status`: the textbook has 201 first, then 200."""
+        """Return the response for a duplicate.  A success gets `replay_status`: the textbook has 201 first, then 200."""
         status = self.status if replay_status is None or not 200 <= self.status < 300 else replay_status
         return Answer(status, [*self.headers, REPLAYED], self.body)
 
@@ -100,7 +100,7 @@ FAILED = Problem(500, "The application failed", "It was executed and ended with 
 
 
 def problem(kind: Problem, documentation: str = "about:blank", retry_after_s: int = 0, detail: str = "") -> Answer:
-    """Return the problem `kind` as an answer.
+    """Return the problem `kind` as a response.
 
     documentation   a URL where the operator explains the keys; it becomes the problem's type and a Link
     retry_after_s   0 omits Retry-After, for cases in which a retry would not help

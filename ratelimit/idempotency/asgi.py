@@ -1,14 +1,14 @@
-"""ASGI middleware that runs an application once for each key, and gives every duplicate the same answer.
+"""ASGI middleware that runs an application once for each key, and gives every duplicate the same response.
 
     app = IdempotencyMiddleware(app, RedisStore(link), who=header("authorization"))
 
     receive   the body is read first, since it belongs to the fingerprint, and then given to the application in one piece
-    send      the answer is held back until it is whole and stored; one that grows too long, or is an event stream, is
+    send      the response is held back until it is whole and stored; one that grows too long, or is an event stream, is
               marked as executed and then passes through
     scope     gets the Execution under SCOPE_KEY, and loses its extensions: a file sent by the server itself, or early
               hints, would bypass the store
 
-If a client hangs up, the application is not told.  It finishes, and its answer is ready when the client retries.  If
+If a client hangs up, the application is not told.  It finishes, and its response is ready when the client retries.  If
 the application raises, that counts as a 500, which releases the key by default.  If it is cancelled, it has stopped
 halfway, and the outcome is unknown.
 
@@ -109,7 +109,7 @@ class Answering:
             await self._failed()
 
     async def _failed(self) -> None:
-        """Handle an application that raised or returned without an answer.  Do nothing if it has already answered."""
+        """Handle an application that raised or returned without a response.  Do nothing if it has already answered."""
         if self._over.is_set() or self._passing:
             return
         if 500 in self._policy.released:
@@ -122,7 +122,7 @@ class Answering:
         return DISCONNECT
 
     async def _take(self, message: Message) -> None:
-        """Handle a message that the application sends.  Drop it if an answer is complete, its own or a successor's."""
+        """Handle a message that the application sends.  Drop it if a response is complete, its own or a successor's."""
         if self._over.is_set():
             return
         if message["type"] == "http.response.start":
@@ -150,18 +150,18 @@ class Answering:
         return any(name == b"content-type" and value.startswith(b"text/event-stream") for name, value in self._head())
 
     async def _complete(self) -> None:
-        answer = Answer(self._start["status"], self._head(), b"".join(self._pieces))
-        told = await self._execution.complete(answer)
+        response = Answer(self._start["status"], self._head(), b"".join(self._pieces))
+        to_send = await self._execution.complete(response)
         self._over.set()
-        await say(told, self._send)
+        await say(to_send, self._send)
 
     async def _pass_on(self) -> None:
-        answer = Answer(self._start["status"], self._head(), None)
-        told = await self._execution.complete(answer)
+        response = Answer(self._start["status"], self._head(), None)
+        to_send = await self._execution.complete(response)
         self._passing = True
-        if told is not answer:
+        if to_send is not response:
             self._over.set()
-            await say(told, self._send)
+            await say(to_send, self._send)
             return
         await self._send(self._start)
         await self._send({"type": "http.response.body", "body": b"".join(self._pieces), "more_body": True})
@@ -227,6 +227,6 @@ def once(body: bytes, then: Receive) -> Receive:
 
 
 async def say(answer: Answer, send: Send) -> None:
-    """Send a whole answer."""
+    """Send a whole response."""
     await send({"type": "http.response.start", "status": answer.status, "headers": list(answer.headers)})
     await send({"type": "http.response.body", "body": answer.body or b"", "more_body": False})

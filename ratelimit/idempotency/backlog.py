@@ -1,6 +1,6 @@
-"""Acts that the store did not answer.  One task retries them, and ends when none is left.
+"""Operations that the store did not answer.  One task retries them, and ends when none is left.
 
-If an answer is not stored, the next duplicate is executed again.  If a key is not released, the next duplicate is
+If a response is not stored, the next duplicate is executed again.  If a key is not released, the next duplicate is
 blocked.  The client does not wait for these retries.  The first one starts at once, so that on a slow connection a
 release directly follows the `begin` that timed out.
 """
@@ -18,30 +18,30 @@ Act = Callable[[], Awaitable[object]]
 
 
 class Backlog:
-    """A queue of acts.  An act is given up after its deadline, or if ACTS_MAX are waiting.  Its lease then runs out."""
+    """A queue of operations.  One is given up after its deadline, or if ACTS_MAX are waiting.  Its lease then runs out."""
 
     def __init__(self) -> None:
-        self._acts: deque[tuple[Act, float]] = deque()
+        self._operations: deque[tuple[Act, float]] = deque()
         self._task: asyncio.Task[None] | None = None
 
     def __len__(self) -> int:
-        return len(self._acts)
+        return len(self._operations)
 
     def add(self, act: Act, until: float) -> None:
         """Retry `act` while it raises StoreUnavailable, until the loop's time reaches `until`."""
-        if len(self._acts) < ACTS_MAX:
-            self._acts.append((act, until))
+        if len(self._operations) < ACTS_MAX:
+            self._operations.append((act, until))
         if self._task is None or self._task.done() or not self._task.get_loop().is_running():
             self._task = asyncio.get_running_loop().create_task(self._work())
 
     async def _work(self) -> None:
         now = asyncio.get_running_loop().time
-        while self._acts:
-            act, until = self._acts[0]
+        while self._operations:
+            operation, until = self._operations[0]
             try:
                 if now() < until:
-                    await act()
+                    await operation()
             except StoreUnavailable:
                 await asyncio.sleep(PAUSE_S)
             else:
-                self._acts.popleft()
+                self._operations.popleft()

@@ -133,8 +133,8 @@ def user(request: Request) -> bytes:
 
 
 def anyone(_: Request) -> bytes:
-    """Treat all requests as one user's, so whoever knows a key gets its answer, with the cookies that it sets.
+    """Treat all requests as one user's, so whoever knows a key gets its response, with the cookies that it sets.
 
-    That is right with only one client, or if keys are secret and answers are not.
+    That is right with only one client, or if keys are secret and responses are not.
     """
     return b""

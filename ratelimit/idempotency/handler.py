@@ -6,9 +6,9 @@
                                    .complete(answer) ─▶ what to tell the client, now that it is stored
                                    .fail()           ─▶ the next one may execute
 
-The answer is stored *before* the client sees its first byte, so all duplicates get the answer that the first client
+The response is stored *before* the client sees its first byte, so all duplicates get the response that the first client
 got.  While the application runs, a timer renews the lease; a short request ends before it fires.  If the store fails
-when the answer is to be stored, backlog.py retries later, and the lease is still renewed.
+when the response is to be stored, backlog.py retries later, and the lease is still renewed.
 
 The holder also measures its lease on its own clock, from just before it asked for it.  So a worker that was paused or
 cut off knows by itself that another may have taken over: `Execution.lost`.  Before a step that cannot be undone, the
@@ -44,7 +44,7 @@ class Handler:
     """The idempotency handler of one application.
 
     who      returns the owner of a key.  There is no default, since a wrong guess does harm.  If it is too wide, users
-             read each other's answers.  If it is too narrow, a retry counts as another user's request.  A request
+             read each other's responses.  If it is too narrow, a retry counts as another user's request.  A request
              for which it returns nothing gets a 400, unless `who` is `anyone`
     random   generates the holders' names; forked workers must not share its state, and SystemRandom has none
     counts   how often each outcome occurred
@@ -68,7 +68,7 @@ class Handler:
         return method in self.policy.methods
 
     def key(self, request: Request) -> bytes | Answer | None:
-        """Return the request's key, an error answer, or None if it may pass without a key.  The body is not needed."""
+        """Return the request's key, an error response, or None if it may pass without a key.  The body is not needed."""
         try:
             return field.key_of(request.headers)
         except KeyMissing:
@@ -80,7 +80,7 @@ class Handler:
             return self.problem(answers.MALFORMED, detail=answers.MALFORMED.detail.format(why=error))
 
     def too_large(self) -> Answer:
-        """Return the answer to a request that has a key and more than `request_bytes`."""
+        """Return the response to a request that has a key and more than `request_bytes`."""
         size = self.policy.request_bytes
         return self.problem(answers.TOO_LARGE, detail=answers.TOO_LARGE.detail.format(size=size))
 
@@ -98,7 +98,7 @@ class Handler:
     async def acquire(self, request: Request, key: bytes) -> "Execution | Answer | None":
         """Try to acquire `key`.  This is the second half of `begin`, for a caller that read the key before the body."""
         owner = self.who(request)
-        if not owner and self.who is not field.anyone:  # otherwise all strangers would get each other's answers
+        if not owner and self.who is not field.anyone:  # otherwise all strangers would get each other's responses
             return self.problem(answers.NO_OWNER)
         claim = Claim(
             holder=b"%016x" % self._random.getrandbits(64),
@@ -131,7 +131,7 @@ class Handler:
         return execution
 
     def duplicate(self, outcome: Outcome) -> Answer:
-        """Return the answer for a request that does not hold its key."""
+        """Return the response for a request that does not hold its key."""
         if outcome.verdict == Verdict.CONSUMED:
             return self.replay(outcome.answer)
         if outcome.verdict == Verdict.MISMATCH:
@@ -142,15 +142,15 @@ class Handler:
         return self.problem(answers.IN_PROGRESS, retry_after_s=-(-wait_ms // 1000))
 
     def replay(self, stored: bytes) -> Answer:
-        """Return the stored answer, or a problem that says why it cannot be repeated."""
+        """Return the stored response, or a problem that says why it cannot be repeated."""
         try:
-            answer = Answer.decode(stored)
+            response = Answer.decode(stored)
         except ValueError:
             return self.problem(answers.UNREADABLE)
-        if answer.body is None:
-            return self.problem(answers.NOT_KEPT, detail=answers.NOT_KEPT.detail.format(status=answer.status))
+        if response.body is None:
+            return self.problem(answers.NOT_KEPT, detail=answers.NOT_KEPT.detail.format(status=response.status))
         self.counts["replayed"] += 1
-        return answer.replayed(self.policy.replay_status)
+        return response.replayed(self.policy.replay_status)
 
     def problem(self, kind: Problem, retry_after_s: int = 0, detail: str = "") -> Answer:
         self.counts[kind.title] += 1
@@ -196,9 +196,9 @@ class Execution:
         return False
 
     async def complete(self, answer: Answer) -> Answer:
-        """Store `answer` and return what to send: `answer`, or a duplicate's answer if another worker has taken over.
+        """Store `answer` and return what to send: `answer`, or a duplicate's response if another worker has taken over.
 
-        An answer whose status is in `policy.release` is not stored, but releases the key.  If the store does not
+        A response whose status is in `policy.release` is not stored, but releases the key.  If the store does not
         respond, `answer` is still returned, since an error would only make the client retry.
         """
         if answer.status in self._handler.policy.released:

@@ -1,7 +1,7 @@
 """Records in this process: for one process, and for tests.
 
 A record lives `ttl_ms` from its last change, so ordered dicts keep the records in the order of their expiry.  `keys`
-and `bytes` bound the memory.  Beyond them the oldest answers are dropped early, and a later duplicate is executed
+and `bytes` bound the memory.  Beyond them the oldest responses are dropped early, and a later duplicate is executed
 again.  A key whose lease still runs is never evicted.  If the store is full of such keys, `begin` fails.
 """
 
@@ -24,7 +24,7 @@ class MemoryStore:
         bytes: int = 2**28,
     ) -> None:
         self.now_ms, self.ttl_ms, self.keys_max, self.bytes_max = now_ms, ttl_ms, keys, bytes
-        self.bytes_held = 0  # by answers
+        self.bytes_held = 0  # by responses
         self._held: OrderedDict[str, tuple[Record, int]] = OrderedDict()  # acquired: record, when it expires
         self._settled: OrderedDict[str, tuple[Record, int]] = OrderedDict()
 

@@ -16,23 +16,25 @@ class PolicyError(ValueError):
 class Policy:
     """What is guarded, for how long, and what happens when things go wrong.
 
-    methods           the guarded methods; GET, PUT and DELETE are idempotent by themselves
-    required          paths below which a key must be sent, "/" for everywhere; elsewhere a request without one passes
-    lease_ms          how long a dead worker blocks its key; the lease is renewed every third of this.  If it is short,
-                      a pause of the process or the network lets a successor begin while the worker still runs
-    hold_ms           how long the lease is renewed, so a worker that hangs is given up after `hold_ms + lease_ms`.  With 0
-                      it is never renewed, and `lease_ms` must be longer than anything the application does
-    takeover          whether another worker may begin when a lease has run out.  True: executed at least once, and twice
-                      if the holder was still alive or died after its work; the fence lets the application notice.
-                      False: executed at most once; the duplicates learn that the outcome is unknown
-    release           statuses that are not stored, so that trying again executes again
-    replay_status     the status of a replayed success; None keeps the original one
-    answer_bytes      a longer answer is passed on but not kept: its duplicates learn only that it was executed
-    request_bytes     a longer request with a key is refused, since it is held in memory for its fingerprint
-    poll_ms           the longest Retry-After for a duplicate of a running request
-    fail_open         when the store does not answer: False refuses with 503, True executes without any protection
-    fingerprint       returns the part of a request's body that must be the same in a retry
-    documentation     a URL for the type of the problems and their Link
+    methods        The guarded methods.  GET, PUT and DELETE are idempotent by themselves.
+    required       A request for one of these paths, or for a path below it, must have a key.  "/" means all paths.
+                   Any other request may pass without a key.
+    lease_ms       How long a dead worker blocks its key.  A living worker renews its lease three times in this time.
+                   If the lease is short, a pause can let a second worker begin while the first still runs.
+    hold_ms        How long a worker goes on renewing its lease.  So one that hangs is given up after
+                   `hold_ms + lease_ms`.  With 0 there is no renewal, and every request must end within `lease_ms`.
+    takeover       Whether another worker may begin when a lease has run out.
+                   If True, a request is executed at least once.  It is executed twice if the first worker was only
+                   slow, or died after its work.  The application can detect that by the fence.
+                   If False, it is executed at most once, and duplicates are told that the outcome is unknown.
+    release        A response with one of these statuses is not stored, so a retry is executed again.
+    replay_status  The status of a replayed success.  None keeps the original status.
+    answer_bytes   A longer response is sent but not stored.  Duplicates learn only that the request was executed.
+    request_bytes  A longer request with a key is refused, since its body is held in memory for the fingerprint.
+    poll_ms        The longest Retry-After for a duplicate of a running request.
+    fail_open      What happens if the store is down.  False refuses with 503, and True executes without protection.
+    fingerprint    Returns the part of a request's body that must be the same in a retry.
+    documentation  The URL of a page that explains your keys.  Error responses name it as their `type` and in a Link.
     """
 
     methods: frozenset[str] = frozenset({"POST", "PATCH"})

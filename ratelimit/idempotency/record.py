@@ -5,13 +5,13 @@
                               ▲  │   ▲ │ renew
                         begin │  │   └─┘             begin, while the lease runs      in progress
                               │  ▼ release           begin, after it has run out      acquired, by a successor
-                             RELEASED                begin, when consumed             the answer, once more
+                             RELEASED                begin, when consumed             the response, once more
 
 A *lease* bounds how long a dead worker blocks its key.  It cannot tell a dead worker from a slow one, so a successor may
 begin while its predecessor still runs.  Three things are done about that, and the third is left to the application:
 
     the lease is renewed      while the worker lives and reaches the store, nobody else begins
-    the holder is checked     a worker that has a successor can no longer store its answer: `complete` tells it what
+    the holder is checked     a worker that has a successor can no longer store its response: `complete` tells it what
                               became of the key instead
     the fence is handed on    a number that only grows from holder to holder; a database that remembers the highest it
                               has seen can refuse the writes of a predecessor.  It is one more than the last, and at
@@ -32,7 +32,7 @@ class State(IntEnum):
     """The state of a key.  Redis stores these numbers."""
 
     ACQUIRED = 1  # somebody executes, or died doing so
-    CONSUMED = 2  # executed, and here is the answer
+    CONSUMED = 2  # executed, and here is the response
     RELEASED = 3  # the execution failed and may be retried; the record stays for its fence
 
 
@@ -42,7 +42,7 @@ class Verdict(IntEnum):
     ACQUIRED = 1  # execute; the claim is yours
     IN_PROGRESS = 2  # another holds it, for `wait_ms` more unless it renews
     ABANDONED = 3  # its holder's lease ran out and nobody may take over
-    CONSUMED = 4  # `answer` is what was answered
+    CONSUMED = 4  # `answer` is the stored response
     MISMATCH = 5  # the key belongs to another request
     KEPT = 6  # renewed, completed, or released, as was asked
     LOST = 7  # not the holder any more
@@ -121,10 +121,10 @@ def renew(record: Record | None, claim: Claim, now_ms: int) -> tuple[Record | No
 
 
 def complete(record: Record | None, claim: Claim, answer: bytes, now_ms: int) -> tuple[Record | None, Outcome]:
-    """Store the answer, or learn what became of the key.
+    """Store the response, or learn what became of the key.
 
     KEPT         stored: also where the store has forgotten the key, since nobody else holds it then
-    CONSUMED     a successor was faster, and this is its answer
+    CONSUMED     a successor was faster, and this is its response
     IN_PROGRESS  a successor executes
     LOST         a successor has failed and released the key: it may be tried again
     """
@@ -144,7 +144,7 @@ def complete(record: Record | None, claim: Claim, answer: bytes, now_ms: int) ->
 
 
 def release(record: Record | None, claim: Claim) -> tuple[Record | None, Outcome]:
-    """Release the key without an answer, so that the next request is executed.  The fence stays."""
+    """Release the key without a response, so that the next request is executed.  The fence stays."""
     if not _holds(record, claim):
         return record, LOST
     assert record is not None

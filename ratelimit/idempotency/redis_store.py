@@ -1,10 +1,10 @@
-"""Records in Redis or miniredis, where all nodes see them.  Each act is one atomic call of record.lua.
+"""Records in Redis or miniredis, where all nodes see them.  Each operation is one atomic call of record.lua.
 
 The script goes out by its digest; a server that does not know it (restarted, failed over, flushed) says NOSCRIPT and is
 sent the text, once.  Every record has a TTL.  Leases run by the server's clock, the only one that all workers share; a
 test may hand in another.
 
-Redis needs `appendfsync always`, or a crash loses holders and answers.  It also needs `maxmemory-policy noeviction`, or
+Redis needs `appendfsync always`, or a crash loses holders and responses.  It also needs `maxmemory-policy noeviction`, or
 `volatile-ttl`, which evicts the records that expire soonest.  Replication is asynchronous, so a failover within
 milliseconds of an acquisition may hand the key out twice.  The fence reveals that.
 """
@@ -52,41 +52,41 @@ class RedisStore:
 
     async def begin(self, name: str, claim: Claim, takeover: bool) -> Outcome:
         """Apply `record.begin` inside Redis."""
-        return await self._act(b"begin", name, claim, b"1" if takeover else b"0")
+        return await self._run_script(b"begin", name, claim, b"1" if takeover else b"0")
 
     async def renew(self, name: str, claim: Claim) -> Outcome:
-        return await self._act(b"renew", name, claim)
+        return await self._run_script(b"renew", name, claim)
 
     async def complete(self, name: str, claim: Claim, answer: bytes) -> Outcome:
-        return await self._act(b"complete", name, claim, b"%d" % claim.fence, b"%d" % claim.attempt, answer)
+        return await self._run_script(b"complete", name, claim, b"%d" % claim.fence, b"%d" % claim.attempt, answer)
 
     async def release(self, name: str, claim: Claim) -> Outcome:
-        return await self._act(b"release", name, claim)
+        return await self._run_script(b"release", name, claim)
 
     async def forget(self, name: str) -> bool:
         """Drop a key in any state, and return whether it existed.  This is for an operator who knows the outcome."""
         key = self._prefix.encode() + name.encode()
         return await self._call(key, b"DEL", key) == 1
 
-    async def _act(self, act: bytes, name: str, claim: Claim, *rest: bytes) -> Outcome:
+    async def _run_script(self, operation: bytes, name: str, claim: Claim, *rest: bytes) -> Outcome:
         key, lease_ms = self._prefix.encode() + name.encode(), b"%d" % claim.lease_ms
         now_ms = b"" if self._now_ms is None else b"%d" % self._now_ms()
-        words = (b"1", key, act, now_ms, self._ttl_ms, claim.holder, claim.fingerprint, lease_ms, *rest)
+        arguments = (b"1", key, operation, now_ms, self._ttl_ms, claim.holder, claim.fingerprint, lease_ms, *rest)
         try:
-            reply = await self._call(key, b"EVALSHA", DIGEST, *words)
+            reply = await self._call(key, b"EVALSHA", DIGEST, *arguments)
         except StoreUnavailable as error:
             if not str(error).startswith("NOSCRIPT"):
                 raise
-            reply = await self._call(key, b"EVAL", SCRIPT, *words)
-        verdict, fence, attempt, wait_ms, answer = cast(tuple[int, int, int, int, bytes], reply)
-        return Outcome(Verdict(verdict), fence, attempt, wait_ms, answer)
+            reply = await self._call(key, b"EVAL", SCRIPT, *arguments)
+        verdict, fence, attempt, wait_ms, response = cast(tuple[int, int, int, int, bytes], reply)
+        return Outcome(Verdict(verdict), fence, attempt, wait_ms, response)
 
-    async def _call(self, key: bytes, *words: bytes) -> object:
+    async def _call(self, key: bytes, *arguments: bytes) -> object:
         """Send a command to the node that holds `key`.  Raises StoreUnavailable, with the server's error text if any."""
         link = self._link if self._nodes is None else self._nodes.link_of(key.decode())
         for _ in range(REDIRECTIONS_MOST):
             try:
-                return await link.call(*words)
+                return await link.call(*arguments)
             except Exception as error:
                 if self._nodes is None or not str(error).startswith("MOVED "):
                     if self._nodes is not None and isinstance(error, OSError):

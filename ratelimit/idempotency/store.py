@@ -1,4 +1,4 @@
-"""What a store of idempotency keys does: four acts of record.py, each of them atomic."""
+"""What a store of idempotency keys does: four operations of record.py, each of them atomic."""
 
 from typing import Protocol
 
@@ -6,11 +6,11 @@ from .record import Claim, Outcome
 
 
 class StoreUnavailable(Exception):
-    """The store gave no answer, and may have done the act or not."""
+    """The store gave no reply, and may have done the operation or not."""
 
 
 class Store(Protocol):
-    """Keeps each record for a time after its last change.  Every act may raise StoreUnavailable."""
+    """Keeps each record for a time after its last change.  Every operation may raise StoreUnavailable."""
 
     async def begin(self, name: str, claim: Claim, takeover: bool) -> Outcome: ...
     async def renew(self, name: str, claim: Claim) -> Outcome: ...

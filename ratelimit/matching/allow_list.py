@@ -7,7 +7,7 @@ from .paths import Where, readings
 from .who import Network, pack
 
 ADDRESSES_MOST = 8192
-"""For how many addresses the answer is cached.  A full cache is cleared."""
+"""For how many addresses the result is cached.  A full cache is cleared."""
 
 
 @dataclass
@@ -43,8 +43,8 @@ class AllowList:
         if len(self._addresses) >= ADDRESSES_MOST:
             self._addresses.clear()
         packed = pack(address)
-        answer = self._addresses[address] = packed is not None and any(packed in one for one in self.networks)
-        return answer
+        result = self._addresses[address] = packed is not None and any(packed in one for one in self.networks)
+        return result
 
     @property
     def reads(self) -> frozenset[str]:

@@ -1,7 +1,7 @@
 """The caller of a request: the text under which a rule counts it, such as `ip=203.0.113.9`.
 
 If a request lacks the user or API key that a rule counts by, it is counted by its address (`absent = "ip"`).  Otherwise a
-client could escape the limit by leaving out a header.  A question to the service may omit the address too.  The rule then
+client could escape the limit by leaving out a header.  A check to the service may omit the address too.  The rule then
 does not count the request, because such requests do not come from one caller.
 
 Callers choose these texts and stores keep them.  So an API key is always hashed, and so is a text longer than VALUE_MOST.

@@ -10,7 +10,7 @@ that match are asked at once, and the strictest decides: when one policy denies,
 changes its limit or its cost for some paths.  A shadow rule counts and reports, and denies nobody.
 
 The same rules serve asgi.py, wsgi.py, server.py, and code that calls `check`.  paths.py compares the paths, callers.py
-names the caller, allow_list.py exempts requests, and verdicts.py holds the result.  Next: rules_file.py reads rules
+names the caller, allow_list.py exempts requests, and verdicts.py holds the result.  Next: config/rules_file.py reads rules
 from TOML.
 """
 
@@ -258,7 +258,7 @@ class RuleSet:
         return await self.decide_async(self.asks(request, cost), store)
 
     def decide(self, asked: Asked, store: Store) -> Verdict:
-        """Ask the store, and put its answers together."""
+        """Ask the store, and combine its decisions into a verdict."""
         if not asked.asks:
             verdict = PASS
         elif isinstance(store, MemoryStore):
@@ -277,7 +277,7 @@ class RuleSet:
         return verdict
 
     async def decide_async(self, asked: Asked, store: AsyncStore) -> Verdict:
-        """Ask an asynchronous store, and put its answers together."""
+        """Ask an asynchronous store, and combine its decisions into a verdict."""
         if not asked.asks:
             verdict = PASS
         elif isinstance(store, GuardedStore):
@@ -304,7 +304,7 @@ class RuleSet:
         return self.headers.fields(spoken, strictest, epoch_ms)
 
 
-def _with_shadows(verdict: Verdict, asked: Asked, answers: Sequence[Sequence[Decision]]) -> Verdict:
-    pairs = [pair for (policies, _), answer in zip(asked.shadows, answers, strict=True)
-             for pair in zip(policies, answer, strict=True)]  # fmt: skip
+def _with_shadows(verdict: Verdict, asked: Asked, results: Sequence[Sequence[Decision]]) -> Verdict:
+    pairs = [pair for (policies, _), result in zip(asked.shadows, results, strict=True)
+             for pair in zip(policies, result, strict=True)]  # fmt: skip
     return verdict._replace(shadows=pairs)

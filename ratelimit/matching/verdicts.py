@@ -39,7 +39,11 @@ class Verdict(NamedTuple):
     @property
     def delay_ms(self) -> int:
         """How long the admitted request waits for its turn in the slowest queue."""
-        return max([decision.delay_ms for _, decision in self.parts], default=0) if self.allowed else 0
+        longest = 0
+        for _, decision in self.parts:
+            if decision.delay_ms > longest:
+                longest = decision.delay_ms
+        return longest if self.allowed else 0
 
 
 PASS = Verdict(True)

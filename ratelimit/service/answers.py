@@ -15,21 +15,21 @@ def described(verdict: Verdict, silent: Sequence[str] = ()) -> dict[str, Any]:
 
     silent    rules that could not count the request, because it lacks what they count by (`Asked.silent`)
     """
-    said: dict[str, Any] = {"allowed": verdict.allowed}
+    values: dict[str, Any] = {"allowed": verdict.allowed}
     if verdict.policy is not None and verdict.decision is not None:
-        said |= {"rule": verdict.policy.name, **_numbers(verdict.decision)}
-        said["delay_ms"] = verdict.delay_ms
-    said["limits"] = [
+        values |= {"rule": verdict.policy.name, **_numbers(verdict.decision)}
+        values["delay_ms"] = verdict.delay_ms
+    values["limits"] = [
         {"rule": policy.name, "allowed": decision.allowed, **_numbers(decision)} for policy, decision in verdict.parts
     ]
     if verdict.shadows:
-        said["shadow"] = [
+        values["shadow"] = [
             {"rule": policy.name, "allowed": decision.allowed, **_numbers(decision)}
             for policy, decision in verdict.shadows
         ]
     if silent:
-        said["not_counted"] = list(silent)
-    return said
+        values["not_counted"] = list(silent)
+    return values
 
 
 def _numbers(decision: Decision) -> dict[str, int]:

@@ -8,11 +8,9 @@ request and matched against the rules.  So one file of rules serves Envoy, nginx
     remote_address, masked_remote_address   the client        path, method, user     as named
     rule                                    this rule alone   any other name         a header of that name
 
-All descriptors of a question are decided together: when one is over its limit, none is consumed.  (Envoy's reference
+All descriptors of one call are decided together: when one is over its limit, none is consumed.  (Envoy's reference
 service counts them all; then a client that one limit denies drains its others.)  A denial carries the same header
-fields
-and problem document as in the middleware.  A descriptor's own `limit` is ignored, since the file of rules sets the
-limits.
+fields and problem document as in the middleware.  A descriptor's own `limit` is ignored, since the rules set the limits.
 
 A descriptor may bring its own number of hits.  0 only peeks, and negative hits are given back.  Gateways use this when
 they learn the cost of a request from its response.
@@ -100,7 +98,7 @@ class TableCodec(CodecBase):
 class RateLimitService:
     """The gRPC service that Envoy calls.
 
-    decide    asks the store and updates the metrics, as for a question over HTTP
+    decide    asks the store and updates the metrics, as for a check over HTTP
     store     for descriptors that only peek or give back hits; without it they are refused
     """
 
@@ -183,11 +181,11 @@ class RateLimitService:
 
 def asked_by_descriptor(rules: RuleSet, entries: Sequence[Mapping[str, str]], cost: int) -> Asked:
     """Return what to ask the store about one descriptor.  Raises BadQuestion for an unknown rule."""
-    said = {entry["key"]: entry["value"] for entry in entries}
-    client = said.pop("remote_address", "") or said.pop("masked_remote_address", "").partition("/")[0]
-    method, path = said.pop("method", "GET"), said.pop("path", "/")
-    user, rule = said.pop("user", None), said.pop("rule", "")
-    headers = {name.lower(): value for name, value in said.items()}
+    values = {entry["key"]: entry["value"] for entry in entries}
+    client = values.pop("remote_address", "") or values.pop("masked_remote_address", "").partition("/")[0]
+    method, path = values.pop("method", "GET"), values.pop("path", "/")
+    user, rule = values.pop("user", None), values.pop("rule", "")
+    headers = {name.lower(): value for name, value in values.items()}
     request = Request(method.upper(), path_of(path), client, headers, user, target=if_ambiguous(path))
     return asked_by_request(rules, request, rule, cost)
 

@@ -59,7 +59,7 @@ OPTIONS = Table(
 
 
 def read_file(text: str, file: str, include: Include) -> Iterable[Given]:
-    """Return the settings in the `[server]` table of a rules file.  rules_file.py reads the rest."""
+    """Return the settings in the `[server]` table of a rules file.  config/rules_file.py reads the rest."""
     try:
         document = tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:

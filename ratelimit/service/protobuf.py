@@ -1,4 +1,4 @@
-"""Protocol Buffers' wire format, as much of it as Envoy's question and our answer need.
+"""Protocol Buffers' wire format, as much of it as Envoy's request and our response need.
 
 A message is a run of fields, each a number and a value.  A table says what each number means:
 

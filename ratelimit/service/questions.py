@@ -1,4 +1,4 @@
-"""The questions that the service accepts as JSON.  They are read strictly, and a refusal gives the reason.
+"""The checks that clients send to the service.  Their JSON is read strictly, and a refusal gives the reason.
 
     {"method": "POST", "path": "/login", "ip": "203.0.113.9", "headers": {"x-api-key": "..."}, "user": "ann"}
     {"rule": "per-address", "key": "203.0.113.9", "cost": 2}
@@ -21,13 +21,13 @@ from ..matching.who import pack
 
 COST_MOST = 1_000_000
 KEY_MOST = 1000
-"""The most characters of a key in a question.  No rule builds a longer key."""
+"""The most characters of a key in a check.  No rule builds a longer key."""
 BATCH_MOST = 1000
-"""Questions in one batch: more would keep the others waiting."""
+"""Checks in one batch: more would keep the others waiting."""
 
 
 class BadQuestion(ValueError):
-    """An invalid question.  `str()` is the detail, and `status` is 400, or 404 for a rule that does not exist."""
+    """An invalid check.  `str()` is the detail, and `status` is 400, or 404 for a rule that does not exist."""
 
     def __init__(self, reason: str, status: int = 400) -> None:
         super().__init__(reason)
@@ -82,7 +82,7 @@ def json_of(body: bytes) -> Any:
 
 
 def batch_of(value: Any) -> list[Any]:
-    """Return the questions of a batch: an array, or an object that has one under `checks`.  Raises BadQuestion."""
+    """Return the checks of a batch: an array, or an object that has one under `checks`.  Raises BadQuestion."""
     if isinstance(value, dict) and set(value) == {"checks"}:
         value = value["checks"]
     if not isinstance(value, list):
@@ -93,26 +93,26 @@ def batch_of(value: Any) -> list[Any]:
 
 
 def asked_by(rules: RuleSet, value: Any) -> Asked:
-    """Return what to ask the store for one question.  Raises BadQuestion."""
+    """Return what to ask the store for one check.  Raises BadQuestion."""
     if not isinstance(value, dict):
         raise BadQuestion("expected an object that describes a request, or names a rule and a key")
     if "rule" in value or "key" in value:
-        said = _read(value, BY_RULE)
+        values = _read(value, BY_RULE)
         for needed in ("rule", "key"):
-            if needed not in said:
+            if needed not in values:
                 raise BadQuestion(f"{needed}: is missing")
-        return asked_by_rule(rules, said["rule"], said["key"], said.get("cost", 1))
-    said = _read(value, REQUEST)
+        return asked_by_rule(rules, values["rule"], values["key"], values.get("cost", 1))
+    values = _read(value, REQUEST)
     request = request_of(
         rules,
-        said.get("method", "GET"),
-        path_of(said.get("path", "/")),
-        said.get("ip", ""),
-        said.get("headers", {}),
-        said.get("user"),
-        if_ambiguous(said.get("path", "/")),
+        values.get("method", "GET"),
+        path_of(values.get("path", "/")),
+        values.get("ip", ""),
+        values.get("headers", {}),
+        values.get("user"),
+        if_ambiguous(values.get("path", "/")),
     )
-    return rules.asks(request, said.get("cost", 1))
+    return rules.asks(request, values.get("cost", 1))
 
 
 def _read(value: Mapping[str, Any], known: Mapping[str, Callable[[str, Any], Any]]) -> dict[str, Any]:
@@ -170,7 +170,7 @@ def who_of(rule: Rule, key: str) -> str:
 def request_of(
     rules: RuleSet, method: str, path: str, peer: str, headers: Mapping[str, str], user: str | None, target: str = ""
 ) -> Request:
-    """Return the Request that a question describes.  `peer` is the address from which the asker received it."""
+    """Return the Request that a check describes.  `peer` is the address from which the asker received it."""
     client = rules.proxies.client(peer, headers.get(rules.proxies.field, ""))
     return Request(method.upper(), path, client, headers, user, target=target)
 
@@ -197,10 +197,15 @@ def _agreed(headers: Mapping[str, str], names: Sequence[str], read: Callable[[st
 
     A proxy writes one of these fields, and passes the others on from its client.  Nothing shows which one is the proxy's.
     """
-    said = {name: read(headers[name]) for name in names if name in headers}
-    if len(set(said.values())) > 1:
-        raise BadQuestion(f"{' and '.join(said)} disagree: let the proxy remove the fields that it does not write")
-    return next(iter(said.values()), "")
+    agreed = None
+    for name in names:
+        if name in headers:
+            value = read(headers[name])
+            if agreed is not None and value != agreed:
+                present = " and ".join(each for each in names if each in headers)
+                raise BadQuestion(f"{present} disagree: let the proxy remove the fields that it does not write")
+            agreed = value
+    return agreed or ""
 
 
 def _sent_path(target: str) -> str:

@@ -33,7 +33,7 @@ from ..limit import Limit
 TICKS = 64
 """Slots of the wheel between now and the algorithm's `horizon_ms`.  An expired key stays for at most a 64th of that."""
 SWEPT_AT_ONCE = 64
-"""How many due keys one hit checks.  That takes some 10 microseconds."""
+"""How many due keys one hit checks.  This bounds the time that a hit spends on expiry."""
 TRIES = 4
 """How many keys an eviction checks.  The last one is evicted even if it expires later than its tick says."""
 SHARDS = 64

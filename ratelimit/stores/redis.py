@@ -10,7 +10,7 @@ Reading, deciding and writing in three commands would let two nodes read the sam
 textbook's race condition.  A script runs atomically.  It is sent as the SHA-1 of its text.  A server that does not know
 it (restarted, failed over, SCRIPT FLUSH) says NOSCRIPT before it has done anything, and then gets the text once.
 
-**Many hits, one script.**  Half of a script's cost in Redis is starting it.  So the unrelated hits of one turn of the
+**Many hits, one script.**  Starting a script is costly for Redis.  So the unrelated hits of one turn of the
 loop share a call, which decides each of them by itself.  A full batch leaves at once, so that Redis works while the
 next is gathered.  A hit that finds the link idle is sent alone, without waiting.
 
@@ -41,7 +41,8 @@ from typing import Any
 from ..decision import Ask, Decision
 from ..limit import Limit
 from .redis_cluster import REDIRECTIONS_MOST, Nodes, SlotsDiffer
-from .redis_link import RedisLink, ReplyError, StoreUnavailable, pack
+from .redis_connection import ReplyError, pack
+from .redis_link import RedisLink, StoreUnavailable
 from .redis_script import (
     PREFIX,
     Command,
@@ -63,7 +64,7 @@ from .redis_script import (
 from .sync_redis import SyncRedisStore as SyncRedisStore
 
 EACH_AT_ONCE = 32
-"""The most hits in one script.  Batching halves the work per hit, but other clients wait while the script runs."""
+"""The most hits in one script.  Batching lowers the work per hit, but other clients wait while the script runs."""
 
 Caller = asyncio.Future[list[Decision]]
 
@@ -159,12 +160,12 @@ class RedisStore:
             if ask.limit.rate:
                 await self._ask_the_node(ask.key, "EVAL", *giving_back(self.prefix, ask))
 
-    async def _ask_the_node(self, key: str, *words: str | bytes | int) -> Any:
+    async def _ask_the_node(self, key: str, *limit_arguments: str | bytes | int) -> Any:
         """Send one command to the node that holds `key`, and return its reply."""
         link = self.nodes.link_of(tag_of(key))
         for _ in range(REDIRECTIONS_MOST):
             try:
-                return await link.call(*words)
+                return await link.call(*limit_arguments)
             except ReplyError as error:
                 if not str(error).startswith("MOVED "):
                     raise self.refused(error, link) from error
@@ -223,8 +224,8 @@ class RedisStore:
     def _command(self, asks: Sequence[Ask], now_ms: int | None, mode: Mode) -> Command:
         """Return the script call for `asks`.  Raises CostTooHigh."""
         now_ms = self._at(now_ms)
-        keys, words = zip(*[named(self.prefix, ask) for ask in asks], strict=True)
-        return command(script(algorithms_of(asks), mode, now_ms is not None), keys, words, now_ms)
+        keys, limit_arguments = zip(*[named(self.prefix, ask) for ask in asks], strict=True)
+        return command(script(algorithms_of(asks), mode, now_ms is not None), keys, limit_arguments, now_ms)
 
     def _evaluate(self, asks: Sequence[Ask], now_ms: int | None, mode: Mode) -> Caller:
         return self._send(self._command(asks, now_ms, mode), asks)
@@ -237,14 +238,14 @@ class RedisStore:
 
     def _gather(self, ask: Ask) -> Caller:
         """Add `ask` to this turn's batch, and return the future of its decision.  Raises CostTooHigh."""
-        key, words = named(self.prefix, ask)
+        key, limit_arguments = named(self.prefix, ask)
         caller: Caller = asyncio.get_running_loop().create_future()
         if self.asking + len(self._gathered) >= self.link.waiting_max:
             caller.set_exception(StoreUnavailable(f"Redis at {self.link.address}: {self.asking} hits wait already"))
             return caller
         if not self._gathered:
             self.link.before_next_write(self._send_gathered)
-        self._gathered.append((ask.limit.algorithm, key, words, caller))
+        self._gathered.append((ask.limit.algorithm, key, limit_arguments, caller))
         if len(self._gathered) >= EACH_AT_ONCE:
             self._send_gathered()
             self.link.flush()
@@ -256,9 +257,9 @@ class RedisStore:
         if not gathered:
             return
         now_ms = self._at(None)
-        algorithms, keys, words, callers = zip(*gathered, strict=True)
+        algorithms, keys, limit_arguments, callers = zip(*gathered, strict=True)
         program = script(frozenset(algorithms), "each", now_ms is not None)
-        Evaluation(self, command(program, keys, words, now_ms), callers, self.link)
+        Evaluation(self, command(program, keys, limit_arguments, now_ms), callers, self.link)
 
     def _at(self, now_ms: int | None) -> int | None:
         return self._now_ms() if now_ms is None and self._now_ms is not None else now_ms

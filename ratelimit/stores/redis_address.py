@@ -72,12 +72,12 @@ class RedisAddress:
 
         The PING shows that a server is behind the port, and it meets NOAUTH or LOADING before a hit does.
         """
-        said: list[tuple[str, ...]] = []
+        values: list[tuple[str, ...]] = []
         if self.password is not None:
-            said.append(("AUTH", self.user, self.password) if self.user else ("AUTH", self.password))
+            values.append(("AUTH", self.user, self.password) if self.user else ("AUTH", self.password))
         if self.database:
-            said.append(("SELECT", str(self.database)))
-        return [*said, ("PING",)]
+            values.append(("SELECT", str(self.database)))
+        return [*values, ("PING",)]
 
     def context(self) -> ssl.SSLContext | None:
         """Make the TLS context, or None without TLS.

@@ -50,12 +50,12 @@ class Nodes:
 
     def redirected(self, refusal: str) -> RedisLink:
         """Return the link to the node that a MOVED or ASK names.  After MOVED, remember it for the slot."""
-        kind, slot, place = refusal.split()[:3]
-        link = self._nodes.get(place)
+        kind, slot, endpoint = refusal.split()[:3]
+        link = self._nodes.get(endpoint)
         if link is None:
-            host, _, port = place.rpartition(":")  # without a host, the first node's host is used
+            host, _, port = endpoint.rpartition(":")  # without a host, the first node's host is used
             address = replace(self.first.address, host=host or self.first.address.host, port=int(port), path=None)
-            link = self._nodes[place] = self.first.like(address)
+            link = self._nodes[endpoint] = self.first.like(address)
         if kind == "MOVED":
             self._slots[int(slot)] = link
         return link

@@ -31,26 +31,23 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
 from random import Random
-from typing import Any, Protocol, cast
-
-import hiredis
+from typing import Any, Protocol
 
 from .redis_address import AddressError as AddressError
 from .redis_address import RedisAddress
 from .redis_address import without_password as without_password
+from .redis_connection import Connection, pack
+from .redis_connection import ReplyError as ReplyError
 
-BACKOFF_S = 0.02, 1.0  # the wait before dialling again: first, and at most
+BACKOFF_S = 0.02, 1.0  # the wait before connecting again: first, and at most
 SILENCE_TIMES, SILENCE_S_MIN = 4, 1.0
 TICK_S = 0.001
 FIRST_S = 1.0
 """How long hits wait for the first connection of a loop."""
-NOT_YET = object()
-pack: Callable[[Sequence[str | bytes | int]], bytes] = hiredis.pack_command  # type: ignore[assignment]  # needs a tuple
-ReplyError = hiredis.ReplyError
 
 
 class StoreUnavailable(ConnectionError):
@@ -176,7 +173,7 @@ class RedisLink:
         self._waiting.append((waiter, deadline))
         if self._timer is None:
             self._heard_at = deadline - self._timeout_s
-            self._timer = loop.call_at(deadline, self._look_at_the_oldest)
+            self._timer = loop.call_at(deadline, self._check_deadlines)
         if self._connection is not None and idle:
             self._connection.transport.write(packed)
             return
@@ -246,7 +243,7 @@ class RedisLink:
             self._timer = None
 
     def redial(self, reason: str) -> None:
-        """Hang up and dial again: the name may lead to another server by now."""
+        """Close the connection and connect again: the name may lead to another server by now."""
         if self._connection is not None:
             self._connection.transport.abort()
             self.lost(self._connection, reason)
@@ -285,7 +282,7 @@ class RedisLink:
         waiting = self._waiting
         if len(replies) > len(waiting) - len(self._unsent):
             return False
-        # Remove all waiters first, because a waiter may send or redial when it gets its reply.
+        # Remove all waiters first, because a waiter may send or reconnect when it gets its reply.
         answered = [waiting.popleft()[0] for _ in replies]
         for waiter, reply in zip(answered, replies, strict=True):
             if waiter.done():  # its caller has given up
@@ -296,7 +293,7 @@ class RedisLink:
                 waiter.set_result(reply)
         return True
 
-    def _look_at_the_oldest(self) -> None:
+    def _check_deadlines(self) -> None:
         """Fail the overdue calls, and set the timer for the next deadline."""
         assert self._loop is not None
         now, self._timer = self._loop.time(), None
@@ -312,12 +309,12 @@ class RedisLink:
             if not future.done():
                 future.set_exception(self._unavailable(f"no reply within {self.timeout_ms} ms", overdue < in_flight))
             overdue += 1
-        if not in_flight:  # a sent command keeps its place, as its reply may still come; an unsent one does not
+        if not in_flight:  # a sent command stays in the queue, as its reply may still come; an unsent one does not
             del self._unsent[:overdue]
             for _ in range(overdue):
                 self._waiting.popleft()
         if self._waiting:
-            self._timer = self._loop.call_at(max(wake_at, now + TICK_S), self._look_at_the_oldest)
+            self._timer = self._loop.call_at(max(wake_at, now + TICK_S), self._check_deadlines)
 
     def _fail(self, count: int, reason: str, *, sent: bool) -> None:
         for _ in range(count):
@@ -389,60 +386,3 @@ class RedisLink:
         self._connection, self.last_error = None, reason
         self._fail(len(self._waiting) - len(self._unsent), f"the connection was lost: {reason}", sent=True)
         self._begin_dialling()
-
-
-class Connection(asyncio.Protocol):
-    """One socket to Redis.  It parses the incoming bytes and hands whole replies to the link."""
-
-    def __init__(self, link: RedisLink) -> None:
-        self._link = link
-        self._reader = hiredis.Reader(notEnoughData=NOT_YET)
-        self._greeting: asyncio.Future[None] | None = None
-        self._unanswered = 0  # commands of the greeting
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self.transport = cast(asyncio.Transport, transport)
-
-    async def greet(self, commands: list[tuple[str, ...]]) -> None:
-        """Send the greeting and wait for its replies.  Raises ReplyError for a wrong password or an unknown database."""
-        self._unanswered = len(commands)
-        self._greeting = asyncio.get_running_loop().create_future()
-        self.transport.write(b"".join(map(pack, commands)))
-        await self._greeting
-        self._greeting = None
-
-    def data_received(self, data: bytes) -> None:
-        reader = self._reader
-        reader.feed(data)
-        replies = []
-        try:
-            while (reply := reader.gets()) is not NOT_YET:
-                replies.append(reply)
-        except hiredis.ProtocolError as error:
-            self._end(f"not a reply of Redis: {error}")
-            return
-        if self._greeting is not None:
-            self._greeted(replies)
-        elif not self._link.answered(replies):
-            self._end("more replies than commands")
-
-    def _greeted(self, replies: list[Any]) -> None:
-        assert self._greeting is not None
-        self._unanswered -= len(replies)
-        refused = next((reply for reply in replies if isinstance(reply, ReplyError)), None)
-        if self._greeting.done():
-            return
-        if refused is not None:
-            self._greeting.set_exception(refused)
-        elif not self._unanswered:
-            self._greeting.set_result(None)
-
-    def _end(self, reason: str) -> None:
-        self.transport.abort()
-        self.connection_lost(ConnectionError(reason))
-
-    def connection_lost(self, error: Exception | None) -> None:
-        reason = str(error or "the server hung up")
-        if self._greeting is not None and not self._greeting.done():
-            self._greeting.set_exception(ConnectionError(reason))
-        self._link.lost(self, reason)

@@ -8,7 +8,7 @@ The script is the driver plus the algorithms that a call needs.  It has one of f
 or from none.  `try` consumes nothing, but stores what a denied hit would store.  `peek` changes nothing.  `each`
 decides every ask by itself.
 
-A limit's arguments (its "words") are the same at every hit, so they are packed once and cached.  Only the key is built
+A limit's arguments are the same at every hit, so they are packed once and cached.  Only the key is built
 each time.  Next: redis_link.py sends the calls.
 """
 
@@ -89,8 +89,8 @@ def packed_words(limit: Limit, cost: int) -> tuple[str, bytes]:
 @lru_cache(maxsize=1000)
 def packed_head(script: Script, asks: int, limits: int, whole: bool) -> bytes:
     """Pack a command up to its first key: EVALSHA, or EVAL if `whole`.  `limits` counts the argument groups that follow."""
-    words: tuple[Word, ...] = ("EVAL", script.text, asks) if whole else ("EVALSHA", script.sha, asks)
-    return b"*%d\r\n" % (len(words) + asks + 1 + 6 * limits) + b"".join(map(bulk, words))
+    limit_arguments: tuple[Word, ...] = ("EVAL", script.text, asks) if whole else ("EVALSHA", script.sha, asks)
+    return b"*%d\r\n" % (len(limit_arguments) + asks + 1 + 6 * limits) + b"".join(map(bulk, limit_arguments))
 
 
 def giving_back(prefix: str, ask: Ask) -> tuple[Any, ...]:
@@ -130,9 +130,9 @@ def moment(now_ms: int | None) -> bytes:
 def named(prefix: str, ask: Ask) -> tuple[bytes, bytes]:
     """Return the packed key and the packed arguments of one ask.  Raises CostTooHigh."""
     limit, key, cost = ask
-    fingerprint, words = packed_words(limit, cost)
+    fingerprint, limit_arguments = packed_words(limit, cost)
     name = f"{prefix}{tagged(key)}{fingerprint}".encode()
-    return b"$%d\r\n%b\r\n" % (len(name), name), words
+    return b"$%d\r\n%b\r\n" % (len(name), name), limit_arguments
 
 
 class Command(NamedTuple):

@@ -40,8 +40,7 @@ class SyncRedisStore:
     """Every limit's keys in Redis, reached through redis-py, for callers without an event loop.
 
     client  redis.Redis, or redis.RedisCluster with `cluster`.  Its socket_timeout bounds the time of a hit.  Turn off
-    its
-            retries (ten by default), or a hit whose answer was lost counts twice
+             its retries (ten by default), or a hit whose reply was lost counts twice
     """
 
     answers_at_once = True
@@ -54,7 +53,7 @@ class SyncRedisStore:
         now_ms: Callable[[], int] | None = None,
         cluster: bool = False,
     ) -> None:
-        """Check the client.  Raises TypeError for an asyncio client, whose answers nobody would await."""
+        """Check the client.  Raises TypeError for an asyncio client, whose replies nobody would await."""
         import redis.asyncio
         import redis.exceptions
 
@@ -127,15 +126,17 @@ class SyncRedisStore:
         if now_ms is None and self._now_ms is not None:
             now_ms = self._now_ms()
         program = script(algorithms_of(asks), mode, now_ms is not None)
-        words: list[Word] = [f"{self.prefix}{tagged(ask.key)}{packed_words(ask.limit, ask.cost)[0]}" for ask in asks]
-        words.append("" if now_ms is None else now_ms)
+        limit_arguments: list[Word] = [
+            f"{self.prefix}{tagged(ask.key)}{packed_words(ask.limit, ask.cost)[0]}" for ask in asks
+        ]
+        limit_arguments.append("" if now_ms is None else now_ms)
         for ask in asks:
-            words += words_of(ask.limit, ask.cost)
-        return decisions_of(self._evaluate(program, len(asks), words))
+            limit_arguments += words_of(ask.limit, ask.cost)
+        return decisions_of(self._evaluate(program, len(asks), limit_arguments))
 
-    def _evaluate(self, program: Script, asks: int, words: list[Word]) -> Any:
+    def _evaluate(self, program: Script, asks: int, limit_arguments: list[Word]) -> Any:
         try:
-            return self.client.evalsha(program.sha, asks, *words)
+            return self.client.evalsha(program.sha, asks, *limit_arguments)
         except self._errors.NoScriptError:
             pass
         except self._errors.MovedError as error:
@@ -143,6 +144,6 @@ class SyncRedisStore:
         except self._errors.RedisError as error:
             raise StoreUnavailable(f"Redis: {error}", sent=True) from error
         try:
-            return self.client.eval(program.text, asks, *words)
+            return self.client.eval(program.text, asks, *limit_arguments)
         except self._errors.RedisError as error:
             raise StoreUnavailable(f"Redis: {error}", sent=True) from error

@@ -1,0 +1,76 @@
+"""One socket to Redis: it sends the first commands (AUTH, SELECT, PING), and turns the incoming bytes into replies.
+
+hiredis parses RESP.  redis_link.py decides what is sent and when, and replaces a connection that is lost.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, Any, cast
+
+import hiredis
+
+if TYPE_CHECKING:
+    from .redis_link import RedisLink
+
+NOT_YET = object()
+pack: Callable[[Sequence[str | bytes | int]], bytes] = hiredis.pack_command  # type: ignore[assignment]  # needs a tuple
+ReplyError = hiredis.ReplyError
+
+
+class Connection(asyncio.Protocol):
+    """One socket to Redis.  It parses the incoming bytes and hands whole replies to the link."""
+
+    def __init__(self, link: RedisLink) -> None:
+        self._link = link
+        self._reader = hiredis.Reader(notEnoughData=NOT_YET)
+        self._greeting: asyncio.Future[None] | None = None
+        self._unanswered = 0  # commands of the greeting
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self.transport = cast(asyncio.Transport, transport)
+
+    async def greet(self, commands: list[tuple[str, ...]]) -> None:
+        """Send the greeting and wait for its replies.  Raises ReplyError for a wrong password or an unknown database."""
+        self._unanswered = len(commands)
+        self._greeting = asyncio.get_running_loop().create_future()
+        self.transport.write(b"".join(map(pack, commands)))
+        await self._greeting
+        self._greeting = None
+
+    def data_received(self, data: bytes) -> None:
+        reader = self._reader
+        reader.feed(data)
+        replies = []
+        try:
+            while (reply := reader.gets()) is not NOT_YET:
+                replies.append(reply)
+        except hiredis.ProtocolError as error:
+            self._end(f"not a reply of Redis: {error}")
+            return
+        if self._greeting is not None:
+            self._greeted(replies)
+        elif not self._link.answered(replies):
+            self._end("more replies than commands")
+
+    def _greeted(self, replies: list[Any]) -> None:
+        assert self._greeting is not None
+        self._unanswered -= len(replies)
+        refused = next((reply for reply in replies if isinstance(reply, ReplyError)), None)
+        if self._greeting.done():
+            return
+        if refused is not None:
+            self._greeting.set_exception(refused)
+        elif not self._unanswered:
+            self._greeting.set_result(None)
+
+    def _end(self, reason: str) -> None:
+        self.transport.abort()
+        self.connection_lost(ConnectionError(reason))
+
+    def connection_lost(self, error: Exception | None) -> None:
+        reason = str(error or "the server hung up")
+        if self._greeting is not None and not self._greeting.done():
+            self._greeting.set_exception(ConnectionError(reason))
+        self._link.lost(self, reason)
