@@ -1,11 +1,11 @@
-"""What clients were promised, and whether the logs keep those promises.
+"""The promises of Kafka to producers and consumers, checked on the clients' history and on the logs of all replicas.
 
-    acknowledged   each record that was answered with an offset is at that offset, in every replica
+    acknowledged   each record that was acknowledged with an offset is at that offset, in every replica
     order          the first copies of one producer's records in a partition are in the order in which they were sent
     once           each record of an idempotent producer has exactly one copy, and its sequence numbers have no gap
     nothing else   no log holds a record that nobody sent
     read           a record that a consumer read is still at its offset at the end, because it was committed
-    watermark      the end that consumers are told never goes back, within a leader epoch or from one to the next
+    watermark      the high watermark that consumers see never goes back, within a leader epoch or from one to the next
     groups         a committed offset is found again, even if the coordinator has changed
     identical      the logs of all replicas are the same, byte for byte
 
@@ -28,7 +28,7 @@ class Commits:
     """What one consumer has committed for a partition, one commit at a time.
 
     known      the last acknowledged offset, or -1
-    uncertain  the offsets of commits without an answer; a broker that was paused may carry one out much later
+    uncertain  the offsets of commits without a response; a broker that was paused may carry one out much later
     """
 
     known: int = -1
@@ -112,16 +112,16 @@ class History:
                     f"partition {partition}: a consumer read {value!r} at offset {offset}, where there is "
                     f"{'nothing' if found is None else repr(found.value)}: a committed record is lost"
                 )
-        places: dict[bytes, list[int]] = {}
+        offsets_of: dict[bytes, list[int]] = {}
         for record in log:
-            places.setdefault(record.value, []).append(record.offset)
+            offsets_of.setdefault(record.value, []).append(record.offset)
         for sent in self.producers:
             if sent.partition == partition:
-                _verify_producer(sent, at, places)
+                _verify_producer(sent, at, offsets_of)
                 for value in sent.values:
-                    places.pop(value, None)
-        if places:
-            raise Violated(f"partition {partition} holds records that nobody sent: {sorted(places.items())[:3]}")
+                    offsets_of.pop(value, None)
+        if offsets_of:
+            raise Violated(f"partition {partition} holds records that nobody sent: {sorted(offsets_of.items())[:3]}")
 
 
 def _contents(partition: int, broker: int, data: bytes) -> list[Stored]:
@@ -137,19 +137,23 @@ def _contents(partition: int, broker: int, data: bytes) -> list[Stored]:
     return stored
 
 
-def _verify_producer(sent: Sent, at: dict[int, Stored], places: dict[bytes, list[int]]) -> None:
+def _verify_producer(sent: Sent, at: dict[int, Stored], offsets_of: dict[bytes, list[int]]) -> None:
     where = f"partition {sent.partition}, producer {sent.name}"
     last_first = -1
     for number, value in enumerate(sent.values):
-        found = places.get(value)
-        told = sent.offsets.get(number)
+        found = offsets_of.get(value)
+        acknowledged = sent.offsets.get(number)
         if not found:
-            if told is not None:
-                raise Violated(f"{where}: {value!r}, acknowledged at offset {told}, is lost")
+            if acknowledged is not None:
+                raise Violated(f"{where}: {value!r}, acknowledged at offset {acknowledged}, is lost")
             continue
-        has_moved = told is not None and told >= 0 and (told not in at or at[told].value != value)
+        has_moved = (
+            acknowledged is not None
+            and acknowledged >= 0
+            and (acknowledged not in at or at[acknowledged].value != value)
+        )
         if has_moved:
-            raise Violated(f"{where}: {value!r}, acknowledged at offset {told}, is found at {found}")
+            raise Violated(f"{where}: {value!r}, acknowledged at offset {acknowledged}, is found at {found}")
         if sent.idempotent and len(found) > 1:
             raise Violated(f"{where} is idempotent, yet {value!r} is found at {found}: duplicated")
         if sent.ordered and found[0] < last_first:

@@ -42,7 +42,7 @@ MAY_BE_REPEATED = {
 
 
 class Place(Protocol):
-    """What clients know of their run: how to reach the cluster, and when to stop."""
+    """The run as its clients see it.  It tells them how to reach the cluster, and when to stop."""
 
     over: bool
     draining: bool
@@ -54,7 +54,7 @@ class Place(Protocol):
 
 @dataclass(frozen=True)
 class Pace:
-    """How hard clients push.  Times in seconds."""
+    """The settings of the clients' workload.  Times are in seconds, and `answer_s` is the timeout for a response."""
 
     think_s: tuple[float, float] = (0.005, 0.05)
     answer_s: float = 1.5
@@ -95,7 +95,7 @@ class Client:
             self.drop(node)
 
     async def ask(self, node: int, key: int, body: bytes, answer_s: float | None = None) -> wire.Reader | None:
-        """Send a request and return its answer.  If none comes, drop the connection and return None."""
+        """Send a request and return its response.  If none comes, drop the connection and return None."""
         try:
             return await (await self.connection(node)).ask(key, body, answer_s or self.pace.answer_s)
         except LOST:
@@ -107,10 +107,10 @@ class Client:
 
     async def refresh(self) -> None:
         """Ask a random broker for the leaders.  Ignore leader epochs older than those we know (KIP-320)."""
-        answer = await self.ask_anyone(wire.METADATA, wire.metadata_request(TOPIC))
-        if answer is None:
+        response = await self.ask_anyone(wire.METADATA, wire.metadata_request(TOPIC))
+        if response is None:
             return
-        _, leaders = wire.metadata(answer)
+        _, leaders = wire.metadata(response)
         for partition, led in leaders.items():
             if partition not in self.leaders or led.epoch >= self.leaders[partition].epoch:
                 self.leaders[partition] = led
@@ -124,8 +124,8 @@ class Client:
 
     async def find_coordinator(self, group: str) -> int | None:
         """Ask a random broker for a group's coordinator.  Return None if it names none or is silent.  Raises Violated."""
-        answer = await self.ask_anyone(wire.FIND_COORDINATOR, wire.find_coordinator_request(group))
-        error, node = wire.find_coordinator(answer) if answer is not None else (0, -1)
+        response = await self.ask_anyone(wire.FIND_COORDINATOR, wire.find_coordinator_request(group))
+        error, node = wire.find_coordinator(response) if response is not None else (0, -1)
         self.check(error, f"looks for the coordinator of {group}")
         return None if error or node < 0 else node
 
@@ -149,7 +149,7 @@ class Batch:
 
 
 class Producer(Client):
-    """Sends to one partition until the run drains.  Then everything that it has sent must be acknowledged."""
+    """Sends to one partition until `draining` is set.  Then everything that it has sent must be acknowledged."""
 
     def __init__(
         self, name: str, place: Place, pace: Pace, random: Random, partition: int, idempotent: bool, history: History
@@ -169,24 +169,24 @@ class Producer(Client):
     async def run(self) -> None:
         try:
             if self.idempotent:
-                await self._identify()
+                await self._init_producer_id()
             while not self.place.over:
                 await self._round()
         finally:
             self.close()
 
-    async def _identify(self) -> None:
+    async def _init_producer_id(self) -> None:
         while True:
-            answer = await self.ask_anyone(wire.INIT_PRODUCER_ID, wire.init_producer_id_request())
-            if answer is not None:
-                error, number, epoch = wire.init_producer_id(answer)
+            response = await self.ask_anyone(wire.INIT_PRODUCER_ID, wire.init_producer_id_request())
+            if response is not None:
+                error, number, epoch = wire.init_producer_id(response)
                 if not error:
                     self.identity = number, epoch
                     return
-                self._may_repeat(error)
+                self._count_retriable(error)
             await self.pause()
 
-    def _may_repeat(self, error: int) -> None:
+    def _count_retriable(self, error: int) -> None:
         name = MAY_BE_REPEATED.get(error)
         if name is None:
             raise Violated(f"producer {self.name} of partition {self.partition} meets error {error}, which is fatal")
@@ -198,44 +198,44 @@ class Producer(Client):
         try:
             connection = await self.connection(led.leader)
         except LOST:
-            well = False
+            ok = False
         else:
-            well = await self._stream(connection)
-            if not well:
+            ok = await self._stream(connection)
+            if not ok:
                 self.drop(led.leader) if self.broken else None
-        if not well:
+        if not ok:
             await self.pause()
             await self.refresh()
 
     async def _stream(self, connection: Connection) -> bool:
-        """Send batches and read their answers.  Return False if the leader must be looked up again."""
+        """Send batches and read their responses.  Return False if the leader must be looked up again."""
         self.broken = False
         waiting = [batch for batch in self.window if not batch.done]
-        flying: list[Batch] = []
-        well = True
-        while well or flying:
-            # Send up to the limit.  After an error, only the outstanding answers are read.
+        in_flight: list[Batch] = []
+        ok = True
+        while ok or in_flight:
+            # Send up to the limit.  After an error, only the outstanding responses are read.
             limit = IN_FLIGHT_MAX if self.idempotent and self.acknowledged else 1
-            while well and len(flying) < limit and (batch := self._next(waiting, limit)) is not None:
+            while ok and len(in_flight) < limit and (batch := self._next(waiting, limit)) is not None:
                 self._send(connection, batch)
-                flying.append(batch)
+                in_flight.append(batch)
                 if self.random.random() < 0.5:
                     break
-            if not flying:
+            if not in_flight:
                 if self.place.over or self.place.draining:
                     await asyncio.sleep(self.pace.think_s[1])
                     return True
                 await asyncio.sleep(self.random.uniform(*self.pace.think_s))
                 continue
-            # Read the answer to the oldest batch.
+            # Read the response to the oldest batch.
             try:
                 async with asyncio.timeout(self.pace.answer_s):
                     error, offset = wire.produce(await connection.receive())
             except LOST:
                 self.broken = True
                 return False
-            well = self._answered(flying.pop(0), error, offset) and well
-            if well and self.random.random() < 0.5:
+            ok = self._on_response(in_flight.pop(0), error, offset) and ok
+            if ok and self.random.random() < 0.5:
                 await asyncio.sleep(self.random.uniform(*self.pace.think_s))
         return False
 
@@ -259,18 +259,18 @@ class Producer(Client):
         data = wire.batch_of(batch.values, 1_700_000_000_000, identity)
         connection.send(wire.PRODUCE, wire.produce_request(TOPIC, self.partition, data, self.pace.produce_timeout_ms))
 
-    def _answered(self, batch: Batch, error: int, offset: int) -> bool:
-        """Handle the answer to a batch.  Return whether to go on sending on this connection."""
+    def _on_response(self, batch: Batch, error: int, offset: int) -> bool:
+        """Handle the response to a batch.  Return whether to go on sending on this connection."""
         if error == OUT_OF_ORDER_SEQUENCE and self.window[0] is not batch:
             return False  # an earlier batch has not arrived yet
         if error not in (0, DUPLICATE_SEQUENCE):
-            self._may_repeat(error)
+            self._count_retriable(error)
             return False
         batch.done = True
         self.acknowledged += len(batch.values)
-        for place in range(len(batch.values)):
-            told = offset + place if not error and offset >= 0 else -1
-            self.sent.offsets[batch.first + place] = told
+        for index in range(len(batch.values)):
+            its_offset = offset + index if not error and offset >= 0 else -1
+            self.sent.offsets[batch.first + index] = its_offset
         while self.window and self.window[0].done:
             self.window.pop(0)
         return True
@@ -295,10 +295,10 @@ class Reading(Client):
         """Fetch from the current position.  Return False if the leader must be looked up again.  Raises Violated."""
         offset, before = self.positions[partition], self.history.known_end(partition)
         body = wire.fetch_request(TOPIC, partition, led.epoch, offset, self.pace.fetch_wait_ms, self.pace.fetch_bytes)
-        answer = await self.ask(led.leader, wire.FETCH, body)
-        if answer is None:
+        response = await self.ask(led.leader, wire.FETCH, body)
+        if response is None:
             return False
-        fetched = wire.fetch(answer)
+        fetched = wire.fetch(response)
         if fetched.error:
             if fetched.error not in MAY_BE_REPEATED:
                 raise Violated(f"consumer {self.name} meets error {fetched.error} at offset {offset} of {partition}")
@@ -325,28 +325,30 @@ class Consumer(Reading):
         try:
             while not self.place.over:
                 for partition in self.positions:
-                    await self._look(partition)
+                    await self._step(partition)
                 await asyncio.sleep(self.random.uniform(*self.pace.think_s))
         finally:
             self.close()
 
-    async def _look(self, partition: int) -> None:
+    async def _step(self, partition: int) -> None:
         led = await self.leader_of(partition)
         chance = self.random.random()
         if chance < self.pace.group_chance:
             await self._in_group(partition)
             return
-        deed: Callable[[int, Led], Awaitable[bool]] = self._end if chance < self.pace.group_chance + 0.2 else self.fetch
-        if not await deed(partition, led):
+        action: Callable[[int, Led], Awaitable[bool]] = (
+            self._list_offsets if chance < self.pace.group_chance + 0.2 else self.fetch
+        )
+        if not await action(partition, led):
             await self.pause()
             await self.refresh()
 
-    async def _end(self, partition: int, led: Led) -> bool:
+    async def _list_offsets(self, partition: int, led: Led) -> bool:
         before = self.history.known_end(partition)
-        answer = await self.ask(led.leader, wire.LIST_OFFSETS, wire.list_offsets_request(TOPIC, partition, led.epoch))
-        if answer is None:
+        response = await self.ask(led.leader, wire.LIST_OFFSETS, wire.list_offsets_request(TOPIC, partition, led.epoch))
+        if response is None:
             return False
-        error, end, _ = wire.list_offsets(answer)
+        error, end, _ = wire.list_offsets(response)
         if error:
             if error not in MAY_BE_REPEATED:
                 raise Violated(f"consumer {self.name} asks where {partition} ends: error {error}")
@@ -363,8 +365,8 @@ class Consumer(Reading):
             if self.coordinator is None:
                 await self.pause()
                 return
-        deed = self._resume if self.random.random() < 0.3 else self._commit
-        if not await deed(partition, self.coordinator):
+        action = self._resume if self.random.random() < 0.3 else self._commit
+        if not await action(partition, self.coordinator):
             self.coordinator = None
 
     async def _commit(self, partition: int, coordinator: int) -> bool:
@@ -372,10 +374,10 @@ class Consumer(Reading):
         body = wire.offset_commit_request(self.name, TOPIC, partition, offset)
         new = offset not in commits.uncertain
         commits.uncertain.add(offset)
-        answer = await self.ask(coordinator, wire.OFFSET_COMMIT, body)
-        if answer is None:
+        response = await self.ask(coordinator, wire.OFFSET_COMMIT, body)
+        if response is None:
             return False
-        error = wire.offset_commit(answer)
+        error = wire.offset_commit(response)
         self.check(error, "commits")
         if error:
             return False
@@ -386,10 +388,12 @@ class Consumer(Reading):
 
     async def _resume(self, partition: int, coordinator: int) -> bool:
         """Go back to the committed offset, as after a restart.  Records that are read again must be the same as before."""
-        answer = await self.ask(coordinator, wire.OFFSET_FETCH, wire.offset_fetch_request(self.name, TOPIC, partition))
-        if answer is None:
+        response = await self.ask(
+            coordinator, wire.OFFSET_FETCH, wire.offset_fetch_request(self.name, TOPIC, partition)
+        )
+        if response is None:
             return False
-        error, offset = wire.offset_fetch(answer)
+        error, offset = wire.offset_fetch(response)
         self.check(error, "asks what it has committed")
         if error:
             return False

@@ -1,4 +1,4 @@
-"""The faults of a Kafka cluster.  They come one after the other, some overlap, and all are mended in the end.
+"""The faults of a Kafka cluster.  They come one after the other, some overlap, and all are healed in the end.
 
 What a broker promises to survive depends on when it syncs, and the nemesis stays within that promise:
 
@@ -57,11 +57,11 @@ class Cluster(Protocol):
 
 @dataclass(frozen=True)
 class Weather:
-    """How hard the nemesis strikes.  Times are in seconds, and values are drawn uniformly from the ranges."""
+    """The settings of the nemesis.  Times are in seconds, and values are drawn uniformly from the ranges."""
 
     faults: tuple[str, ...] = ("kill",)
     flushed: bool = False
-    strikes: int = 6
+    strikes: int = 6  # the number of faults
     between_s: tuple[float, float] = (0.1, 1.0)
     lasts_s: tuple[float, float] = (0.1, 2.0)
     overlap: float = 0.3  # chance that the next fault does not wait for the end of this one
@@ -91,12 +91,12 @@ class Nemesis:
                 break
             fault = self.random.choice(self.weather.faults)
             self.counts[fault] = self.counts.get(fault, 0) + 1
-            strike = asyncio.create_task(getattr(self, fault)())
-            under_way.append(strike)
+            task = asyncio.create_task(getattr(self, fault)())
+            under_way.append(task)
             if self.random.random() >= self.weather.overlap:
-                await strike
-        for strike in under_way:
-            await strike
+                await task
+        for task in under_way:
+            await task
         self.mend()
 
     def mend(self) -> None:
@@ -195,6 +195,7 @@ class Nemesis:
             self._start(node)
 
     async def strike(self) -> None:
+        """Cut the power of a broker between two of its disk operations."""
         node = self._victim()
         self.cluster.strike(node, self.random.randint(1, 12))
         await self._lasting()
@@ -254,10 +255,10 @@ class Nemesis:
     async def cut_one_way(self) -> None:
         """Cut either the outgoing or the incoming links of one broker."""
         node = self._victim()
-        heard = self.random.random() < 0.5
+        outgoing = self.random.random() < 0.5
         for other in self.cluster.nodes():
             if other != node:
-                self.cluster.cut(*((node, other) if heard else (other, node)))
+                self.cluster.cut(*((node, other) if outgoing else (other, node)))
         await self._lasting()
         self.cluster.heal()
 

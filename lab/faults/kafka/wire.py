@@ -22,7 +22,7 @@ ours.  The versions are old ones, from before the compact layout: counts have fo
      20  3         DeleteTopics
      22  1         InitProducerId
 
-Source: kafka.apache.org/protocol; KIP-98 for the batch.  Next: clients.py decides what to ask and what an answer means.
+Source: kafka.apache.org/protocol; KIP-98 for the batch.  Next: clients.py decides what to ask and what a response means.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ CRC_END = 21  # the checksum covers everything from here on
 
 
 class Closed(EOFError):
-    """The connection ended before the answer."""
+    """The connection ended before the response."""
 
 
 class Reader:
@@ -90,7 +90,7 @@ def string(text: str | None) -> bytes:
 
 
 class Connection:
-    """One connection.  Several requests may be in flight, and their answers come in order."""
+    """One connection.  Several requests may be in flight, and their responses come in order."""
 
     def __init__(self, streams: Streams, client: str) -> None:
         self.reader, self.writer = streams
@@ -105,14 +105,14 @@ class Connection:
         self.writer.write(struct.pack(">i", len(header) + len(body)) + header + body)
 
     async def receive(self) -> Reader:
-        """Return the answer to the oldest request in flight.  Raises OSError, EOFError."""
+        """Return the response to the oldest request in flight.  Raises OSError, EOFError."""
         size = int.from_bytes(await self.reader.readexactly(4), "big")
         answer = Reader(await self.reader.readexactly(size))
         answer.take("i")
         return answer
 
     async def ask(self, key: int, body: bytes, answer_s: float) -> Reader:
-        """Send a request and return its answer.  Raises OSError, EOFError, TimeoutError."""
+        """Send a request and return its response.  Raises OSError, EOFError, TimeoutError."""
         async with asyncio.timeout(answer_s):
             self.send(key, body)
             return await self.receive()

@@ -1,12 +1,19 @@
-"""The promises of the key-value store, checked on the history of one key.  The checker knows no version vectors.
+"""The promises of the key-value store, checked on the history of one key.
 
-Every write has a unique value, and notes the values that its client had read.  That is enough to say what may be missing:
+Every write has a unique value.  Its client has usually read the key before, and sends the context of that read.  The write
+then *supersedes* the values of that read.  So the checker needs no version vectors to check these promises:
 
-    lost       an acknowledged value is not there, and no write that is there, and no delete, knew of it
-    revived    a value is there, though an acknowledged write or delete knew of it
+    no lost write      An acknowledged value is returned, unless a returned value or a delete has superseded it.
+    no revived value   A value is not returned after an acknowledged write or delete has superseded it.
+    no invention       A returned value was written by a client, was not refused, and is returned only once.
 
-At the end this holds for all acknowledged writes.  A strict read (PR=2) is held to it for the strict writes (PW=2) before it.
-A sloppy read may be stale.  A write whose answer nobody has heard may appear at any time, or never.
+The last promise holds for every read.  The first two hold only for some reads, which `Timeline.is_owed` selects:
+
+    A strict read (PR=2) must reflect every strict write (PW=2) that was acknowledged before the read began.
+    After all replicas have converged, it must also reflect all other acknowledged writes from before that moment.
+    Any other read may be stale, except that of a key which was written once, before the first fault.
+
+A write without a reply may take effect at any time, or never.
 """
 
 from collections.abc import Iterator, Sequence
@@ -22,7 +29,11 @@ STRICT, SLOPPY, WEAK = "strict", "sloppy", "weak"
 
 @dataclass
 class Write:
-    """One write, or one delete if `value` is None.  `knew` are the values of the read whose context it had."""
+    """One write, or one delete if `value` is None.
+
+    knew      the values that it supersedes: those that its client had read before
+    outcome   ACKNOWLEDGED, REFUSED, or OPEN if the client does not know whether it took effect
+    """
 
     value: bytes | None
     knew: Sequence[bytes]
@@ -52,11 +63,11 @@ class History:
 
 @dataclass
 class Timeline:
-    """The moments that decide what a write may be held to.
+    """The times of the events that decide which writes a read must reflect.
 
-    settled      all trees were equal, and no hint was left
-    destroyed    one node has lost data: by a wiped disk, a removal, or a power failure before its fsync
-    unnoticed    a node has lost data and cannot know it, so it answers as if it had everything
+    settled      the replicas had converged: all Merkle trees were equal, and no hint was left
+    destroyed    one node lost data: by a wiped disk, a removal, or a power failure before its fsync
+    unnoticed    a node lost data and could not notice that, so it went on voting as if it had everything
     """
 
     settled: list[float] = field(default_factory=list)
@@ -67,16 +78,18 @@ class Timeline:
         """Return whether a strict `read` must reflect `write`."""
         if write.outcome != ACKNOWLEDGED or write.ended >= read.began:
             return False
-        everywhere = next((moment for moment in self.settled if moment >= write.ended), inf)
-        if write.quorum == WEAK and any(write.began <= moment < everywhere for moment in self.destroyed):
+        converged = next((moment for moment in self.settled if moment >= write.ended), inf)
+        # A write with W=1 may have had only one copy, which a loss before the convergence has destroyed.
+        if write.quorum == WEAK and any(write.began <= moment < converged for moment in self.destroyed):
             return False
-        if everywhere <= read.began:
+        if converged <= read.began:  # all owners have the write
             return True
+        # Two strict quorums share an owner.  That is enough, unless this owner has lost the write without noticing.
         return write.quorum == STRICT and not any(write.began <= moment <= read.ended for moment in self.unnoticed)
 
 
 def violations_of(history: History, timeline: Timeline) -> Iterator[str]:
-    """Yield what is wrong in the history of one key."""
+    """Yield a sentence for each broken promise in the history of one key."""
     by_value = {write.value: write for write in history.writes if write.value is not None}
     is_constant = len(history.writes) == 1 and history.writes[0].ended <= timeline.settled[0]
     for read in history.reads:
@@ -85,24 +98,24 @@ def violations_of(history: History, timeline: Timeline) -> Iterator[str]:
             yield f"one write has become two siblings: {where}"
         if any(value not in by_value or by_value[value].outcome == REFUSED for value in read.values):
             yield f"a value was never written, or was refused: {where}"
-        elif read.quorum == STRICT or is_constant:  # a key that all owners have always had is owed to every read
-            explained = _explained(read, history.writes, by_value)
+        elif read.quorum == STRICT or is_constant:  # all owners have a constant key, so any quorum must find it
+            not_lost = _not_lost(read, history.writes, by_value)
             for write in history.writes:
-                is_lost = write.value is not None and write.value not in explained
+                is_lost = write.value is not None and write.value not in not_lost
                 revived = [value for value in write.knew if value in read.values]
                 if (is_lost or revived) and timeline.is_owed(write, read):
                     yield f"{'lost' if is_lost else f'revived {revived} against'} {write}: {where}"
 
 
-def _explained(read: Read, writes: Sequence[Write], by_value: dict[bytes, Write]) -> set[bytes]:
-    """Return the values that `read` shows, and those that a shown write or a delete has replaced, directly or not."""
+def _not_lost(read: Read, writes: Sequence[Write], by_value: dict[bytes, Write]) -> set[bytes]:
+    """Return the values that are not lost: those that `read` returns, and all that these or a delete have superseded."""
     deletes = [
         write for write in writes if write.value is None and write.outcome != REFUSED and write.began <= read.ended
     ]
-    explained: set[bytes] = set()
+    not_lost: set[bytes] = set()
     to_follow = [*read.values, *(value for delete in deletes for value in delete.knew)]
     while to_follow:
-        if (value := to_follow.pop()) not in explained and value in by_value:
-            explained.add(value)
+        if (value := to_follow.pop()) not in not_lost and value in by_value:
+            not_lost.add(value)
             to_follow += by_value[value].knew
-    return explained
+    return not_lost

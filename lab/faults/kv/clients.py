@@ -1,8 +1,8 @@
-"""The clients of the store's scenario.  They speak RESP, and write down all that they ask and hear.
+"""The clients of the store's scenario.  They speak RESP, and record every request and its reply.
 
 hot keys        are read, changed and deleted by all clients at once, sometimes with an old context or none
 cold keys       are written once and perhaps deleted once, so no later write hides a lost or revived value
-constant keys   are written before the first fault, so every answer but their value is wrong
+constant keys   are written before the first fault, so a read must always return their value
 """
 
 import asyncio
@@ -29,7 +29,7 @@ class Workload:
 
     address_of    returns where a node serves Redis clients
     nodes         the nodes that clients may ask; the nemesis changes this list
-    quorums       what each request draws its quorum from
+    quorums       the quorums from which each request draws one
     """
 
     def __init__(
@@ -61,10 +61,10 @@ class Workload:
     async def step(self) -> None:
         """Do one thing that a client might do."""
         random = self._random
-        habit = random.choices(
+        operation = random.choices(
             (self._change_hot, self._create_cold, self._delete_cold, self._read_constant), (5, 2, 1, 3)
         )
-        await habit[0](random.choice(self._quorums))
+        await operation[0](random.choice(self._quorums))
 
     async def _change_hot(self, quorum: str) -> None:
         key, draw = self._random.choice(self._hot), self._random.random()

@@ -52,7 +52,7 @@ class Stage(Protocol):
 
 
 class Nemesis:
-    """Breaks things.  `members` is kept as the ring must be when all changes are done."""
+    """Causes the faults.  It keeps `members` equal to the members that the ring must have when all changes are done."""
 
     def __init__(
         self, stage: Stage, members: list[str], random: Random, syncs_always: bool, note: Callable[[str], None]
@@ -76,14 +76,14 @@ class Nemesis:
                 if fault in ("wipe", "remove", "disk_full"):  # these make a node forget that it was asked to leave
                     self._unfit_to_leave += chosen[fault]
 
-        async def strike(fault: str, victims: list[str]) -> None:
+        async def inject(fault: str, victims: list[str]) -> None:
             await asyncio.sleep(random.uniform(0, seconds[0]))
-            lasting = random.uniform(*seconds)
-            self.log.append(f"{' '.join([fault, *victims])} for {lasting:.1f} s")
+            duration = random.uniform(*seconds)
+            self.log.append(f"{' '.join([fault, *victims])} for {duration:.1f} s")
             self._note(self.log[-1])
-            await getattr(self, fault)(lasting, *victims)
+            await getattr(self, fault)(duration, *victims)
 
-        await asyncio.gather(*(strike(fault, victims) for fault, victims in chosen.items()))
+        await asyncio.gather(*(inject(fault, victims) for fault, victims in chosen.items()))
 
     async def _for_a_while(self, do: str, undo: str, seconds: float, name: str) -> None:
         await self._stage.act(do, name)
@@ -112,8 +112,8 @@ class Nemesis:
 
     async def blackout(self, seconds: float, *names: str) -> None:
         """Cut the power of most nodes at once if they wait for their disks, and otherwise kill them at once."""
-        strike = self.crash if "power_loss" in self._destructive else self.power_loss
-        await asyncio.gather(*(strike(seconds / 2, name) for name in names))
+        fault = self.crash if "power_loss" in self._destructive else self.power_loss
+        await asyncio.gather(*(fault(seconds / 2, name) for name in names))
 
     async def wipe(self, seconds: float, name: str) -> None:
         self.timeline.destroyed.append(self._now())

@@ -1,6 +1,6 @@
 """A backend that reports every request it sees, and misbehaves on demand.
 
-A request says in its fields how long its answer is to be.  It also says which backend is to misbehave and how, so that the
+A request says in its fields how long its response is to be.  It also says which backend is to misbehave and how, so that the
 same code serves on a simulated host and in a real process.  As a process it prints its reports.
 """
 
@@ -24,13 +24,13 @@ async def serve(name: str, host: str | None, port: int, report: Report) -> None:
 
     async def converse(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with closing(writer), suppress(*BROKEN):
-            while await _answer(name, reader, writer, report):
+            while await _respond(name, reader, writer, report):
                 await writer.drain()
 
     await (await asyncio.start_server(converse, host, port, backlog=4096)).serve_forever()
 
 
-async def _answer(name: str, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, report: Report) -> bool:
+async def _respond(name: str, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, report: Report) -> bool:
     """Answer one request, and return whether the connection stays open."""
     async with asyncio.timeout(KEEP_ALIVE_S):
         (method, target, _), fields = await read_head(reader)
@@ -38,7 +38,7 @@ async def _answer(name: str, reader: asyncio.StreamReader, writer: asyncio.Strea
         writer.writelines(message("HTTP/1.1 200 OK", {}, b"well", False))
         return False
     if target.startswith("/visit/"):
-        return await _answer_visitor(name, target.removeprefix("/visit/"), reader, writer)
+        return await _respond_to_visitor(name, target.removeprefix("/visit/"), reader, writer)
 
     # Read the request.
     number = int(target[1:])
@@ -53,7 +53,7 @@ async def _answer(name: str, reader: asyncio.StreamReader, writer: asyncio.Strea
     if trouble == "hang_up":
         return False
 
-    # Write the answer.
+    # Write the response.
     first_line = "HTTP/1.1 500 Broken" if trouble == "errors" else "HTTP/1.1 200 OK"
     content, chunked = content_of(number, int(fields["x-wanted"])), number % 2 == 1
     head, body = message(first_line, {"x-backend": name, "x-number": number}, content, chunked)
@@ -72,13 +72,15 @@ async def _answer(name: str, reader: asyncio.StreamReader, writer: asyncio.Strea
     return True
 
 
-async def _answer_visitor(name: str, wish: str, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> bool:
+async def _respond_to_visitor(
+    name: str, action: str, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+) -> bool:
     """Answer a request of visitors.py, which all backends treat alike.  Returns whether the connection stays open."""
-    if wish == "poll":
+    if action == "poll":
         await reader.read()
-    if not wish.isdecimal():
+    if not action.isdecimal():
         return False
-    writer.writelines(message("HTTP/1.1 200 OK", {"x-backend": name}, content_of(0, int(wish)), False))
+    writer.writelines(message("HTTP/1.1 200 OK", {"x-backend": name}, content_of(0, int(action)), False))
     return True
 
 

@@ -1,10 +1,10 @@
-"""What the load balancer has promised, judged by what clients and backends have seen.
+"""The promises of the load balancer, checked on what clients and backends have seen.
 
-    intact       a message that ends as if it were whole is whole, and reaches the one for whom it is meant
-    once         a request that must not be repeated reaches at most one backend
-    unnoticed    a request that may be repeated fails only if its answer from a failing backend had begun
-    no excuse    any other request fails only if it was under way while a backend was failing
-    standby      the standby gets nothing while a primary is healthy
+    intact         A message that looks complete is complete, and reaches the right client or backend.
+    at most once   A request that must not be repeated reaches at most one backend.
+    retried        A request that may be repeated fails only if a failing backend had begun its response.
+    no failure     Any other request fails only if it was in flight while a backend was failing.
+    standby        The standby gets nothing while a primary is healthy.
 
 scenario.py checks the promises about time and about the balancer's own counts while the faults last.  visitors.py checks
 that one client harms neither the others nor itself.
@@ -23,7 +23,7 @@ PRIMARIES, STANDBY = ("a", "b", "c"), "d"
 
 @dataclass
 class Fault:
-    """A fault that struck `victims`.  It may harm requests until `harmless_at`, and is over at `healed_at`."""
+    """A fault of the backends `victims`.  It may harm requests until `harmless_at`, and is over at `healed_at`."""
 
     kind: str
     victims: tuple[str, ...]
@@ -56,20 +56,21 @@ def violations(calls: Sequence[Call], reports: Iterable[str], faults: Sequence[F
 
 
 def failed(call: Call) -> bool:
-    """Return whether a client that waited for its answer did not get a whole and good one."""
+    """Return whether a client that waited for its response did not get a whole and good one."""
     still_running = call.habit == "keyed" and call.status == 409
     return call.habit != "leaves" and not still_running and not (call.whole and call.status == 200)
 
 
 def _may_be_seen_twice(call: Call, meanwhile: Sequence[Fault]) -> bool:
-    if call.habit == "keyed":  # an answer with 500 frees the key
+    if call.habit == "keyed":  # a response with 500 frees the key
         return any(fault.kind == "errors" for fault in meanwhile)
     return call.method != "POST" and not call.habit.startswith("tcp")
 
 
 def _excused(call: Call, meanwhile: Sequence[Fault]) -> bool:
+    """Return whether the faults during a call allow it to fail."""
     if not call.repeatable:
         return bool(meanwhile)
-    if call.habit == "http10" and not call.status:  # the reset that breaks its answer off may overtake the head
+    if call.habit == "http10" and not call.status:  # the reset that breaks its response off may overtake the head
         return bool(meanwhile)
     return call.status == 200 and any(call.backend in fault.victims for fault in meanwhile)

@@ -14,16 +14,16 @@ Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 @dataclass
 class Call:
-    """One request, and what its client has seen."""
+    """One request, and what its client has seen.  `habit` is one of HABITS, and says how the client behaves."""
 
     number: int
     habit: str
     method: str
     sent: int  # bytes of its body
-    wanted: int  # bytes of the answer's body
+    wanted: int  # bytes of the response's body
     began: float
     ended: float = 0.0
-    status: int = 0  # 0 until the head of the answer has come
+    status: int = 0  # 0 until the head of the response has come
     backend: str = ""
     whole: bool = False
     wrong: str = ""  # a violation that no fault can excuse
@@ -56,29 +56,29 @@ class Clients:
         for _, writer in self._idle:
             writer.close()
 
-    def _call(self, habit: str) -> Call:
+    def _call(self, behaviour: str) -> Call:
         random = self._random
-        method = "POST" if habit == "keyed" else random.choice(("GET", "GET", "GET", "HEAD", "PUT", "POST"))
+        method = "POST" if behaviour == "keyed" else random.choice(("GET", "GET", "GET", "HEAD", "PUT", "POST"))
         sent, wanted = (
             random.choice((60_000, 150_000) if random.random() < self._large else (0, 9, 900)) for _ in "12"
         )
-        if habit.endswith("slow_reader") and random.random() < 0.1:
+        if behaviour.endswith("slow_reader") and random.random() < 0.1:
             wanted = 1_200_000
         self.calls.append(
-            Call(len(self.calls), habit, method, sent * (method in ("PUT", "POST")), wanted, self._loop.time())
+            Call(len(self.calls), behaviour, method, sent * (method in ("PUT", "POST")), wanted, self._loop.time())
         )
         return self.calls[-1]
 
-    async def _visit(self, habit: str) -> None:
-        calls = [self._call(habit) for _ in range(3 if habit == "pipelined" else 1)]
-        if habit == "keyed":  # an impatient client sends the request, leaves, and sends it again
+    async def _visit(self, behaviour: str) -> None:
+        calls = [self._call(behaviour) for _ in range(3 if behaviour == "pipelined" else 1)]
+        if behaviour == "keyed":  # an impatient client sends the request, leaves, and sends it again
             await self._converse(calls, "leaves")
             await asyncio.sleep(self._random.choice((0.0, 0.5)))
-        await self._converse(calls, habit)
+        await self._converse(calls, behaviour)
 
-    async def _converse(self, calls: list[Call], habit: str) -> None:
+    async def _converse(self, calls: list[Call], behaviour: str) -> None:
         """Send `calls` on one connection, and note what comes back."""
-        tcp = habit.startswith("tcp")
+        tcp = behaviour.startswith("tcp")
         if self._idle and not tcp:
             reader, writer = self._idle.pop()
         else:
@@ -87,22 +87,22 @@ class Clients:
         try:
             async with asyncio.timeout(PATIENCE_S):
                 with suppress(*BROKEN):
-                    if habit == "leaves":
+                    if behaviour == "leaves":
                         writer.write(data[: self._random.choice((len(data), len(data) * 9 // 10))])
                         await asyncio.sleep(self._random.uniform(0, 0.03))
                         return
                     writer.write(data)
-                    if tcp or habit == "half_close":
+                    if tcp or behaviour == "half_close":
                         writer.write_eof()
-                    await asyncio.sleep(1 if habit.endswith("slow_reader") else 0)
-                    while unanswered and await self._read_answer(unanswered.pop(0), reader):
-                        reusable = not unanswered and not tcp and habit != "half_close"
+                    await asyncio.sleep(1 if behaviour.endswith("slow_reader") else 0)
+                    while unanswered and await self._read_response(unanswered.pop(0), reader):
+                        reusable = not unanswered and not tcp and behaviour != "half_close"
         except (TimeoutError, ValueError, asyncio.LimitOverrunError) as error:
             calls[0].wrong = "was never answered" if isinstance(error, TimeoutError) else "got malformed bytes"
         finally:
             for call in calls:
                 call.ended = self._loop.time()
-            for call in unanswered if habit == "pipelined" else ():
+            for call in unanswered if behaviour == "pipelined" else ():
                 call.habit = "leaves"  # the connection has ended at an earlier call, which is the one to judge
             if reusable:
                 self._idle.append((reader, writer))
@@ -121,8 +121,8 @@ class Clients:
         first_line = f"{call.method} /{call.number} HTTP/1.{0 if old else 1}"
         return b"".join(message(first_line, fields, content_of(call.number, call.sent), chunked))
 
-    async def _read_answer(self, call: Call, reader: asyncio.StreamReader) -> bool:
-        """Read the answer to `call`, and return whether the connection stays open."""
+    async def _read_response(self, call: Call, reader: asyncio.StreamReader) -> bool:
+        """Read the response to `call`, and return whether the connection stays open."""
         (_, status, _), fields = await read_head(reader)
         call.status, call.backend = int(status), fields.get("x-backend", "")
         body = None if call.method == "HEAD" else await read_body(reader, fields)

@@ -76,11 +76,11 @@ class Visitors:
         if received != content_of(0, STREAM_BYTES):
             raise Violated(f"a slow receiver got {len(received)} of {STREAM_BYTES} bytes")
 
-    async def _ask(self, wish: str, **fields: str) -> dict[str, str]:
-        """Send one request, and return the fields of its answer."""
+    async def _ask(self, action: str, **fields: str) -> dict[str, str]:
+        """Send one request, and return the fields of its response."""
         reader, writer = await asyncio.open_connection(*self._http)
         with closing(writer):
-            writer.write(_request(wish, **fields))
+            writer.write(_request(action, **fields))
             return (await read_head(reader))[1]
 
     async def _rows(self) -> list[dict[str, Any]]:
@@ -90,6 +90,6 @@ class Visitors:
         return sum(row["failures"] for row in await self._rows())
 
 
-def _request(wish: str, **fields: str) -> bytes:
-    """Return a request for `wish`: "crash", "poll", or the number of bytes that its answer is to have."""
-    return b"".join(message(f"GET /visit/{wish} HTTP/1.1", {"host": "shop", **fields}, b"", False))
+def _request(action: str, **fields: str) -> bytes:
+    """Return a request for `action`: "crash", "poll", or the number of bytes that its response is to have."""
+    return b"".join(message(f"GET /visit/{action} HTTP/1.1", {"host": "shop", **fields}, b"", False))

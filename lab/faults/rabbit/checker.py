@@ -1,23 +1,26 @@
-"""What publishers and consumers of RabbitMQ were promised, and whether it was kept.
+"""The promises of RabbitMQ to publishers and consumers, checked on the history of all deliveries.
 
-    kept        a confirmed message is delivered from each of its queues, or has died there and is delivered from each
-                queue that gets the dead letters
-    once        a queue delivers a message without `redelivered` only once.  After a crash, every recovered message has
-                that flag.  After a clean stop, a message that was never delivered does not have it
-    settled     an acknowledged or rejected message does not come again, nor does one whose dead letter was delivered
-    order       one publisher's messages of one priority come in the order in which they were published, except requeued
-                ones, which return to their old place; higher priorities come first
-    time        no message is delivered after its time to live, and none expires early
-    limits      no more than `x-max-length` messages wait, and a refused message is in no queue.  A quorum queue counts how
-                often a message came back, and dead-letters it exactly at the delivery limit
+    no loss       A confirmed message is delivered from each queue that it was routed to.  If that queue has dead-lettered it,
+                  it is delivered from each of the dead-letter queues instead.
+    redelivered   A queue delivers a message at most once without the flag `redelivered`.  After a crash, every recovered
+                  message has the flag.  After a clean stop, a message that was never delivered does not have it.
+    settlement    A queue does not deliver a message again after it was acknowledged, rejected or dead-lettered.
+    order         Messages of one channel and one priority are delivered in the order of their publication.  A requeued
+                  message returns to its old position.  Higher priorities come first.
+    expiry        No message is delivered after its time to live, and none expires early.
+    limits        At most `x-max-length` messages are ready, and a refused message is in no queue.  A quorum queue counts
+                  the redeliveries of a message, and dead-letters it exactly at the delivery limit.
 
-Most violations are raised the moment a message is delivered.  Missing messages show at the end.
+`History.deliver` checks each delivery at once.  `History.verify` looks for lost messages at the end.
 
-An acknowledgement has no answer.  It is certain only when the server has answered a later request.  Even then a crash
-may undo the most recent acknowledgements, and their messages come again.  `Windows` says how recent.
+To *settle* a delivery is to acknowledge, reject or requeue it.  The server sends no reply to that.  So a settlement is
+certain only when the server has replied to a later request.  Even then a crash may undo the most recent settlements, and
+their messages are delivered again.  `Windows` says how recent they must be for that.
 
-Source: RabbitMQ documentation, "Consumer Acknowledgements and Publisher Confirms", "Dead Letter
-Exchanges", "Reliability Guide".
+The server's *incarnation* is the number of its restarts so far.  The attributes that hold it are called `life`.
+
+Source: RabbitMQ documentation, "Consumer Acknowledgements and Publisher Confirms", "Dead Letter Exchanges",
+"Reliability Guide".
 """
 
 from __future__ import annotations
@@ -28,12 +31,14 @@ from dataclasses import dataclass, field
 from lab.faults.frame import Violated
 from lab.faults.rabbit.queues import QUEUES, Queue, Route
 
+NO_ACK = "gift"
+"""The settlement of a delivery to a consumer with `no-ack`.  The server settles it as soon as it has sent it."""
 CLOCKS_DIFFER_S = 0.05  # the difference between the client's and the server's clock, plus rounding to milliseconds
 
 
 @dataclass(frozen=True)
 class Windows:
-    """For each kind of stop: how many seconds old a settlement must be to survive it.  0 means that all survive.
+    """How many seconds old a settlement must be to survive each kind of stop.  With 0, all settlements survive.
 
     deaths   whether dead-lettering is atomic in a crash.  RabbitMQ publishes dead letters without confirms, so after a
              crash a message can be in both queues or in neither
@@ -54,9 +59,9 @@ class Windows:
 class Message:
     """One message as its publisher knows it.
 
-    stream       the session that published it: what came on one channel has an order
-    life         which life of the server it was published in; each start begins a new one
-    answer       "ack", "nack", "rollback", or nothing as long as the server has not answered
+    stream       the name of the publisher's channel; only messages of one channel have an order
+    life         the server's incarnation in which it was published
+    answer       the confirm: "ack", "nack" or "rollback"; it is empty until the server has replied
     returned     whether it came back as unroutable
     """
 
@@ -79,12 +84,13 @@ class Message:
 class Delivery:
     """One message as one consumer got it.
 
-    flagged      whether it said `redelivered`
-    asked_at     the earliest moment at which the server can have sent it; before that, the consumer had no room
-    returns      how often it came back before, as a quorum queue counts
-    death        why it died in the previous queue, according to `x-death`; empty if it did not
-    settled      "ack", "reject", "requeue", or nothing; "gift" where no acknowledgement is expected
-    certain      the `place` of the first reply on its connection which proves that the server has the settlement
+    flagged      whether it had the flag `redelivered`
+    asked_at     the earliest time at which the server can have sent it; before that, the prefetch limit was reached
+    place        its sequence number among all methods that the connection has received
+    returns      the `x-delivery-count` of a quorum queue
+    death        why it was dead-lettered, according to `x-death`; empty if it is no dead letter
+    settled      "ack", "reject", "requeue" or NO_ACK; empty while it is not settled
+    certain      the sequence number of the first reply which proves that the server has received the settlement
     """
 
     message: Message
@@ -103,7 +109,7 @@ class Delivery:
 
 @dataclass(eq=False)
 class Reader:
-    """One consumer on one connection; `alone` while nobody else may read its queue."""
+    """The history of one consumer on one connection.  `alone` says whether it is an exclusive consumer."""
 
     queue: Queue
     life: int
@@ -137,65 +143,67 @@ class Reader:
 
 @dataclass(frozen=True)
 class Strike:
-    """How one life of the server ended: "kill", "power_failure" or "stop"."""
+    """The fault that ended one incarnation of the server.  `how` is "kill", "power_failure" or "stop"."""
 
     how: str
     at: float
 
 
 class History:
-    """All that the clients saw."""
+    """All that the clients saw.
+
+    stays   for each message and queue, all deliveries of that message from that queue
+    """
 
     def __init__(self, windows: Windows) -> None:
         self.windows = windows
         self.messages: dict[bytes, Message] = {}
         self.stays: dict[tuple[bytes, str], list[Delivery]] = {}
         self.readers: list[Reader] = []
-        self.strikes: list[Strike] = []  # the end of each life, by its number
+        self.strikes: list[Strike] = []  # the end of each incarnation, by its number
         self.disk_failed = False  # if so, a nack may mean that the server does not know if it kept the message
 
     @property
     def life(self) -> int:
-        """The number of the life that the server is in."""
+        """The server's current incarnation."""
         return len(self.strikes)
 
     def unclean(self, since: int, until: int) -> bool:
-        """Return whether one of the stops between two lives was not clean."""
-        return any(strike.how != "stop" for strike in self.strikes[since:until])
+        """Return whether one of the stops between two incarnations was not clean."""
+        return any(stop.how != "stop" for stop in self.strikes[since:until])
 
     def outlasts(self, at: float, since: int, until: int) -> bool:
-        """Return whether what was certain at time `at` in life `since` must still hold in life `until`.
+        """Return whether a change from the time `at` in incarnation `since` must survive until incarnation `until`.
 
-        `until` may be the earlier life: bytes from a dead server can arrive when the next one is already serving.
+        `until` may be the earlier incarnation: bytes from a dead server can arrive when the next one is already serving.
         """
         if until < since:
             return False
         windows = {"kill": self.windows.kill, "power_failure": self.windows.power_failure, "stop": self.windows.stop}
-        return all(
-            not windows[strike.how] or at <= strike.at - windows[strike.how] for strike in self.strikes[since:until]
-        )
+        return all(not windows[stop.how] or at <= stop.at - windows[stop.how] for stop in self.strikes[since:until])
 
-    # What is known at once
+    # The checks of each delivery
 
     def deliver(self, delivery: Delivery) -> None:
         """Check and record a delivery to a consumer.  Raises Violated."""
         message, queue = delivery.message, delivery.queue
-        stay = self.stays.setdefault((message.name, queue.name), [])
+        deliveries = self.stays.setdefault((message.name, queue.name), [])
         try:
-            self._check_belongs(delivery)
-            self._check_settled(delivery, stay)
-            self._check_flag(delivery, stay)
-            self._check_time(delivery)
-            self._check_death(delivery)
-            self._check_order(delivery, stay)
-            self._check_rank(delivery)
-            self._check_returns(delivery, stay)
+            self._check_routing(delivery)
+            self._check_settled(delivery, deliveries)
+            self._check_redelivered(delivery, deliveries)
+            self._check_expiry(delivery)
+            self._check_dead_letter(delivery)
+            self._check_order(delivery, deliveries)
+            self._check_priority(delivery)
+            self._check_delivery_count(delivery, deliveries)
         except Violated as violated:
             raise Violated(f"{told(delivery)}: {violated}{self.story(message)}") from None
-        stay.append(delivery)
+        deliveries.append(delivery)
         delivery.reader.deliveries.append(delivery)
 
-    def _check_belongs(self, delivery: Delivery) -> None:
+    def _check_routing(self, delivery: Delivery) -> None:
+        """Raise Violated if the message must not be in this queue at all."""
         message, queue = delivery.message, delivery.queue
         sources = [QUEUES[name] for name in message.route.queues]
         if queue not in sources and not any(queue.name in source.heirs for source in sources):
@@ -204,55 +212,57 @@ class History:
             raise Violated("the queue had refused it")
         if message.answer == "rollback":
             raise Violated("its transaction was rolled back")
-        spared = message.persistent or queue.quorum or any(source.quorum for source in sources)
-        if not spared and delivery.reader.life > message.life:
+        survives_restart = message.persistent or queue.quorum or any(source.quorum for source in sources)
+        if not survives_restart and delivery.reader.life > message.life:
             raise Violated("a transient message outlived the server")
 
-    def _check_settled(self, delivery: Delivery, stay: list[Delivery]) -> None:
-        """Raise Violated if the message was settled in this queue before, or has moved on to a queue for dead letters."""
-        life = delivery.reader.life
-        for earlier in stay:
+    def _check_settled(self, delivery: Delivery, deliveries: list[Delivery]) -> None:
+        """Raise Violated if the message was settled in this queue before, or has moved on to a dead-letter queue."""
+        incarnation = delivery.reader.life
+        for earlier in deliveries:
             gone = earlier.settled in ("ack", "reject") and earlier.certain is not None
-            at = earlier.at if earlier.settled == "gift" else earlier.certain_at
-            if (gone or earlier.settled == "gift") and self.outlasts(at, earlier.reader.life, life):
+            at = earlier.at if earlier.settled == NO_ACK else earlier.certain_at
+            if (gone or earlier.settled == NO_ACK) and self.outlasts(at, earlier.reader.life, incarnation):
                 raise Violated(f"it had been settled there ({earlier.settled}) {delivery.at - at:.3f} s before")
-        if not self.windows.deaths and self.unclean(delivery.message.life, life):
+        if not self.windows.deaths and self.unclean(delivery.message.life, incarnation):
             return
-        for heir in delivery.queue.heirs:
-            for later in self.stays.get((delivery.message.name, heir), ()):
-                if self.outlasts(later.at, later.reader.life, life):
-                    raise Violated(f"its dead letter had been delivered from {heir!r} before: it is in two places")
+        for target in delivery.queue.heirs:
+            for later in self.stays.get((delivery.message.name, target), ()):
+                if self.outlasts(later.at, later.reader.life, incarnation):
+                    raise Violated(f"its dead letter had been delivered from {target!r} before: it is in two places")
 
-    def _check_flag(self, delivery: Delivery, stay: list[Delivery]) -> None:
-        message, queue, life = delivery.message, delivery.queue, delivery.reader.life
+    def _check_redelivered(self, delivery: Delivery, deliveries: list[Delivery]) -> None:
+        """Raise Violated if the flag `redelivered` is missing, or is set without a reason."""
+        message, queue, incarnation = delivery.message, delivery.queue, delivery.reader.life
         direct = queue.name in message.route.queues
         if not delivery.flagged:
-            again = [each for each in stay if not each.flagged]
-            if again and (direct or self.outlasts(again[-1].at, again[-1].reader.life, life)):
+            again = [each for each in deliveries if not each.flagged]
+            if again and (direct or self.outlasts(again[-1].at, again[-1].reader.life, incarnation)):
                 raise Violated("it was delivered before, and does not say `redelivered`")
-            entered = message.life if direct else self._rejected_in(message, life)
+            entered = message.life if direct else self._rejected_in(message, incarnation)
             is_known = delivery.death in ("", "rejected") and not queue.late  # is the time of its arrival known?
-            if entered is not None and self.unclean(entered, life) and is_known:
+            if entered is not None and self.unclean(entered, incarnation) and is_known:
                 raise Violated("it was recovered after a crash, and does not say `redelivered`")
             return
         known = [reader for reader in self.readers if reader.queue is queue and reader is not delivery.reader]
-        if direct and not known and not stay and not self.unclean(message.life, life):
+        if direct and not known and not deliveries and not self.unclean(message.life, incarnation):
             raise Violated("nobody had read that queue, all stops were clean, and it says `redelivered`")
 
-    def _rejected_in(self, message: Message, life: int) -> int | None:
-        """Return the last life in which the message was rejected.  Ignore rejections that a crash may have undone."""
+    def _rejected_in(self, message: Message, incarnation: int) -> int | None:
+        """Return the last incarnation in which the message was rejected.  Ignore rejections that a crash may have undone."""
         rejects = [each for name in message.route.queues for each in self._rejects(message, name)]
-        lives = [
+        incarnations = [
             each.reader.life
             for each in rejects
-            if each.certain is not None and self.outlasts(each.certain_at, each.reader.life, life)
+            if each.certain is not None and self.outlasts(each.certain_at, each.reader.life, incarnation)
         ]
-        return max(lives, default=None)
+        return max(incarnations, default=None)
 
     def _rejects(self, message: Message, queue: str) -> list[Delivery]:
         return [each for each in self.stays.get((message.name, queue), ()) if each.settled == "reject"]
 
-    def _check_time(self, delivery: Delivery) -> None:
+    def _check_expiry(self, delivery: Delivery) -> None:
+        """Raise Violated if the message had expired before the server could send it."""
         message, queue = delivery.message, delivery.queue
         ttl_s = least(message.ttl_s, queue.ttl_s)
         if queue.name in message.route.queues and ttl_s is not None and message.answer == "ack":
@@ -260,8 +270,8 @@ class History:
             if late > CLOCKS_DIFFER_S:
                 raise Violated(f"its time to live had ended {late:.3f} s before there was room for it")
 
-    def _check_death(self, delivery: Delivery) -> None:
-        """Raise Violated if a dead letter had no reason to die in the queue that it came from."""
+    def _check_dead_letter(self, delivery: Delivery) -> None:
+        """Raise Violated if the reason in `x-death` does not fit what happened in the queue that the message came from."""
         message, death = delivery.message, delivery.death
         if delivery.queue.name in message.route.queues:
             if death:
@@ -282,7 +292,7 @@ class History:
             raise Violated(f"its history says {death!r}, and nothing of that kind happened to it in {source.name!r}")
 
     def _check_limit(self, message: Message, source: Queue) -> None:
-        """Raise Violated if a quorum queue gave up too early.
+        """Raise Violated if a quorum queue has dead-lettered the message before its delivery limit.
 
         A consumer that lost its connection may have been sent the message without getting it, so each of them counts once.
         """
@@ -291,11 +301,11 @@ class History:
         if source.limit is None or seen + unseen <= source.limit:
             raise Violated(f"it was dead-lettered after {seen} deliveries, and the limit is {source.limit}")
 
-    def _check_order(self, delivery: Delivery, stay: list[Delivery]) -> None:
+    def _check_order(self, delivery: Delivery, deliveries: list[Delivery]) -> None:
         """Raise Violated if a message came after one that was published later.
 
         Only deliveries to the same consumer are compared, since between connections no order can be seen.  If several
-        consumers share a queue, first deliveries are in order.  If one consumer is alone, a message that was given back also
+        consumers share a queue, first deliveries are in order.  If one consumer is alone, a message that was requeued also
         comes before all that follow it.
         """
         message, queue, reader = delivery.message, delivery.queue, delivery.reader
@@ -315,15 +325,15 @@ class History:
             raise Violated(f"{last.message.name!r} came before it")
         if not reader.alone or queue.quorum:
             return
-        mine = [each for each in stay if each.reader is reader]
+        mine = [each for each in deliveries if each.reader is reader]
         if not mine:
             raise Violated(f"{last.message.name!r} came before it")
         returned = mine[-1].certain
         if returned is not None and returned < last.place:
             raise Violated(f"it had been given back, and {last.message.name!r} came before it all the same")
 
-    def _check_rank(self, delivery: Delivery) -> None:
-        """Raise Violated if a message of a higher priority waited when this one was sent."""
+    def _check_priority(self, delivery: Delivery) -> None:
+        """Raise Violated if a message of a higher priority was ready when this one was sent."""
         queue, message = delivery.queue, delivery.message
         if not queue.ranked or not delivery.reader.alone:
             return
@@ -338,8 +348,9 @@ class History:
             ):
                 raise Violated(f"{other.name!r} waits, and has priority {other.priority} over {message.priority}")
 
-    def _check_returns(self, delivery: Delivery, stay: list[Delivery]) -> None:
-        limit, life = delivery.queue.limit, delivery.reader.life
+    def _check_delivery_count(self, delivery: Delivery, deliveries: list[Delivery]) -> None:
+        """Raise Violated if the delivery count of a quorum queue is above the limit, or has missed a requeue."""
+        limit, incarnation = delivery.queue.limit, delivery.reader.life
         if limit is None:
             return
         returns = delivery.returns
@@ -347,10 +358,10 @@ class History:
             raise Violated(f"it came back {returns} times, and the limit is {limit}")
         known = [
             each.returns
-            for each in stay
+            for each in deliveries
             if each.settled == "requeue"
             and each.certain is not None
-            and self.outlasts(each.certain_at, each.reader.life, life)
+            and self.outlasts(each.certain_at, each.reader.life, incarnation)
         ]
         if known and returns <= max(known):
             raise Violated(f"x-delivery-count is {returns}, after it was given back with {max(known)}")
@@ -360,7 +371,7 @@ class History:
         if queue.most is not None and not queue.refuses and ready > queue.most:
             raise Violated(f"{ready} messages wait in {queue.name!r}, which may hold {queue.most}")
 
-    # What is known at the end
+    # The check at the end
 
     def verify(self) -> None:
         """Raise Violated if a confirmed message is missing.  Call this when every queue has been read."""
@@ -373,12 +384,12 @@ class History:
             raise Violated("\n".join(lost[:5]) + more)
 
     def _missing(self, message: Message) -> list[str]:
-        return [why for name in message.route.queues if (why := self._fate(message, QUEUES[name]))]
+        return [why for name in message.route.queues if (why := self._loss_in(message, QUEUES[name]))]
 
-    def _fate(self, message: Message, queue: Queue) -> str:
-        """Return a sentence that says how the message is missing from the queue, or "" if all is well."""
-        stay = self.stays.get((message.name, queue.name), [])
-        if any(each.settled in ("ack", "gift") for each in stay):
+    def _loss_in(self, message: Message, queue: Queue) -> str:
+        """Return a sentence that says how the queue has lost the message, or "" if it has not."""
+        deliveries = self.stays.get((message.name, queue.name), [])
+        if any(each.settled in ("ack", NO_ACK) for each in deliveries):
             return ""
         # A restart may lose a transient message, and a crash may lose a dead letter unless dead-lettering is atomic.
         direct = queue.name in message.route.queues
@@ -391,13 +402,13 @@ class History:
             for reader in self.readers
         ):
             return ""  # without acknowledgements, a message in flight to a consumer that disconnects is lost
-        # If the message may have died here, it must have come out of every queue for dead letters.
-        rejected = any(each.settled == "reject" for each in stay)
+        # If the message may have been dead-lettered here, it must have come out of every dead-letter queue.
+        rejected = any(each.settled == "reject" for each in deliveries)
         expired = least(message.ttl_s if direct else None, queue.ttl_s) is not None  # a dead letter loses its TTL
         if rejected or expired or (queue.most is not None and not queue.refuses) or queue.limit is not None:
-            missing = [heir for heir in queue.heirs if self._fate(message, QUEUES[heir])]
+            missing = [target for target in queue.heirs if self._loss_in(message, QUEUES[target])]
             return f"it came neither from {queue.name!r} nor, as a dead letter, from {missing}" if missing else ""
-        return f"it was never settled in {queue.name!r}" if stay else f"it never came from {queue.name!r}"
+        return f"it was never settled in {queue.name!r}" if deliveries else f"it never came from {queue.name!r}"
 
     def story(self, message: Message) -> str:
         """Return everything that is known of a message, one line for each event."""
@@ -407,11 +418,11 @@ class History:
             lines.append(f"{message.answered_at:.3f} the server answered {message.answer}")
         events = [
             (each.at, f"life {each.reader.life}: {told(each)}; then {each.settled or 'nothing'}")
-            for (name, _), stay in self.stays.items()
+            for (name, _), deliveries in self.stays.items()
             if name == message.name
-            for each in stay
+            for each in deliveries
         ]
-        events += [(strike.at, strike.how) for strike in self.strikes if strike.at >= message.sent_at]
+        events += [(stop.at, stop.how) for stop in self.strikes if stop.at >= message.sent_at]
         lines += [f"{at:.3f} {what}" for at, what in sorted(events)]
         return "".join(f"\n    {line}" for line in lines)
 

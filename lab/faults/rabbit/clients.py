@@ -1,8 +1,8 @@
 """Clients of RabbitMQ, as its tutorials describe them: publishers with confirms, consumers with acknowledgements.
 
-    Publisher   sends a few messages at a time, by any route; waits for their confirms, or sends them in a transaction
-    Consumer    holds some messages, then acknowledges them one by one or all at once, requeues them, or rejects them;
-                now and then it sends a request, since only a reply proves that its acknowledgements have arrived
+    Publisher   publishes a few messages at a time.  It waits for their confirms, or commits them in a transaction.
+    Consumer    takes some deliveries, and then acknowledges, requeues or rejects them, one by one or several at once.
+                Now and then it sends a request, since only a reply proves that its acknowledgements have arrived.
 
 Each connection is one session.  A client that loses its connection never learns the outcome of what it sent last.  It
 begins a new session, and the checker keeps the two apart.  Now and then a client disconnects by itself, with or without
@@ -21,7 +21,7 @@ from random import Random
 from typing import Protocol
 
 from lab.faults.frame import Violated
-from lab.faults.rabbit.checker import Delivery, History, Message, Reader
+from lab.faults.rabbit.checker import NO_ACK, Delivery, History, Message, Reader
 from lab.faults.rabbit.queues import MAX_PRIORITY, NEWS, ROUTES, Queue, count_ready
 from lab.faults.rabbit.wire import Client, Received, Refused
 
@@ -37,20 +37,20 @@ SIZES = (0, 0, 0, 20, 20, 20, 20, 200, 200, 300_000)
 
 @dataclass(frozen=True)
 class Pace:
-    """How hard clients push.  Times in seconds."""
+    """The settings of the clients' workload.  Times are in seconds."""
 
-    think_s: float = 0.0  # longest wait between two actions
-    answer_s: float = 5.0  # how long to wait for a silent server
-    at_once: int = 10  # most messages that a publisher sends without waiting
-    persistent: float = 0.8  # share of the messages
-    transactions: float = 0.2  # share of the publishers' sessions
-    returns: float = 0.2  # share of the messages that consumers give back
-    rejects: float = 0.2  # share of those that they reject, where there is a queue for dead letters
-    largest: int = 3000  # octets of a body
+    think_s: float = 0.0  # the longest pause between two actions
+    answer_s: float = 5.0  # the timeout for a reply
+    at_once: int = 10  # the most messages that a publisher sends without waiting
+    persistent: float = 0.8  # the probability that a message is persistent
+    transactions: float = 0.2  # the probability that a publisher's session uses transactions
+    returns: float = 0.2  # the probability that a consumer requeues a message
+    rejects: float = 0.2  # the probability that it rejects a message, if the queue has a dead-letter exchange
+    largest: int = 3000  # the most bytes of a body
 
 
 class Place(Protocol):
-    """What clients know of their run: how to reach the server, and when to stop."""
+    """The run as its clients see it.  It tells them how to reach the server and when to stop, and it holds the history."""
 
     history: History
     pace: Pace
@@ -59,7 +59,7 @@ class Place(Protocol):
 
     def now(self) -> float: ...
     async def join(self) -> tuple[Client, int]:
-        """Return a new connection and the number of the server's current life.  Raises one of LOST."""
+        """Return a new connection, and how often the server has been restarted so far.  Raises one of LOST."""
 
 
 Session = Callable[[Client, int], Awaitable[bool]]
@@ -70,9 +70,9 @@ async def sessions(place: Place, wanted: Callable[[], bool], session: Session) -
     while wanted():
         with suppress(*LOST):
             async with asyncio.timeout(place.pace.answer_s):
-                client, life = await place.join()
+                client, incarnation = await place.join()
             try:
-                if await session(client, life):
+                if await session(client, incarnation):
                     async with asyncio.timeout(place.pace.answer_s):
                         await client.close()
             finally:
@@ -81,46 +81,46 @@ async def sessions(place: Place, wanted: Callable[[], bool], session: Session) -
 
 
 class Publisher:
-    """Publishes messages by the given routes, and keeps the answers."""
+    """Publishes messages by the given routes, and records their confirms."""
 
     def __init__(self, name: str, place: Place, random: Random, routes: tuple[str, ...]) -> None:
         self.name, self.place, self.random, self.routes = name, place, random, routes
-        self._turn = 0
+        self._sessions = 0
 
     async def run(self) -> None:
         await sessions(self.place, lambda: self.place.publishing, self._session)
 
-    async def _session(self, client: Client, life: int) -> bool:
-        place, random = self.place, self.random
-        self._turn += 1
-        stream, serial = f"{self.name}.{self._turn}", 0
-        transactions = random.random() < place.pace.transactions
-        async with asyncio.timeout(place.pace.answer_s):
+    async def _session(self, client: Client, incarnation: int) -> bool:
+        run, random = self.place, self.random
+        self._sessions += 1
+        stream, serial = f"{self.name}.{self._sessions}", 0
+        transactions = random.random() < run.pace.transactions
+        async with asyncio.timeout(run.pace.answer_s):
             await (client.call("tx.select") if transactions else client.call("confirm.select", False))
-        open_messages: dict[int, Message] = {}
-        while place.publishing:
-            for _ in range(random.randint(1, place.pace.at_once)):
+        unconfirmed: dict[int, Message] = {}
+        while run.publishing:
+            for _ in range(random.randint(1, run.pace.at_once)):
                 serial += 1
-                message = self._publish(client, stream, serial, life)
-                open_messages[serial] = message
-            async with asyncio.timeout(place.pace.answer_s):
+                message = self._publish(client, stream, serial, incarnation)
+                unconfirmed[serial] = message
+            async with asyncio.timeout(run.pace.answer_s):
                 if transactions and random.random() < ROLLBACK_CHANCE:
                     await client.call("tx.rollback")
-                    self._answered(open_messages, [*open_messages], "rollback")
+                    self._record_confirms(unconfirmed, [*unconfirmed], "rollback")
                 elif transactions:
                     await client.call("tx.commit")
-                    await self._take_returns(client, open_messages)
-                    self._answered(open_messages, [*open_messages], "ack")
+                    await self._take_returns(client, unconfirmed)
+                    self._record_confirms(unconfirmed, [*unconfirmed], "ack")
                 else:
-                    await self._confirms(client, open_messages, random.choice((0, 0, place.pace.at_once)))
+                    await self._confirms(client, unconfirmed, random.choice((0, 0, run.pace.at_once)))
             if random.random() < LEAVING_CHANCE:
                 return random.random() < 0.5
-            await asyncio.sleep(random.uniform(0, place.pace.think_s))
-        async with asyncio.timeout(place.pace.answer_s):
-            await self._confirms(client, open_messages, 0)
+            await asyncio.sleep(random.uniform(0, run.pace.think_s))
+        async with asyncio.timeout(run.pace.answer_s):
+            await self._confirms(client, unconfirmed, 0)
         return True
 
-    def _publish(self, client: Client, stream: str, serial: int, life: int) -> Message:
+    def _publish(self, client: Client, stream: str, serial: int, incarnation: int) -> Message:
         random, pace = self.random, self.place.pace
         route = ROUTES[random.choice(self.routes)]
         name = f"{stream}.{serial}".encode()
@@ -134,7 +134,7 @@ class Publisher:
             persistent=random.random() < pace.persistent,
             priority=random.randint(0, MAX_PRIORITY) if route.key == "ranks" else 0,
             ttl_s=ttl_s,
-            life=life,
+            life=incarnation,
             sent_at=self.place.now(),
         )
         properties: dict[str, object] = {"delivery-mode": 2 if message.persistent else 1}
@@ -147,42 +147,42 @@ class Publisher:
         client.publish(route.exchange, route.key, message.body, mandatory, properties)
         return message
 
-    async def _confirms(self, client: Client, open_messages: dict[int, Message], until: int) -> None:
-        """Wait until no more than `until` messages are without an answer."""
-        while len(open_messages) > until:
+    async def _confirms(self, client: Client, unconfirmed: dict[int, Message], until: int) -> None:
+        """Wait until no more than `until` messages are unconfirmed."""
+        while len(unconfirmed) > until:
             received = await client.receive()
             assert received is not None
             if received.method == "basic.return":
-                self._returned(received, open_messages)
+                self._returned(received, unconfirmed)
                 continue
             tag, multiple = received.arguments[:2]
-            tags = [each for each in open_messages if each <= tag] if multiple else [tag]
-            if tag not in open_messages:
+            tags = [each for each in unconfirmed if each <= tag] if multiple else [tag]
+            if tag not in unconfirmed:
                 raise Violated(f"{received.method} answers message {tag}, which waits for no answer")
-            self._answered(open_messages, tags, received.method.removeprefix("basic."))
+            self._record_confirms(unconfirmed, tags, received.method.removeprefix("basic."))
 
-    async def _take_returns(self, client: Client, open_messages: dict[int, Message]) -> None:
-        """Take the messages that came back before the answer to a transaction."""
+    async def _take_returns(self, client: Client, unconfirmed: dict[int, Message]) -> None:
+        """Take the messages that were returned as unroutable before `tx.commit-ok`."""
         while (received := await client.receive(0)) is not None:
-            self._returned(received, open_messages)
+            self._returned(received, unconfirmed)
 
-    def _returned(self, received: Received, open_messages: dict[int, Message]) -> None:
+    def _returned(self, received: Received, unconfirmed: dict[int, Message]) -> None:
         name = received.body.split(b" ")[0]
-        message = next((each for each in open_messages.values() if each.name == name), None)
+        message = next((each for each in unconfirmed.values() if each.name == name), None)
         if message is None or message.route.queues or received.body != message.body:
             raise Violated(f"{name!r} came back as unroutable")
         message.returned = True
 
-    def _answered(self, open_messages: dict[int, Message], tags: list[int], answer: str) -> None:
+    def _record_confirms(self, unconfirmed: dict[int, Message], tags: list[int], confirm: str) -> None:
         for tag in tags:
-            message = open_messages.pop(tag)
-            message.answer, message.answered_at = answer, self.place.now()
-            if not message.route.queues and not message.returned and answer != "rollback":
+            message = unconfirmed.pop(tag)
+            message.answer, message.answered_at = confirm, self.place.now()
+            if not message.route.queues and not message.returned and confirm != "rollback":
                 raise Violated(f"{message.name!r} has no route, was mandatory, and is answered before it came back")
 
 
 class Consumer:
-    """Reads one queue, in the way that its `readers` says."""
+    """Consumes from one queue, with a new connection for each session.  It settles deliveries at random."""
 
     def __init__(self, place: Place, random: Random, queue: Queue) -> None:
         self.place, self.random, self.queue = place, random, queue
@@ -190,30 +190,30 @@ class Consumer:
     async def run(self) -> None:
         await sessions(self.place, lambda: self.place.consuming, self._session)
 
-    async def _session(self, client: Client, life: int) -> bool:
+    async def _session(self, client: Client, incarnation: int) -> bool:
         random = self.random
         prefetch = 1 if self.queue.ranked else random.choice((1, 2, 5, 20))
-        desk = Desk(self.place, client, life, self.queue, prefetch)
+        subscription = Desk(self.place, client, incarnation, self.queue, prefetch)
         clean = False
         try:
-            await desk.open()
+            await subscription.open()
             while self.place.consuming and random.random() > LEAVING_CHANCE:
-                got = await desk.take(random.choice((0.01, 0.05, 0.3)) if desk.held else IDLE_S)
-                if not got and not desk.held:
+                got = await subscription.take(random.choice((0.01, 0.05, 0.3)) if subscription.held else IDLE_S)
+                if not got and not subscription.held:
                     continue
-                if desk.held and (len(desk.held) >= prefetch or random.random() < 0.5):
-                    self._settle(desk)
+                if subscription.held and (len(subscription.held) >= prefetch or random.random() < 0.5):
+                    self._settle(subscription)
                 if random.random() < QUESTION_CHANCE:
-                    await desk.ask()
+                    await subscription.ask()
                 await asyncio.sleep(random.uniform(0, self.place.pace.think_s))
             clean = not self.place.consuming or random.random() < 0.5
             if clean:
-                await desk.leave()
+                await subscription.leave()
         finally:
-            desk.reader.ended_at = self.place.now()
+            subscription.reader.ended_at = self.place.now()
         return clean
 
-    def _settle(self, desk: Desk) -> None:
+    def _settle(self, subscription: Desk) -> None:
         random, pace = self.random, self.place.pace
         chance = random.random()
         if chance < pace.returns:
@@ -222,17 +222,19 @@ class Consumer:
             how = "reject"
         else:
             how = "ack"
-        tags = [*desk.held]
+        tags = [*subscription.held]
         if random.random() < 0.3:
-            desk.settle_up_to(random.choice(tags), how)
+            subscription.settle_up_to(random.choice(tags), how)
         else:
-            desk.settle(random.choice((tags[0], random.choice(tags))), how)
+            subscription.settle(random.choice((tags[0], random.choice(tags))), how)
 
 
 class Desk:
-    """One consumer on one connection, and the messages that it holds, by their delivery tags.
+    """One subscription (`basic.consume`) on one connection.
 
-    last   whether this is the queue's final reader, which is exclusive and acknowledges everything
+    last    whether it empties the queue at the end of the run; it is then exclusive and acknowledges everything
+    gifts   whether it consumes with `no-ack`
+    held    its unacknowledged deliveries, by their delivery tags
     """
 
     def __init__(
@@ -245,7 +247,7 @@ class Desk:
         self.reader = Reader(queue, life, alone, 0 if self.gifts else prefetch, place.now())
 
     async def open(self) -> None:
-        """Begin to consume.  Raises Refused while another consumer has the queue for itself."""
+        """Begin to consume.  Raises Refused while another consumer has the queue exclusively."""
         reader = self.reader
         async with asyncio.timeout(self.place.pace.answer_s):
             await self.client.call("basic.qos", 0, reader.prefetch, False)
@@ -281,7 +283,7 @@ class Desk:
             flagged=redelivered,
             returns=headers.get("x-delivery-count", 0),
             death=deaths[0]["reason"] if deaths else "",
-            settled="gift" if self.gifts else "",
+            settled=NO_ACK if self.gifts else "",
         )
         history.deliver(delivery)
         if not self.gifts:
@@ -306,8 +308,8 @@ class Desk:
     async def ask(self) -> int:
         """Return how many messages are ready.  The reply also proves that the server has all earlier settlements."""
         async with asyncio.timeout(self.place.pace.answer_s):
-            ready, place = await count_ready(self.client, self.queue.name)
-        self.reader.answered(place, self.place.now())
+            ready, sequence = await count_ready(self.client, self.queue.name)
+        self.reader.answered(sequence, self.place.now())
         self.place.history.count(self.queue, ready)
         return ready
 
@@ -322,6 +324,6 @@ class Desk:
 
 
 def routes_of(random: Random, most: int) -> tuple[str, ...]:
-    """Choose a few routes.  Most bugs need only a few features to interleave."""
+    """Return NEWS and up to `most` other routes.  With only a few routes, their messages interleave more often."""
     others = sorted(set(ROUTES) - {NEWS})
     return (NEWS, *random.sample(others, random.randint(0, min(most, len(others)))))

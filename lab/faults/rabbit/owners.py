@@ -3,9 +3,9 @@
 Nobody else touches the queue, so its owner knows what must be in it.  Only the request in flight when the connection is
 lost has an unknown outcome.  The owner then begins another queue, and the old one is checked at the end:
 
-    declared     the queue exists if a message in it was confirmed, or if the declaration is old enough
-    deleted      the queue does not exist, and its messages do not return when a queue of that name is declared again
-    contents     what was confirmed and not taken out is there, in order; what was taken out is not
+    declared   The queue exists if a message in it was confirmed, or if its declaration is too old to be lost in a crash.
+    deleted    A deleted queue does not exist.  Its messages do not return if a queue of that name is declared again.
+    contents   Every confirmed message is in the queue, in order, until it is taken out.  After that it is not.
 
 Source: RabbitMQ documentation, "Queues".  Next: scenario.py runs owners beside publishers and consumers.
 """
@@ -28,13 +28,17 @@ PERSISTENT = {"delivery-mode": 2}
 
 @dataclass(eq=False)
 class Deed:
-    """Something that the server was told to do; `at` is None until it has answered."""
+    """One operation on the server: a declaration, a deletion, a publication or a removal of messages.
+
+    life   the server's incarnation in which it was sent
+    at     the time of the server's reply, or None if there was none
+    """
 
     life: int
     at: float | None = None
 
     def stands(self, history: History) -> bool:
-        """Return whether the deed was old enough to survive every stop since."""
+        """Return whether the operation was acknowledged early enough to survive every stop since."""
         return self.at is not None and history.outlasts(self.at, self.life, history.life)
 
 
@@ -51,8 +55,8 @@ class Content:
 class Owned:
     """One queue, and all that was ever put into it.
 
-    deed      what was done to the queue itself last
-    declares  whether that was a declaration, not a deletion
+    deed      the last declaration or deletion of the queue
+    declares  whether that was a declaration
     """
 
     name: str
@@ -66,20 +70,20 @@ class Owned:
 
     def verify(self, history: History, found: list[bytes] | None) -> None:
         """Compare with what was read from the queue, which is None if it does not exist.  Raises Violated."""
-        must = [each.name for each in self.contents if each.published.at is not None and not each.removed]
-        may = [each.name for each in self.contents if not (each.removed and each.removed.stands(history))]
+        required = [each.name for each in self.contents if each.published.at is not None and not each.removed]
+        allowed = [each.name for each in self.contents if not (each.removed and each.removed.stands(history))]
         if found is None:
-            if must or (self.declares and self.deed.stands(history)):
-                raise Violated(f"{self.name!r} was declared, and is not there; it held {must}")
+            if required or (self.declares and self.deed.stands(history)):
+                raise Violated(f"{self.name!r} was declared, and is not there; it held {required}")
             return
         if not self.declares and self.deed.stands(history):
             raise Violated(f"{self.name!r} was deleted, and is there again with {found}")
-        if missing := [name for name in must if name not in found]:
+        if missing := [name for name in required if name not in found]:
             raise Violated(f"{self.name!r} has lost {missing}, which had been confirmed; it holds {found}")
-        if risen := [name for name in found if name not in may]:
-            raise Violated(f"{self.name!r} delivers {risen}, which had been taken out of it")
-        if found != [name for name in may if name in found]:
-            raise Violated(f"{self.name!r} delivers {found}, and the order was {may}")
+        if revived := [name for name in found if name not in allowed]:
+            raise Violated(f"{self.name!r} delivers {revived}, which had been taken out of it")
+        if found != [name for name in allowed if name in found]:
+            raise Violated(f"{self.name!r} delivers {found}, and the order was {allowed}")
 
 
 class Owner:
@@ -93,19 +97,19 @@ class Owner:
     async def run(self) -> None:
         await sessions(self.place, lambda: self.place.publishing, self._session)
 
-    async def _session(self, client: Client, life: int) -> bool:
-        random, place = self.random, self.place
-        queue = Owned(f"{self.name}.{len(self.queues) + 1}", Deed(life))
+    async def _session(self, client: Client, incarnation: int) -> bool:
+        random, run = self.random, self.place
+        queue = Owned(f"{self.name}.{len(self.queues) + 1}", Deed(incarnation))
         self.queues.append(queue)
         self._published = 0
-        async with asyncio.timeout(place.pace.answer_s):
+        async with asyncio.timeout(run.pace.answer_s):
             await client.call("confirm.select", False)
             await self._declare(client, queue)
-        while place.publishing and queue.declares:
+        while run.publishing and queue.declares:
             work = random.choice((self._fill, self._fill, self._take, self._purge, self._begin_again))
-            async with asyncio.timeout(place.pace.answer_s):
-                await work(client, queue, life)
-            await asyncio.sleep(random.uniform(0, 2 * place.pace.think_s))
+            async with asyncio.timeout(run.pace.answer_s):
+                await work(client, queue, incarnation)
+            await asyncio.sleep(random.uniform(0, 2 * run.pace.think_s))
         return True
 
     async def _declare(self, client: Client, queue: Owned) -> None:
@@ -115,12 +119,12 @@ class Owner:
         if reply.arguments[1]:
             raise Violated(f"{queue.name!r} was newly declared, and {reply.arguments[1]} messages wait in it")
 
-    async def _fill(self, client: Client, queue: Owned, life: int) -> None:
-        deed, waiting = Deed(life), set[int]()
+    async def _fill(self, client: Client, queue: Owned, incarnation: int) -> None:
+        operation, waiting = Deed(incarnation), set[int]()
         for _ in range(self.random.randint(1, 4)):
             self._published += 1
             waiting.add(self._published)
-            content = Content(f"{queue.name}:{self._published}".encode(), deed)
+            content = Content(f"{queue.name}:{self._published}".encode(), operation)
             queue.contents.append(content)
             client.publish("", queue.name, content.name, False, PERSISTENT)
         while waiting:
@@ -130,34 +134,34 @@ class Owner:
                 raise ConnectionError("the server cannot keep a message, and so its owner begins a new queue")
             tag, multiple = received.arguments
             waiting -= {each for each in waiting if each == tag or (multiple and each < tag)}
-        deed.at = self.place.now()
+        operation.at = self.place.now()
 
-    async def _take(self, client: Client, queue: Owned, life: int) -> None:
+    async def _take(self, client: Client, queue: Owned, incarnation: int) -> None:
         """Get the oldest message, and acknowledge it."""
         oldest = next((content for content in queue.contents if not content.removed), None)
         received = await client.call("basic.get", 0, queue.name, False)
         if received.body != (oldest.name if oldest else b""):
             raise Violated(f"{queue.name!r} gave {received.body!r}, and its oldest is {oldest and oldest.name!r}")
         if oldest is not None:
-            oldest.removed = Deed(life)
+            oldest.removed = Deed(incarnation)
             client.send("basic.ack", received.arguments[0], False)
             await count_ready(client, queue.name)
             oldest.removed.at = self.place.now()
 
-    async def _purge(self, client: Client, queue: Owned, life: int) -> None:
-        deed = Deed(life)
-        queue.remove_all(deed)
+    async def _purge(self, client: Client, queue: Owned, incarnation: int) -> None:
+        operation = Deed(incarnation)
+        queue.remove_all(operation)
         await client.call("queue.purge", 0, queue.name, False)
-        deed.at = self.place.now()
+        operation.at = self.place.now()
 
-    async def _begin_again(self, client: Client, queue: Owned, life: int) -> None:
+    async def _begin_again(self, client: Client, queue: Owned, incarnation: int) -> None:
         """Delete the queue, and usually declare one of the same name."""
-        queue.deed, queue.declares = Deed(life), False
+        queue.deed, queue.declares = Deed(incarnation), False
         queue.remove_all(queue.deed)
         await client.call("queue.delete", 0, queue.name, False, False, False)
         queue.deed.at = self.place.now()
         if self.random.random() < 0.7:
-            queue.deed, queue.declares = Deed(life), True
+            queue.deed, queue.declares = Deed(incarnation), True
             await self._declare(client, queue)
 
 

@@ -1,18 +1,18 @@
 """The queues of the scenario, as a table: how each is declared, and what happens to its messages by design.
 
-    publish to        arrives in            dies into
+    publish to        arrives in            is dead-lettered to
     news (fanout)     jobs copy ledger      jobs: rejected -> graves
     fresh             fresh                 expired -> graves          each message has a time to live of its own
     delay             delay                 expired -> due             a retry loop: nobody consumes `delay`
-    short             short                 too many -> graves         x-max-length, the oldest goes
-    trials            trials                given back too often -> graves    a quorum queue with a delivery limit
+    short             short                 overflow -> graves         x-max-length, the oldest goes
+    trials            trials                requeued too often -> graves      a quorum queue with a delivery limit
     claims            claims                expired, rejected -> gate  a quorum queue with at-least-once; `gate` is soon full
     strict            strict                                           x-max-length, the newest is refused
     ranks             ranks                                            priorities
-    gifts             gifts                                            consumers without acknowledgements
-    nowhere           no queue: a mandatory message comes back
+    gifts             gifts                                            consumers with no-ack
+    nowhere           no queue: a mandatory message is returned
 
-`graves` is a fanout exchange too, so that two queues share the body of each dead letter: `dead` and `archive`.
+`graves` is the dead-letter exchange.  It is a fanout, so the queues `dead` and `archive` share the body of each dead letter.
 
 Source: RabbitMQ documentation, "Queues", "Dead Letter Exchanges", "Time-To-Live and Expiration", "Queue Length Limit",
 "Priority Queue Support", "Quorum Queues".  Next: clients.py publishes and consumes.
@@ -31,16 +31,16 @@ MAX_PRIORITY = 5
 class Queue:
     """One durable queue.
 
-    heirs     the queues that get its dead letters
-    ttl_s     how long a message may wait in it
-    most      how many messages may wait in it
+    heirs     its dead-letter queues
+    ttl_s     its `x-message-ttl`, in seconds
+    most      its `x-max-length`
     refuses   whether the newest is refused when the queue is full; otherwise the oldest is dropped
-    limit     how often a message may be given back before it is a dead letter; None outside of quorum queues
-    late      whether it gets dead letters that their queue has held until there was room, perhaps across a restart
-    ranked    whether messages of a higher priority overtake
+    limit     its `x-delivery-limit` if it is a quorum queue, and otherwise None
+    late      whether it gets dead letters at least once; their source holds them until there is room, even across a restart
+    ranked    whether it is a priority queue
     ordered   whether its messages come in the order in which they were published; dead letters need not
-    readers   "crowd": several consumers share it; "alone": one exclusive consumer; "gifts": consumers that do not
-              acknowledge; "nobody": it is read at the end only
+    readers   "crowd": several consumers share it; "alone": one exclusive consumer; "gifts": consumers with
+              `no-ack`; "nobody": it is read at the end only
     """
 
     name: str
@@ -61,7 +61,9 @@ class Queue:
 
 
 BURIED: dict[str, object] = {"x-dead-letter-exchange": GRAVES}
+"""The arguments of a queue that dead-letters to GRAVES."""
 HEIRS = ("dead", "archive")
+"""The queues that are bound to GRAVES."""
 DELAY_S = 1.5
 SHORT, STRICT, GATE = 8, 5, 2
 CLAIM_S = 0.2
@@ -140,9 +142,9 @@ ROUTES = {
 
 
 def reachable(routes: tuple[str, ...]) -> list[Queue]:
-    """Return the queues that messages of these routes can reach.  Queues for dead letters come last."""
+    """Return the queues that messages of these routes can reach.  Dead-letter queues come last."""
     names = dict.fromkeys(queue for route in routes for queue in ROUTES[route].queues)
-    names |= dict.fromkeys(heir for name in names for heir in QUEUES[name].heirs)
+    names |= dict.fromkeys(target for name in names for target in QUEUES[name].heirs)
     return [QUEUES[name] for name in names]
 
 
@@ -158,6 +160,6 @@ async def declare(client: Client) -> None:
 
 
 async def count_ready(client: Client, name: str) -> tuple[int, int]:
-    """Return the number of ready messages, and the reply's `place`.  The server has handled all that was sent before."""
+    """Return the number of ready messages and the reply's sequence number.  All that was sent before has been handled."""
     reply = await client.call("queue.declare", 0, name, True, True, False, False, False, {})
     return reply.arguments[1], reply.place

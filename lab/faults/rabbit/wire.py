@@ -34,7 +34,7 @@ CHANNEL = 1
 
 NUMBERS = {"o": "B", "h": "H", "l": "I", "L": "Q", "T": "Q"}
 """Argument letters that are plain numbers.  The others: s short string, S long string, F table, b bit; neighbouring
-bits share octets."""
+bits share bytes."""
 
 METHODS = {
     "connection.start": (10, 10, "ooFSS"),
@@ -125,7 +125,7 @@ class Fault(AssertionError):
 
 
 class Received(NamedTuple):
-    """One method from the server, with its message if it carries one.  `place` is its number on the connection."""
+    """One method from the server, with its message if it carries one.  `place` is its sequence number on the connection."""
 
     method: str
     arguments: tuple[Any, ...]
@@ -214,7 +214,7 @@ def encode(letters: str, values: tuple[Any, ...]) -> bytes:
 
 
 def packed(bits: list[bool]) -> bytes:
-    """Put neighbouring bits into octets; the first one is the lowest."""
+    """Put neighbouring bits into bytes; the first one is the lowest."""
     size = (len(bits) + 7) // 8
     return sum(1 << place for place, bit in enumerate(bits) if bit).to_bytes(size, "little")
 

@@ -1,15 +1,15 @@
-"""Keys that the server may evict: a key may vanish at any moment, but what is there is what was written last.
+"""The promises of Redis about eviction.  A key may vanish at any moment, but a key that exists must not be stale.
 
     Cell         one key, and all that it has held: written, counted, or seen to be gone
     Cache        all cells of a run, and the rules
     CacheWriter  one connection with keys of its own, so that it can predict every reply
 
-    gone      a key that was seen to be gone does not come back, not even with a restart
-    stale     a key that is there holds what was acknowledged last, or something that was sent later
-    torn      two keys that are only written together, by a transaction or a script, are equal when both are there
-    within    a transaction or a script finds what it has written itself
+    no return   A key that a client has found evicted does not come back, not even after a restart.
+    not stale   A key that exists holds the last acknowledged value, or one that was sent later.
+    atomicity   Two keys that are always written together, by a transaction or a script, are equal if both exist.
+    isolation   No key is evicted in the middle of the transaction or script that has written it.
 
-A crash may take what the appendfsync window covers.  Then an older state is allowed, as in checker.py.
+A crash may lose the writes within the window of appendfsync.  Then an older value is allowed, as in checker.py.
 """
 
 from collections.abc import Callable
@@ -70,7 +70,7 @@ class Cache:
     def judge(
         cell: Cell, value: bytes | None, must_stand: Callable[[float | None], bool], now: float | None
     ) -> list[str]:
-        """Compare `value`, which was read at `cell.key`, with what may be there; returns the complaints."""
+        """Compare `value`, which was read at `cell.key`, with the allowed values, and return the violations."""
         allowed = cell.allowed(must_stand)
         if now is not None:
             cell.states.append(State(value, now))
@@ -96,8 +96,8 @@ class CacheWriter:
 
     async def act(self, unique: bytes) -> str | None:
         """Do one thing, and return what is wrong with the reply, if anything.  Raises ReplyError for a refusal."""
-        deed = self.random.choice((self._count, self._count, self._count, self._write, self._write, self._look))
-        return await deed(unique)
+        operation = self.random.choice((self._count, self._count, self._count, self._write, self._write, self._get))
+        return await operation(unique)
 
     async def _count(self, unique: bytes) -> str | None:
         """Send INCR.  The reply must be one more than before, or 1 if the key was evicted."""
@@ -133,7 +133,7 @@ class CacheWriter:
             state.known_at = self.now()
         return None if reply == value else f"{left!r} was gone within the unit that wrote it"
 
-    async def _look(self, unique: bytes) -> str | None:
+    async def _get(self, unique: bytes) -> str | None:
         cell = self.random.choice([*self.counters, *(cell for pair in self.pairs for cell in pair)])
         value = cast(bytes | None, await self.client.call("GET", cell.key))
         expected = cell.states[-1].value

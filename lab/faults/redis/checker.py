@@ -1,10 +1,14 @@
-"""What clients saw, and whether what the server holds can be explained by it.
+"""The promises of Redis about crashes, checked by comparing the server's keys with the history of the clients.
 
-    Session    one private writer's commands on keys of its own: one cut must explain them all
-    Claim      a value given to a shared key: present when acknowledged, absent when never sent, never there twice
-    Pool       values that are put in and taken out: never both taken and there
-    Lease      a value with a deadline: there before, gone after
-    History    all of them, and the times at which the power failed: which acknowledged writes must survive
+    durability   An acknowledged write survives, and so does a value that a client has read.  A power failure may lose only
+                 the last `window_s` seconds, as appendfsync allows.  `History.must_stand` applies this rule.
+    prefix       The keys of one connection hold the result of its first n commands, for some n (`Session`, model.py).
+    atomicity    A transaction or a script survives completely or not at all.
+    once         A value in a shared key was sent by a client, and is there only once (`Claim`).
+    pops         A value is popped at most once, and does not come back (`Pool`).
+    expiry       A key exists until its deadline and not after it, across restarts (`Lease`).
+
+cache.py and streams.py check the promises about eviction, streams and functions.
 
 Keys that belong together are read inside MULTI/EXEC.  The server may still find a command of a disconnected client in a
 socket, and that command must not run between two reads.
@@ -69,7 +73,7 @@ class Lease:
 class Pool:
     """A key to which some writers add values and from which others take them.  A value is there until it is taken.
 
-    unknown  takers who never got their reply: each may have taken one value
+    unknown  the number of pops that got no reply; each of them may have taken one value
     """
 
     key: bytes
@@ -107,7 +111,8 @@ class History:
         if acknowledged_at is None:
             return False
         return not self.window_s or not any(
-            struck - self.window_s < acknowledged_at <= silent for struck, silent in self.power_failures
+            failed_at - self.window_s < acknowledged_at <= last_reply_at
+            for failed_at, last_reply_at in self.power_failures
         )
 
     async def check(self, client: Client, nothing_in_flight: bool) -> None:
@@ -133,13 +138,14 @@ class History:
         return in_order(cast(list[Reply], replies[-1]))
 
     def check_session(self, session: Session, read: list[Reply], nothing_in_flight: bool) -> None:
+        """Check that `read` is the result of a prefix of the session's writes, which includes all that must survive."""
         if session.seen is not None:
             if read != session.seen:
                 self.violations.append(f"{session.prefix!r} read {read} after it had read {session.seen}")
             return
         units = [unit for unit in session.units if not unit.refused]
         floor = max(
-            (place for place, unit in enumerate(units, 1) if self.must_stand(unit.acknowledged_at)),
+            (count for count, unit in enumerate(units, 1) if self.must_stand(unit.acknowledged_at)),
             default=0,
         )
         acknowledged = sum(unit.acknowledged_at is not None for unit in units)
@@ -162,10 +168,10 @@ class History:
             b"shared:queue",
             *sorted({done for _, done in self.taken} | set(done_lists)),
         ]
-        wholes = [(b"SMEMBERS", b"shared:set"), (b"GET", b"shared:counter"), (b"SMEMBERS", self.bag.key)]
+        other_reads = [(b"SMEMBERS", b"shared:set"), (b"GET", b"shared:counter"), (b"SMEMBERS", self.bag.key)]
         lists.append(self.stack.key)
         ranges = [(b"LRANGE", key, b"0", b"-1") for key in lists]
-        replies = await client.pipeline([(b"MULTI",), *wholes, *ranges, (b"EXEC",)])
+        replies = await client.pipeline([(b"MULTI",), *other_reads, *ranges, (b"EXEC",)])
         members, counter, in_bag, *ranges_read = cast(list[list[bytes]], replies[-1])
         held = dict(zip(lists, ranges_read, strict=True))
         # Check the list, the set and the two pools.
@@ -193,11 +199,12 @@ class History:
         shown_before = max((count for count, at in self.seen_counts if self.must_stand(at)), default=0)
         if value < shown_before:
             self.violations.append(f"shared:counter is {value}; {shown_before} was seen")
-        answers = [count for count, _ in self.counted]
-        if not self.power_failures and len(answers) != len(set(answers)):
+        numbers = [count for count, _ in self.counted]
+        if not self.power_failures and len(numbers) != len(set(numbers)):
             self.violations.append("INCR gave the same number twice")
 
     def check_claims(self, place: str, claims: list[Claim], found: list[bytes]) -> None:
+        """Check that the key named `place` holds each acknowledged value exactly once, and nothing that was not sent."""
         present = set(found)
         missing = [c for c in claims if c.acknowledged_at is not None and c.value not in present]
         self.lost += len(missing)
@@ -218,13 +225,13 @@ class History:
             claim.value for claim in pool.removed if self.must_stand(claim.acknowledged_at) and claim.value in present
         ]
         missing = [c for c in pool.added if c.acknowledged_at is not None and c.value not in present | taken]
-        must = [c.value for c in missing if self.must_stand(c.acknowledged_at)]
+        lost = [c.value for c in missing if self.must_stand(c.acknowledged_at)]
         self.lost += max(0, len(missing) - pool.unknown)
         name = pool.key.decode()
         if back:
             self.violations.append(f"{name}: {shown(back)} was taken and is there again")
-        if len(must) > pool.unknown:
-            self.violations.append(f"{name}: {shown(must)} is missing, and {pool.unknown} takers got no reply")
+        if len(lost) > pool.unknown:
+            self.violations.append(f"{name}: {shown(lost)} is missing, and {pool.unknown} takers got no reply")
         if invented := sorted((present | taken) - {claim.value for claim in pool.added}):
             self.violations.append(f"{name}: {len(invented)} values that nobody put there, {shown(invented)}")
         if not self.power_failures and len(taken) < len(pool.removed):
@@ -267,11 +274,11 @@ class History:
 def matching_cuts(units: list[Unit], prefix: bytes, read: list[Reply], floor: int) -> list[int]:
     """Return each n, from `floor` up, for which the model answers `read` after the first n units."""
     model, cuts = Model(), []
-    for place, unit in enumerate([None, *units]):
+    for count, unit in enumerate([None, *units]):
         for command in unit.commands if unit else ():
             model.apply(command)
-        if place >= floor and model.reading(prefix) == read:
-            cuts.append(place)
+        if count >= floor and model.reading(prefix) == read:
+            cuts.append(count)
     return cuts
 
 

@@ -1,4 +1,4 @@
-"""What the sharing writers do: one short exchange on keys that all of them use.
+"""The operations of the writers that share their keys with each other.
 
     count     INCR
     push      MULTI SADD RPUSH EXEC
@@ -10,8 +10,8 @@
     draw      SPOP from the bag
     consume   BLPOP from the stack
 
-Each writes down what it is about to do before it sends, and the reply when that has come: between the two the outcome
-is unknown.  Next: checker.py compares the notes with what the server holds.
+Each operation is recorded in the history before it is sent, and again when its reply has come.  Between the two, its outcome
+is unknown.  Next: checker.py compares the history with what the server holds.
 """
 
 from collections.abc import Awaitable, Callable
@@ -42,7 +42,7 @@ LEASES: dict[str, tuple[str, ...]] = {
 
 @dataclass
 class Errands:
-    """One sharing writer's connection: its notes go to `history`, its moved jobs to the list `done`."""
+    """The operations of one writer on the shared keys.  It moves the jobs that it takes to the list `done`."""
 
     client: Client
     history: History
@@ -89,16 +89,16 @@ class Errands:
 
     async def lease(self, claim: Claim) -> None:
         ms = self.random.randint(*LEASE_MS)
-        way = LEASES[self.random.choice(self.leases) if len(self.leases) > 1 else self.leases[0]]
-        if any("{s}" in command for command in way):
+        templates = LEASES[self.random.choice(self.leases) if len(self.leases) > 1 else self.leases[0]]
+        if any("{s}" in command for command in templates):
             ms = (ms + 999) // 1000 * 1000
         lease = Lease(claim, ms / 1000, self.now())
         self.history.leases.append(lease)
-        words = {"key": lease.key.decode(), "value": claim.value.decode(), "ms": ms, "s": ms // 1000, "at": 0}
-        if any("{at}" in command for command in way):
+        values = {"key": lease.key.decode(), "value": claim.value.decode(), "ms": ms, "s": ms // 1000, "at": 0}
+        if any("{at}" in command for command in templates):
             seconds, micros = cast(list[bytes], await self.client.call("TIME"))
-            words["at"] = int(seconds) * 1000 + int(micros) // 1000 + ms
-        commands: list[Command] = [as_bytes(command.format(**words).split()) for command in way]
+            values["at"] = int(seconds) * 1000 + int(micros) // 1000 + ms
+        commands: list[Command] = [as_bytes(command.format(**values).split()) for command in templates]
         if len(commands) > 1:
             commands = [(b"MULTI",), *commands, (b"EXEC",)]
         reply = (await self.client.pipeline(commands))[-1]
@@ -128,6 +128,6 @@ class Errands:
 
     @property
     def all(self) -> tuple[Callable[[Claim], Awaitable[None]], ...]:
-        """The errands to draw from.  Some are listed twice, so that they race with each other more often."""
+        """The operations to draw from.  Some are listed twice, so that they race with each other more often."""
         often = (self.count, self.push, self.queue, self.take, self.look)
         return (*often, *often, self.lease, self.put, self.put, self.draw, self.consume)

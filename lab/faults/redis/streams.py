@@ -11,7 +11,8 @@ keeps them apart.
     consumers   a consumer that has asked is there, even if it got nothing
     functions   a loaded library is there, and the two writes of its function are both there or both missing
 
-A crash may take what the appendfsync window covers.  `must_stand` says whether a change is outside that window.
+A crash may lose the writes within the window of appendfsync.  The function `must_stand` gets the time of a reply, and returns
+whether that write must have survived all faults.
 """
 
 from collections import Counter
@@ -163,9 +164,9 @@ class StreamWriter:
 
     async def act(self, unique: bytes) -> None:
         """Do one thing, and note its reply.  Raises ReplyError if the server refuses."""
-        deeds = [self._add, self._call, self._tick, self._read, self._read, self._ack, self._claim] * 3
-        deeds += [self._load, self._read_again, self._join]
-        await (self.random.choice(deeds) if self.version else self._begin)(unique)
+        operations = [self._add, self._call, self._tick, self._read, self._read, self._ack, self._claim] * 3
+        operations += [self._load, self._read_again, self._join]
+        await (self.random.choice(operations) if self.version else self._begin)(unique)
 
     async def _begin(self, unique: bytes) -> None:
         """Create the groups unless they exist.  Blocks become small, so a restart replays the log with another block size."""

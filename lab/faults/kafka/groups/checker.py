@@ -1,13 +1,13 @@
-"""What a consumer group was promised, over all its members, generations and coordinators.
+"""The promises of Kafka to a consumer group, checked over all its members, generations and coordinators.
 
-    shares      in one generation a partition belongs to one member
+    assigned    in one generation, a partition is assigned to only one member
     fenced      once a generation has begun, no commit of an earlier one is accepted
-    resumed     a member resumes from the last commit, or from a commit that got no answer
+    resumed     a member resumes from the last commit, or from a commit that got no response
     consumed    no record below the group's committed offset was skipped: at the end, every record has been read
 
 The *last* commit needs care.  A coordinator that was cut off does not know that it has been replaced.  It goes on
-answering OffsetFetch from its memory, as in Kafka, so its answer may be stale.  But a broker proves that it is still
-the coordinator whenever its answer needs a write to the log: a commit, or the shares of a new generation.  With each
+answering OffsetFetch from its memory, as in Kafka, so its response may be stale.  But a broker proves that it is still
+the coordinator whenever its response needs a write to the log: a commit, or the assignments of a new generation.  With each
 proof, the checker notes how many commits had been acknowledged when the request was sent.  From then on, the broker
 must know those commits, and all that it has acknowledged itself.
 
@@ -39,7 +39,7 @@ class Commit:
 
 
 class Mark(NamedTuple):
-    """What was known at one moment."""
+    """The number of acknowledged commits and the latest generation, at the moment when a request was sent."""
 
     answers: int
     generation: int
@@ -48,7 +48,7 @@ class Mark(NamedTuple):
 class GroupHistory:
     """What all members of group `name` saw.
 
-    generation   the latest in which somebody was given a share
+    generation   the latest in which somebody was given an assignment
     consumed     partition -> offsets that somebody has read
     """
 
@@ -58,18 +58,18 @@ class GroupHistory:
         self.consumed: dict[int, set[int]] = {partition: set() for partition in range(partitions)}
         self._owners: dict[tuple[int, int], str] = {}
         self._commits = {partition: [Commit(0, -1, 0)] for partition in range(partitions)}
-        self._answers = 0
+        self._acknowledged = 0
         self._proven: dict[int, int] = {}
 
     def mark(self) -> Mark:
-        """Return what is known now.  Take the mark before sending a request, and pass it in with the answer."""
-        return Mark(self._answers, self.generation)
+        """Return what is known now.  Take the mark before sending a request, and pass it in with the response."""
+        return Mark(self._acknowledged, self.generation)
 
     def _proved(self, broker: int, asked: Mark) -> None:
         self._proven[broker] = max(self._proven.get(broker, 0), asked.answers)
 
     def was_given(self, broker: int, asked: Mark, generation: int, member: str, partitions: Iterable[int]) -> None:
-        """Note that `broker` has given `member` its share of a generation.  Raises Violated."""
+        """Note that `broker` has given `member` its assignment of a generation.  Raises Violated."""
         for partition in partitions:
             owner = self._owners.setdefault((generation, partition), member)
             if owner != member:
@@ -94,8 +94,8 @@ class GroupHistory:
                 f"group {self.name}: broker {broker} has taken a commit of generation {commit.generation} of partition "
                 f"{partition} after generation {asked.generation} had begun"
             )
-        self._answers += 1
-        commit.answered, commit.by = self._answers, broker
+        self._acknowledged += 1
+        commit.answered, commit.by = self._acknowledged, broker
         self._proved(broker, asked)
 
     def was_refused(self, partition: int, commit: Commit) -> None:
@@ -113,12 +113,12 @@ class GroupHistory:
                 f"it knew of {known.offset}, committed in generation {known.generation}: the commit is lost"
             )
 
-    def _known(self, partition: int, answers: int, broker: int = -1) -> Commit:
-        """Return the newest among the first `answers` acknowledged commits and those that `broker` has acknowledged."""
+    def _known(self, partition: int, count: int, broker: int = -1) -> Commit:
+        """Return the newest among the first `count` acknowledged commits and those that `broker` has acknowledged."""
         known = (
             commit
             for commit in self._commits[partition]
-            if 0 <= commit.answered <= answers or (commit.answered > 0 and commit.by == broker)
+            if 0 <= commit.answered <= count or (commit.answered > 0 and commit.by == broker)
         )
         return max(known, key=lambda commit: (commit.generation, commit.answered))
 
@@ -135,7 +135,7 @@ class GroupHistory:
 
     def committed(self, partition: int) -> int:
         """Return the offset of the last acknowledged commit."""
-        return self._known(partition, self._answers).offset
+        return self._known(partition, self._acknowledged).offset
 
     def verify(self, logs: dict[int, list[Stored]]) -> None:
         """Check that the group has read all of `logs`: partition -> its records.  Raises Violated."""

@@ -3,7 +3,7 @@
     Member   join -> sync (the leader assigns) -> resume from the group's offsets -> read, commit, heartbeat -> join again
              Like Kafka's own consumers, it goes on reading while its coordinator cannot be reached.  So some members
              commit for partitions that they have lost without knowing it, and those commits must be refused.
-    Crew     starts members, kills some (without LeaveGroup), lets some leave, and adds some, until the run drains.
+    Crew     starts members, kills some (without LeaveGroup), lets some leave, and adds some, until the clients stop sending.
 
 Now and then a member sends a commit of the previous generation, like a thread that has slept through a rebalance.
 
@@ -33,7 +33,7 @@ OUT_OF_STEP = (ILLEGAL_GENERATION, UNKNOWN_MEMBER, REBALANCE, FENCED_INSTANCE)
 
 @dataclass(frozen=True)
 class Ways:
-    """How the members of a group behave.  Times are in seconds, and values are drawn uniformly from the ranges."""
+    """The settings of a group's members.  Times are in seconds, and values are drawn uniformly from the ranges."""
 
     members: int = 0
     static: bool = False
@@ -83,17 +83,17 @@ class Member(Reading):
     # -- asking the coordinator ---------------------------------------------------------------------------------------
 
     async def _ask(self, key: int, body: bytes, answer_s: float | None = None) -> tuple[int, wire.Reader] | None:
-        """Ask the coordinator; return its node and its answer.  If none comes, forget the coordinator and return None."""
+        """Ask the coordinator; return its node and its response.  If none comes, forget the coordinator and return None."""
         if self.coordinator is None:
             self.coordinator = await self.find_coordinator(self.group.name)
         node = self.coordinator
         if node is None:
             return None
-        answer = await self.ask(node, key, body, answer_s)
-        if answer is None:
+        response = await self.ask(node, key, body, answer_s)
+        if response is None:
             self.coordinator = None
             return None
-        return node, answer
+        return node, response
 
     def _in_step(self, error: int, what: str) -> bool:
         """Handle an error code, and return whether to go on as before.  Raises Violated for a fatal error."""
@@ -109,38 +109,38 @@ class Member(Reading):
     # -- a generation begins ------------------------------------------------------------------------------------------
 
     async def _join(self) -> bool:
-        """Send JoinGroup and SyncGroup.  Return whether the member got its share."""
+        """Send JoinGroup and SyncGroup.  Return whether the member got its assignment."""
         if self.owned:
             self.before = [(self.held_as, partition, self.positions[partition]) for partition in self.owned]
         self.owned = []
         waits_s = self.ways.rebalance_s + self.pace.answer_s
         body = group_wire.join_group_request(self.group.name, TOPIC, self.me, self.ways.timeouts)
-        answered = await self._ask(wire.JOIN_GROUP, body, waits_s)
-        if answered is None:
+        result = await self._ask(wire.JOIN_GROUP, body, waits_s)
+        if result is None:
             return False
-        joined = group_wire.join_group(answered[1])
+        joined = group_wire.join_group(result[1])
         if joined.error == MEMBER_ID_REQUIRED:
             self.me = replace(self.me, member=joined.member)
             return await self._join()
         if not self._in_step(joined.error, "joins"):
             return False
         self.me = replace(self.me, generation=joined.generation, member=joined.member)
-        shares = self._shared(joined.members) if joined.members else {}
+        assignments = self._assign(joined.members) if joined.members else {}
         asked = self.group.mark()
-        body = group_wire.sync_group_request(self.group.name, self.me, shares)
-        answered = await self._ask(wire.SYNC_GROUP, body, waits_s)
-        if answered is None:
+        body = group_wire.sync_group_request(self.group.name, self.me, assignments)
+        result = await self._ask(wire.SYNC_GROUP, body, waits_s)
+        if result is None:
             return False
-        node, answer = answered
-        error, share = group_wire.sync_group(answer)
+        node, response = result
+        error, assignment = group_wire.sync_group(response)
         if not self._in_step(error, "asks for its share"):
             return False
-        self.owned, self.held_as = group_wire.partitions_of(share), self.me
+        self.owned, self.held_as = group_wire.partitions_of(assignment), self.me
         self.group.was_given(node, asked, self.me.generation, self.name, self.owned)
         self.joined += 1
         return True
 
-    def _shared(self, members: tuple[str, ...]) -> dict[str, bytes]:
+    def _assign(self, members: tuple[str, ...]) -> dict[str, bytes]:
         """Assign every partition to a member, as the leader of a generation does.  The result varies at random."""
         first = self.random.randrange(len(members))
         given: dict[str, list[int]] = {member: [] for member in members}
@@ -151,11 +151,11 @@ class Member(Reading):
     async def _resume(self) -> bool:
         """Move to the group's committed offset in each owned partition.  Return whether that succeeded."""
         for partition in self.owned:
-            answered = await self._ask(wire.OFFSET_FETCH, wire.offset_fetch_request(self.group.name, TOPIC, partition))
-            if answered is None:
+            result = await self._ask(wire.OFFSET_FETCH, wire.offset_fetch_request(self.group.name, TOPIC, partition))
+            if result is None:
                 return False
-            node, answer = answered
-            error, offset = wire.offset_fetch(answer)
+            node, response = result
+            error, offset = wire.offset_fetch(response)
             if not self._in_step(error, "asks where its group was"):
                 return False
             self.group.resumes(node, partition, self.name, offset)
@@ -193,10 +193,10 @@ class Member(Reading):
         if now < self._heartbeat_at:
             return True
         self._heartbeat_at = now + self.ways.heartbeat_s
-        answered = await self._ask(wire.HEARTBEAT, group_wire.heartbeat_request(self.group.name, self.me))
-        if answered is None:
+        result = await self._ask(wire.HEARTBEAT, group_wire.heartbeat_request(self.group.name, self.me))
+        if result is None:
             return True
-        error = group_wire.error_of(answered[1])
+        error = group_wire.error_of(result[1])
         return self._in_step(error, "sends a heartbeat") or error in MAY_BE_REPEATED
 
     async def _commit(self, partition: int) -> bool:
@@ -213,11 +213,11 @@ class Member(Reading):
     async def _commit_as(self, by: Membership, partition: int, offset: int) -> bool:
         asked, commit = self.group.mark(), self.group.commits(partition, by.generation, offset)
         body = wire.offset_commit_request(self.group.name, TOPIC, partition, offset, by)
-        answered = await self._ask(wire.OFFSET_COMMIT, body)
-        if answered is None:
+        result = await self._ask(wire.OFFSET_COMMIT, body)
+        if result is None:
             return True
-        node, answer = answered
-        error = wire.offset_commit(answer)
+        node, response = result
+        error = wire.offset_commit(response)
         if not error:
             self.group.was_committed(node, asked, partition, commit)
         elif error in OUT_OF_STEP:
@@ -234,9 +234,9 @@ class Member(Reading):
         """Send LeaveGroup.  A static member sends none, because it is expected back."""
         if self.me.member and self.me.instance is None:
             body = group_wire.leave_group_request(self.group.name, self.me)
-            answered = await self._ask(wire.LEAVE_GROUP, body)
-            if answered is not None:
-                self._in_step(group_wire.error_of(answered[1]), "leaves")
+            result = await self._ask(wire.LEAVE_GROUP, body)
+            if result is not None:
+                self._in_step(group_wire.error_of(result[1]), "leaves")
 
 
 class Crew:
@@ -263,7 +263,7 @@ class Crew:
                     self._ended(task)
                     task.result()
                 if not ended and not self.place.draining:
-                    await self._deed()
+                    await self._change_members()
                 elif not self.members:
                     self._start()
         finally:
@@ -294,16 +294,16 @@ class Crew:
         self.shares += member.joined
         self.resumed += member.resumed
 
-    async def _deed(self) -> None:
+    async def _change_members(self) -> None:
         """Kill and replace a member, let one leave, or add one."""
-        deeds = ["kill", "leave"] if len(self.members) > self.ways.members else ["kill", "leave", "add"]
-        deed = self.random.choice(deeds)
-        self.counts[deed] = self.counts.get(deed, 0) + 1
-        if deed == "add":
+        actions = ["kill", "leave"] if len(self.members) > self.ways.members else ["kill", "leave", "add"]
+        action = self.random.choice(actions)
+        self.counts[action] = self.counts.get(action, 0) + 1
+        if action == "add":
             self._start()
             return
         task, member = self.random.choice(list(self.members.items()))
-        if deed == "leave":
+        if action == "leave":
             member.leaving = True
             return
         await self._kill(task)

@@ -1,13 +1,13 @@
 """What the members of a consumer group say to its coordinator, written out by hand as in ../wire.py.
 
     JoinGroup    I am (still) here, I read this topic     -> the generation, who leads it, and to the leader: all members
-    SyncGroup    from the leader: who gets what           -> my share
+    SyncGroup    from the leader: who gets what           -> my assignment
     Heartbeat    still here                               -> fine, or: join again
     LeaveGroup   no longer here
 
-A coordinator hands subscriptions and shares on as bytes; only clients read them.
+A coordinator hands subscriptions and assignments on as bytes; only clients read them.
 
-    subscription   version i16, topics, user data         share   version i16, topics each with partitions, user data
+    subscription   version i16, topics, user data      assignment   version i16, topics each with partitions, user data
 
 Source: kafka.apache.org/protocol; `ConsumerProtocolSubscription.json`, `ConsumerProtocolAssignment.json`.
 """
@@ -40,7 +40,7 @@ def share(topic: str, partitions: list[int]) -> bytes:
 
 
 def partitions_of(data: bytes) -> list[int]:
-    """Return the partitions of a share.  A member that the leader did not know gets an empty share."""
+    """Return the partitions of an assignment.  A member that the leader did not know gets an empty assignment."""
     if not data:
         return []
     reader = Reader(data)
@@ -91,7 +91,7 @@ def sync_group_request(group: str, by: Membership, shares: dict[str, bytes]) -> 
 
 
 def sync_group(answer: Reader) -> tuple[int, bytes]:
-    """Return the error and the share."""
+    """Return the error and the assignment."""
     answer.take("i")
     return answer.take("h"), answer.records()
 
@@ -105,6 +105,6 @@ def leave_group_request(group: str, by: Membership) -> bytes:
 
 
 def error_of(answer: Reader) -> int:
-    """Return the error of a Heartbeat or LeaveGroup answer."""
+    """Return the error of a Heartbeat or LeaveGroup response."""
     answer.take("i")
     return int(answer.take("h"))

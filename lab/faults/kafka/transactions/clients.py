@@ -87,10 +87,10 @@ class Transactor(Client):
         name, which = target
         while self._nodes.get(target, -1) < 0:
             if isinstance(which, bytes):
-                if answer := await self.ask_anyone(wire.FIND_COORDINATOR, wire.string(name) + which):
-                    self._nodes[target] = wire.find_coordinator(answer)[1]
-            elif answer := await self.ask_anyone(wire.METADATA, wire.metadata_request(name)):
-                led = wire.metadata(answer)[1].get(which, wire.Led(-1, -1))
+                if response := await self.ask_anyone(wire.FIND_COORDINATOR, wire.string(name) + which):
+                    self._nodes[target] = wire.find_coordinator(response)[1]
+            elif response := await self.ask_anyone(wire.METADATA, wire.metadata_request(name)):
+                led = wire.metadata(response)[1].get(which, wire.Led(-1, -1))
                 # A broker that is cut off still names the old leader, in an older epoch (KIP-320).
                 if led.epoch >= self._leader_epochs[target]:
                     self._nodes[target], self._leader_epochs[target] = led.leader, led.epoch
@@ -99,7 +99,7 @@ class Transactor(Client):
         return self._nodes[target]
 
     async def exchange(self, node: int, *requests: Request) -> list[tuple[int, Any]]:
-        """Send requests without waiting for answers in between.  Return their errors and results, or [] if one is lost."""
+        """Send requests without waiting for responses in between.  Return their errors and results, or [] if one is lost."""
         try:
             connection = await self.connection(node)
             async with asyncio.timeout(self.pace.answer_s):
@@ -115,17 +115,17 @@ class Transactor(Client):
     async def call(self, target: Target, *requests: Request) -> Any:
         """Repeat requests until all succeed, and return the result of the last.  Raises SessionEnded, Violated."""
         while True:
-            answers = await self.exchange(await self.locate(target), *requests)
-            error = next((error for error, _ in answers if error), 0)
-            if answers and not error:
-                return answers[-1][1]
+            responses = await self.exchange(await self.locate(target), *requests)
+            error = next((error for error, _ in responses if error), 0)
+            if responses and not error:
+                return responses[-1][1]
             del self._nodes[target]
             await self.pause()
             # In the first protocol, only a new epoch keeps a lost request out of the next transaction.
-            if error in ENDS_SESSION or (not answers and self.session.protocol == 1):
+            if error in ENDS_SESSION or (not responses and self.session.protocol == 1):
                 raise SessionEnded
             if error == OUT_OF_ORDER_SEQUENCE:
-                raise Violated(f"a batch of {self.session} to {target} is out of order: {answers}")
+                raise Violated(f"a batch of {self.session} to {target} is out of order: {responses}")
             # OFFSET_OUT_OF_RANGE comes from a former leader that is still catching up.  The verdict finds real losses.
             if error and error not in RETRIABLE and error != OUT_OF_RANGE:
                 raise Violated(f"{self.session} meets the fatal error {error} at {target}")
@@ -187,13 +187,13 @@ class Worker(Transactor):
             with suppress(SessionEnded):
                 await self.start(self.name, self.random.choice((1, 2, 2)))
                 if zombie is not None:
-                    answers = await self.exchange(await self.locate(self.coordinator), zombie.end(commit=True))
-                    if answers and not answers[0][0]:
+                    responses = await self.exchange(await self.locate(self.coordinator), zombie.end(commit=True))
+                    if responses and not responses[0][0]:
                         raise Violated(f"the zombie {zombie} has committed after {self.session} began")
-                await self._live((INPUT, partition))
+                await self._transform((INPUT, partition))
                 zombie = self.session
 
-    async def _live(self, source: Place) -> None:
+    async def _transform(self, source: Place) -> None:
         """Go on from the committed offset, and return in the middle of some transaction."""
         partition, known = source[1], self.ledger.offsets
         position = max(0, await self.committed_offset(self.name, source))
@@ -204,34 +204,34 @@ class Worker(Transactor):
             fetched = await self.call(source, fetch_committed(source, position, self.pace.fetch_wait_ms))
             if not (offsets := list(fetched.records)[:RECORDS_MAX]):
                 continue
-            fate = self.random.choices(("commit", "abort", "die"), (7, 2, 1))[0]
+            outcome = self.random.choices(("commit", "abort", "die"), (7, 2, 1))[0]
             rows = [table_row(partition, offset) for offset in offsets]
             outputs: list[Pair] = [(b"", b"%d:%d" % (partition, offset)) for offset in offsets]
-            if fate != "commit":
+            if outcome != "commit":
                 rows = outputs = [(table_row(partition, self.random.randint(0, position))[0], POISON)]
             await self.write(OUTPUT, outputs)
             await self.write(TABLE, rows)
             await self.send_offset(self.name, source, offsets[-1] + 1)
-            if fate == "die":
+            if outcome == "die":
                 return
-            await self.end(fate == "commit")
-            position = offsets[-1] + 1 if fate == "commit" else position
+            await self.end(outcome == "commit")
+            position = offsets[-1] + 1 if outcome == "commit" else position
 
 
 class Meddler(Transactor):
     """Takes a new transactional id each time, so that no later marker hides a transaction that it has left hanging."""
 
     async def run(self, sender: Transactor) -> None:
-        """Meddle until the run drains.  `sender` lends its connections to the batch that races with an abort."""
+        """Misuse transactions until `draining` is set.  The batch that races with an abort is sent by `sender`."""
         for number in count():
             if self.place.draining:
                 return
             with suppress(SessionEnded):
                 await self.start(f"{self.name}-{number}", protocol=1)
-                deed = self.random.choices(("race", "commit twice", "abandon"), (7, 2, 1))[0]
-                if deed == "race":
+                action = self.random.choices(("race", "commit twice", "abandon"), (7, 2, 1))[0]
+                if action == "race":
                     await self._race(sender)
-                elif deed == "commit twice":
+                elif action == "commit twice":
                     await self._commit_twice(self.session.name)
                 else:
                     await self.write(TABLE, [(table_row(each, 0)[0], POISON) for each in (0, 1)])

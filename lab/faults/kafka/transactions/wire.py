@@ -28,7 +28,7 @@ Pair = tuple[bytes, bytes | None]
 
 
 class Request(NamedTuple):
-    """A request, and the function that returns the error and the result of its answer."""
+    """A request, and the function that returns the error and the result of its response."""
 
     key: int
     version: int
@@ -49,7 +49,7 @@ def one_partition(place: Place, rest: bytes = b"") -> bytes:
 
 
 def flexible(key: int, version: int, fields: bytes, layout: str) -> Request:
-    """Return a request in the compact layout.  `layout` is the struct format of its answer's error and result."""
+    """Return a request in the compact layout.  `layout` is the struct format of its response's error and result."""
 
     def read(answer: Reader) -> tuple[int, Any]:
         error, *result = struct.unpack_from(">x" + layout, answer.data, answer.position)
@@ -59,7 +59,7 @@ def flexible(key: int, version: int, fields: bytes, layout: str) -> Request:
 
 
 def up_to_error(place: Place) -> str:
-    """Return the struct format of an answer from its list of topics to the error of its one partition."""
+    """Return the struct format of a response from its list of topics to the error of its one partition."""
     return f"x {len(compact(place[0]))}x x 4x h"
 
 
