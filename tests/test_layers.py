@@ -70,7 +70,7 @@ CONNECTIONS = {
     "kvstore/network/peers.py",
     "kvstore/api/redis_connection.py",
 }
-HTTP_SITES = {"minirabbit/management/site.py"}
+HTTP_SITES = {"minirabbit/management/site.py", "ratelimit/service/http_api.py"}
 HANDED_DOWN = {"serving.clock", "serving.config", "serving.background", "serving.encodings", "serving.kinds"}
 
 MEETS_THE_MACHINE = {
