@@ -1,34 +1,17 @@
-"""`mini chaos run DRILL`: a scenario against real processes.
-
-The drills are in modules of lab/, each with DRILLS, run() and report_lines().  SERVERS says which options each module
-takes.
-"""
+"""`mini chaos run DRILL`: a scenario against real processes.  The drills are in the folders of lab/faults."""
 
 import sys
-from types import ModuleType
 from typing import Any
 
 import click
 
 from cli.words import Choice, Group
-from lab.faults.kafka import real as kafka_chaos
-from lab.faults.kafka.transactions import real as kafka_exactly_once
-from lab.faults.kv import real as kv_chaos
-from lab.faults.lb import real as lb_chaos
-from lab.faults.rabbit import real as rabbit_chaos
-from lab.faults.redis import real as redis_chaos
+from lab.faults import real
+from lab.faults.frame import report_lines
 from lab.processes.child import ChildError
 from lab.processes.redis import PeerMissing
 
-SERVERS: dict[ModuleType, tuple[str, ...]] = {
-    redis_chaos: ("rounds", "real"),
-    kafka_chaos: ("seconds", "outage"),
-    kafka_exactly_once: ("seconds",),
-    rabbit_chaos: ("rounds", "real"),
-    kv_chaos: ("rounds",),
-    lb_chaos: ("rounds",),
-}
-DRILLS = {name: (lab, drill) for lab in SERVERS for name, drill in lab.DRILLS.items()}
+ALL_DRILLS = real.all_drills()
 
 EPILOG = """
 \b
@@ -53,12 +36,12 @@ def chaos() -> None:
 @chaos.command("list")
 def list_drills() -> None:
     """List the drills."""
-    for name, (_, drill) in DRILLS.items():
+    for name, drill in ALL_DRILLS.items():
         click.echo(f"{name:26} {drill.doc}")
 
 
 @chaos.command()
-@click.argument("drill", type=Choice(sorted(DRILLS)), metavar="DRILL")
+@click.argument("drill", type=Choice(sorted(ALL_DRILLS)), metavar="DRILL")
 @click.option(
     "--rounds",
     type=click.IntRange(min=1),
@@ -70,15 +53,24 @@ def list_drills() -> None:
 @click.option("--real", is_flag=True, help="Use the real server (redis, rabbit), to show that the checker is fair.")
 def run(drill: str, seed: int, **options: Any) -> None:
     """Run one drill, and report what was acknowledged, what was lost, and how long the server was unavailable."""
-    lab, chosen = DRILLS[drill]
+    chosen = ALL_DRILLS[drill]
     given = {name: value for name, value in options.items() if value}
     for name in given:
-        if name not in SERVERS[lab]:
+        if name not in chosen.options:
             raise click.BadOptionUsage(name, f"--{name} means nothing to {drill}")
     try:
-        report = lab.run(chosen, seed=seed, note=click.echo, **given)
+        report = real.run(chosen, seed=seed, note=click.echo, **given)
     except (ChildError, PeerMissing) as error:
         raise click.ClickException(str(error)) from None
-    click.echo("\n".join(["", *lab.report_lines(report)]))
+    click.echo("\n".join(["", *report_lines(report)]))
     click.echo("kept every promise" if not report.violations else "BROKEN: see the violations above")
     sys.exit(1 if report.violations else 0)
+
+
+def __getattr__(name: str) -> Any:
+    """Return the tables DRILLS and SERVERS, which programs may still import from here."""
+    if name not in ("DRILLS", "SERVERS"):
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    from mini_infra.former.drills import tables
+
+    return getattr(tables, name)

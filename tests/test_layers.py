@@ -137,6 +137,7 @@ def test_arrows_only_point_right(package):
         for path in sources(package)
         for module, _ in imports(path)
         if module.partition(".")[0] in PACKAGES and module.partition(".")[0] not in allowed
+        if not name_of(path).startswith("mini_infra/former/")  # an adapter imports the code that has replaced it
     ]
     assert wrong == []
 

@@ -109,6 +109,8 @@ def test_the_readme_of_a_package_links_each_of_its_files(package):
     if package == "lab":  # the folders of the servers are all alike, so a link to a folder is enough there
         folders = [folder / name for name in linked if re.fullmatch(r"(faults|bench)/\w+", name)]
         linked |= {os.path.relpath(path, folder) for each in folders for path in each.rglob("*.py")}
+    if package == "mini_infra" and "former" in linked:  # nobody needs to read the adapters for former names
+        linked |= {os.path.relpath(path, folder) for path in (folder / "former").rglob("*.py")}
     empty = {path for path in folder.rglob("*.py") if path.name == "__init__.py" and path.parent.name != "values"}
     chapters = {path.relative_to(folder).as_posix() for path in set(folder.rglob("*.py")) - empty}
     assert chapters - linked == set()

@@ -1,14 +1,32 @@
-"""`mini chaos`, on Debian's server: a short drill."""
+"""`mini chaos`: its list, its options, its verdict, and a short drill on Debian's server."""
 
 from click.testing import CliRunner
 
+from cli import chaos
 from cli.main import main
+from lab.faults.frame import Drill
+from lab.faults.redis.scenario import Report
 
 
-def test_the_drills_are_listed():
-    output = CliRunner().invoke(main, ["chaos", "list"]).output
-    assert "redis-kill9 " in output
-    assert "kafka-kill-leader " in output
+def test_the_list_has_the_drills_of_all_folders_and_says_what_must_hold():
+    rows = dict(line.split(maxsplit=1) for line in CliRunner().invoke(main, ["chaos", "list"]).output.splitlines())
+    assert rows.keys() >= {"redis-kill9", "kafka-exactly-once", "rabbit-kill9", "kv-kill-two", "lb-kill-backend"}
+    assert [name for name, doc in rows.items() if ": " not in doc] == []
+
+
+def test_every_option_of_a_drill_is_an_option_of_the_command():
+    taken = {option for drill in chaos.ALL_DRILLS.values() for option in drill.options}
+    assert taken == {each.name for each in chaos.run.params} - {"drill", "seed"}
+
+
+def test_a_broken_promise_is_printed_and_gives_exit_code_1(monkeypatch):
+    async def play(plan, folder, random, note):
+        return Report(violations=["a key is gone"])
+
+    monkeypatch.setitem(chaos.ALL_DRILLS, "redis-kill9", Drill("redis-kill9", "", play, None))
+    result = CliRunner().invoke(main, ["chaos", "run", "redis-kill9"])
+    assert result.exit_code == 1
+    assert result.output.endswith("VIOLATION  a key is gone\nBROKEN: see the violations above\n")
 
 
 def test_an_option_that_means_nothing_to_a_drill_is_refused():

@@ -1,11 +1,10 @@
-"""Kafka under faults, with real processes: `mini chaos run kafka-kill-leader`, and two more.
+"""Kafka's drills: three real brokers under faults, with librdkafka as their client.
 
-    create the topic ── load begins ── strike, mend, wait until all are in sync, strike ... ── load drains
+    create the topic ── load begins ── a fault, its end, wait until all are in sync, a fault ... ── load drains
         ── every replica in sync ── consumers at the end ── nodes stop ── every log is read from the disk
 
-The nemesis is the simulation's (nemesis.py), with real signals and relays.  So is the checker
-(checker.py), which reads the files that the brokers left.  A drill adds a real client and the kernel,
-and measures how long a partition was unavailable.
+The nemesis (nemesis.py) and the checker (checker.py) are those of the simulation.  The checker reads the files that the
+brokers left.  A drill also measures how long a partition was unavailable.
 
 Faults never overlap.  A write needs two of three replicas, so two faults at once may stop a partition, and that would
 say nothing about the speed of a failover.
@@ -14,20 +13,20 @@ say nothing about the speed of a failover.
 from __future__ import annotations
 
 import asyncio
-import tempfile
-from collections.abc import Callable
 from dataclasses import dataclass, field
+from functools import partial
 from itertools import pairwise
 from pathlib import Path
 from random import Random
 
 from lab.faults import frame
-from lab.faults.frame import Violated
+from lab.faults.frame import Drill, Note, Violated, cancel, counted
 from lab.faults.kafka.checker import History
 from lab.faults.kafka.nemesis import Nemesis, Weather
 from lab.faults.kafka.real_clients import Load, create_topic
-from lab.faults.kafka.real_cluster import NODES, RealCluster
+from lab.faults.kafka.real_cluster import NODES, RealCluster, Timeline
 from lab.faults.kafka.wire import Stored, records_of
+from lab.faults.real import by_name
 from lab.processes.child import ChildError
 
 TOPIC = "chaos"
@@ -40,35 +39,11 @@ WARM_S = 1.0
 
 
 @dataclass(frozen=True)
-class Drill:
-    """One entry of `mini chaos run`."""
+class Plan:
+    """Which faults a drill causes, and for how long."""
 
-    name: str
-    doc: str
     faults: tuple[str, ...]
     seconds: float = 120.0
-
-
-DRILLS = {
-    drill.name: drill
-    for drill in (
-        Drill(
-            "kafka-kill-leader",
-            "kill -9 and SIGSTOP for leaders and controllers: nothing lost, order kept, no outage over 5 s",
-            ("kill_leader", "pause_leader", "kill_controller", "pause_controller"),
-        ),
-        Drill(
-            "kafka-isolate-controller",
-            "the active controller, a broker too, is cut off from the other nodes; clients still reach it",
-            ("isolate_controller", "silence_controller"),
-        ),
-        Drill(
-            "kafka-rolling-restart",
-            "SIGTERM to one broker after the other, the next when the last one is in sync again",
-            ("rolling_restart",),
-        ),
-    )
-}
 
 
 @dataclass
@@ -124,13 +99,13 @@ class Striker(Nemesis):
 
     async def isolate_controller(self) -> None:
         """Reset the links of the active controller."""
-        await self._apart(silent=False)
+        await self._cut_off_controller(silent=False)
 
     async def silence_controller(self) -> None:
         """Hold back all bytes on the links of the active controller, and deliver them late."""
-        await self._apart(silent=True)
+        await self._cut_off_controller(silent=True)
 
-    async def _apart(self, silent: bool) -> None:
+    async def _cut_off_controller(self, silent: bool) -> None:
         node = self._controller()
         self.real.silent = silent
         how = "silence" if silent else "cut"
@@ -170,70 +145,67 @@ class Report(frame.Report):
     def longest_unavailability_s(self) -> float:
         return max((seconds for seconds, _ in self.outages.values()), default=0.0)
 
+    def rows(self) -> dict[str, object]:
+        outages = sorted(self.outages.items())
+        return {
+            "faults": f"{counted(self.faults).replace('_', ' ')}; in {self.seconds:g} s",
+            "elections": f"{self.elections} of partition leaders, {self.takeovers} of controllers",
+            "acknowledged": f"{self.acknowledged:,}",
+            "  of them lost": f"{self.lost:,}",
+            "given up by producers": counted(self.refused),
+            "stored twice": f"{self.twice:,} of the plain producer, {self.twice_idempotent:,} of the idempotent",
+            "stored out of order": f"{self.moved:,} of the plain producer, {self.moved_idempotent:,} of the idempotent",
+            "delivered to consumers": f"{self.delivered:,}",
+            "longest unavailability": f"{self.longest_unavailability_s:.2f} s",
+            **{f"  of partition {each}": f"{seconds:.2f} s, until {at:.2f} s" for each, (seconds, at) in outages},
+            "slowest record": f"{self.slowest_s:.2f} s from the producer to its acknowledgement",
+        }
 
-def run(
-    drill: Drill,
+
+async def play(
+    plan: Plan,
+    folder: Path,
+    random: Random,
+    note: Note,
     *,
     seconds: float | None = None,
     outage: float = UNAVAILABLE_MAX_S,
-    seed: int = 1,
-    note: Callable[[str], None] = lambda _: None,
 ) -> Report:
-    """Run a drill in a temporary folder; `note` is given the timeline.  Raises ChildError, PeerMissing.
-
-    outage    the longest unavailability of a partition that is allowed, in seconds
-    """
-    with tempfile.TemporaryDirectory(prefix="mini-chaos-") as folder:
-        report = asyncio.run(_run(drill, drill.seconds if seconds is None else seconds, seed, Path(folder), note))
-    if report.longest_unavailability_s > outage:
-        report.violations.append(
-            f"a partition was unavailable for {report.longest_unavailability_s:.2f} s; {outage:g} s are allowed"
-        )
-    return report
-
-
-async def _run(drill: Drill, seconds: float, seed: int, folder: Path, note: Callable[[str], None]) -> Report:
-    now = asyncio.get_running_loop().time
-    since = now()
-
-    def say(text: str) -> None:
-        note(f"{now() - since:7.2f} s  {text}")
-
-    async with RealCluster(folder, (TOPIC, PARTITIONS), say) as cluster:
-        since = now()
-        say("three brokers are up")
+    """Start the brokers, run the nemesis under load, and check.  A partition may be unavailable for `outage` seconds."""
+    seconds, timeline = plan.seconds if seconds is None else seconds, Timeline(note)
+    async with RealCluster(folder, (TOPIC, PARTITIONS), timeline.say) as cluster:
+        # Create the topic, the clients and the nemesis.
+        timeline.since = timeline.now()
+        timeline.say("three brokers are up")
         await asyncio.to_thread(create_topic, cluster.bootstrap, TOPIC, PARTITIONS)
         load = Load(TOPIC, PARTITIONS, cluster.bootstrap, EVERY_S)
-        weather = Weather(drill.faults, between_s=(1.0, 3.0), lasts_s=(3.0, 6.0), in_sync_s=IN_SYNC_S)
-        nemesis = Striker(cluster, weather, Random(seed), seconds=seconds)
+        settings = Weather(plan.faults, between_s=(1.0, 3.0), lasts_s=(3.0, 6.0), in_sync_s=IN_SYNC_S)
+        nemesis = Striker(cluster, settings, random, seconds=seconds)
         report = Report(seconds, nemesis.counts, refused=load.refused, violations=load.faults)
+        # Run them together.
         cluster.watch.start()
         running = asyncio.create_task(load.run())
         try:
-            await _course(cluster, nemesis, load)
-        except Violated as violated:
-            report.violations.append(str(violated))
-        except ChildError as error:
-            report.violations.append(f"{error}")
+            await _run_faults(cluster, nemesis, load)
+        except (Violated, ChildError) as error:
+            report.violations.append(str(error))
         finally:
-            running.cancel()
-            await asyncio.gather(running, return_exceptions=True)
+            await cancel([running])
             await asyncio.to_thread(load.close)
-        say("load ended; brokers stop, their logs are read")
+        # Stop the brokers, and check their logs.
+        timeline.say("load ended; brokers stop, their logs are read")
         report.elections, report.takeovers = cluster.watch.elections, cluster.watch.takeovers
         await cluster.stop()
-        _judge(load, {each: cluster.logs(TOPIC, each) for each in range(PARTITIONS)}, report)
-        report.outages = {each: (pause, at - since) for each, (pause, at) in load.outages.longest.items()}
+        _check(load, {each: cluster.logs(TOPIC, each) for each in range(PARTITIONS)}, report)
+    report.outages = {each: (pause, at - timeline.since) for each, (pause, at) in load.outages.longest.items()}
+    if (longest := report.longest_unavailability_s) > outage:
+        report.violations.append(f"a partition was unavailable for {longest:.2f} s; {outage:g} s are allowed")
     return report
 
 
-async def _course(cluster: RealCluster, nemesis: Striker, load: Load) -> None:
+async def _run_faults(cluster: RealCluster, nemesis: Striker, load: Load) -> None:
     """Run the nemesis under load, and wait until everything is acknowledged and read.  Raises Violated, ChildError."""
-
-    async def reached(what: str, when: Callable[[], bool]) -> None:
-        if not await cluster.until(when, IN_SYNC_S):
-            raise Violated(f"timed out after {IN_SYNC_S:g} s of waiting for {what}")
-
+    reached = partial(cluster.wait_until, seconds=IN_SYNC_S)
     await reached("the first records to be acknowledged", lambda: all(w.acknowledged for w in load.writers))
     await nemesis.in_sync()
     await asyncio.sleep(WARM_S)
@@ -244,7 +216,7 @@ async def _course(cluster: RealCluster, nemesis: Striker, load: Load) -> None:
     await reached("consumers to read to the end", load.read_all)
 
 
-def _judge(load: Load, logs: dict[int, dict[int, bytes]], report: Report) -> None:
+def _check(load: Load, logs: dict[int, dict[int, bytes]], report: Report) -> None:
     """Fill in the figures of the report, and run the checker."""
     report.acknowledged, report.delivered = load.acknowledged, load.delivered
     report.slowest_s = max(writer.slowest_s for writer in load.writers)
@@ -268,8 +240,8 @@ def count(history: History, partition: int, log: list[Stored], report: Report) -
             continue
         report.lost += sum(1 for number in sent.offsets if sent.values[number] not in copies)
         twice = sum(copies.get(value, 1) - 1 for value in sent.values)
-        places = [first[value] for value in sent.values if value in first]
-        moved = sum(later < earlier for earlier, later in pairwise(places))
+        offsets = [first[value] for value in sent.values if value in first]
+        moved = sum(later < earlier for earlier, later in pairwise(offsets))
         if sent.idempotent:
             report.twice_idempotent += twice
             report.moved_idempotent += moved
@@ -278,22 +250,23 @@ def count(history: History, partition: int, log: list[Stored], report: Report) -
             report.moved += moved
 
 
-def report_lines(report: Report) -> list[str]:
-    """Return the report as it is printed."""
-    faults = ", ".join(f"{count} {name.replace('_', ' ')}" for name, count in sorted(report.faults.items())) or "none"
-    refused = ", ".join(f"{count} {name}" for name, count in sorted(report.refused.items())) or "none"
-    lines = [
-        f"faults                  {faults}; in {report.seconds:g} s",
-        f"elections               {report.elections} of partition leaders, {report.takeovers} of controllers",
-        f"acknowledged            {report.acknowledged:,}",
-        f"  of them lost          {report.lost:,}",
-        f"given up by producers   {refused}",
-        f"stored twice            {report.twice:,} of the plain producer, {report.twice_idempotent:,} of the idempotent",
-        f"stored out of order     {report.moved:,} of the plain producer, {report.moved_idempotent:,} of the idempotent",
-        f"delivered to consumers  {report.delivered:,}",
-        f"longest unavailability  {report.longest_unavailability_s:.2f} s",
-    ]
-    for partition, (seconds, at) in sorted(report.outages.items()):
-        lines.append(f"  of partition {partition}        {seconds:.2f} s, until {at:.2f} s")
-    lines.append(f"slowest record          {report.slowest_s:.2f} s from the producer to its acknowledgement")
-    return lines + [f"VIOLATION  {text}" for text in report.violations]
+DRILLS = by_name(
+    Drill(
+        "kafka-kill-leader",
+        "kill -9 and SIGSTOP for leaders and controllers: nothing lost, order kept, no outage over 5 s",
+        play,
+        Plan(("kill_leader", "pause_leader", "kill_controller", "pause_controller")),
+    ),
+    Drill(
+        "kafka-isolate-controller",
+        "the active controller is cut off from the other nodes, but not from clients: nothing lost, no outage over 5 s",
+        play,
+        Plan(("isolate_controller", "silence_controller")),
+    ),
+    Drill(
+        "kafka-rolling-restart",
+        "SIGTERM to one broker after the other, each time that all are in sync: nothing lost, no outage over 5 s",
+        play,
+        Plan(("rolling_restart",)),
+    ),
+)

@@ -3,9 +3,8 @@
     clients ──────────────────────────────► node 1 ── relay ──► node 2         each ordered pair of nodes has two relays:
                                             node 1 ◄── relay ── node 2         one to the broker, one to the controller
 
-A node is told its relays by `mini.dial.<id>` for brokers and by its own `controller.quorum.voters` for controllers, so
-a
-node can be cut off from the others while clients still reach it.  Clients are not relayed.
+A node is told its relays by `mini.dial.<id>` for brokers and by its own `controller.quorum.voters` for controllers.
+So a node can be cut off from the others while clients still reach it.  Clients are not relayed.
 
 nemesis.py defines the interface of a cluster.  Next: real_observer.py observes the cluster.
 """
@@ -15,9 +14,12 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from contextlib import AsyncExitStack
+from itertools import permutations
 from pathlib import Path
 
+from lab.faults.frame import Note, Violated, wait_until
 from lab.faults.kafka.real_observer import Watch
+from lab.faults.real import RealNodes
 from lab.processes import kafka_nodes
 from lab.processes.child import Child, ChildError, free_port
 from lab.processes.kafka import brokers_alive
@@ -28,8 +30,19 @@ READY_S = 60.0
 STOP_S = 15.0
 
 
-class RealCluster:
-    """Nodes by number.  `async with` starts them, waits until each sees all, and kills them at the end.
+class Timeline:
+    """Passes lines on to `note`, each with the seconds that have passed since the time `since`."""
+
+    def __init__(self, note: Note) -> None:
+        self.note, self.now = note, asyncio.get_running_loop().time
+        self.since = self.now()
+
+    def say(self, text: str) -> None:
+        self.note(f"{self.now() - self.since:7.2f} s  {text}")
+
+
+class RealCluster(RealNodes[int]):
+    """The brokers, by their node ids.  `async with` starts them, waits until each sees all, and kills them at the end.
 
     say        where the timeline goes, line by line
     settings   more properties for every node
@@ -38,18 +51,16 @@ class RealCluster:
     def __init__(
         self, folder: Path, watched: tuple[str, int], say: Callable[[str], None], settings: dict[str, str] | None = None
     ) -> None:
+        super().__init__({})
         self.settings = settings or {}
         self.folder = folder
         self.say = say
-        self.silent = False  # whether a cut holds bytes back, instead of resetting old and new connections
         self.ports = {node: free_port() for node in NODES}
         self._controller_ports = {node: free_port() for node in NODES}
         self._admin_ports = {node: free_port() for node in NODES}
-        self._relays: dict[tuple[int, int], list[Relay]] = {}
         self._stack = AsyncExitStack()
         self._turn = 0
         self._down: set[int] = set()  # the nodes that were ended on purpose
-        self.children: dict[int, Child] = {}
         self.watch = Watch(*watched, self.ports, self._admin_ports, say)
 
     @property
@@ -93,13 +104,9 @@ class RealCluster:
         return self.folder / str(node)
 
     async def _start_relays(self) -> None:
-        for source in NODES:
-            for target in NODES:
-                if source != target:
-                    ports = self.ports[target], self._controller_ports[target]
-                    self._relays[source, target] = [
-                        await self._stack.enter_async_context(Relay(port)) for port in ports
-                    ]
+        for source, target in permutations(NODES, 2):
+            ports = self.ports[target], self._controller_ports[target]
+            self.links[source, target] = [await self._stack.enter_async_context(Relay(port)) for port in ports]
 
     def _properties(self, node: int) -> dict[str, str]:
         """Return the properties that `mini kafka cluster` would set, except that other nodes are dialled through relays."""
@@ -107,7 +114,7 @@ class RealCluster:
         dialled = {}
         for other in NODES:
             if other != node:
-                to_broker, to_controller = self._relays[node, other]
+                to_broker, to_controller = self.links[node, other]
                 voters.append(f"{other}@127.0.0.1:{to_controller.port}")
                 dialled[f"mini.dial.{other}"] = f"127.0.0.1:{to_broker.port}"
         own = f"PLAINTEXT://127.0.0.1:{self.ports[node]},CONTROLLER://127.0.0.1:{self._controller_ports[node]}"
@@ -120,59 +127,43 @@ class RealCluster:
             **self.settings,
         }
 
-    # -- what a nemesis does ------------------------------------------------------------------------------------------
+    # -- what a nemesis does; each step is a line of the timeline -----------------------------------------------------
 
     def nodes(self) -> list[int]:
         return list(NODES)
 
     def start(self, node: int) -> None:
         self._down.discard(node)
-        self.children[node].start()
+        super().start(node)
         self.say(f"started broker {node}")
 
     def kill(self, node: int) -> None:
         self._ending(node, "kill -9")
-        self.children[node].kill()
+        super().kill(node)
 
     def terminate(self, node: int) -> None:
         self._ending(node, "SIGTERM to")
-        self.children[node].terminate()
+        super().terminate(node)
 
     def _ending(self, node: int, how: str) -> None:
         if self.running(node):
             self._down.add(node)
             self.say(f"{how} broker {node}{self.watch.office(node)}")
 
-    def running(self, node: int) -> bool:
-        return self.children[node].running
-
     def pause(self, node: int) -> None:
         self.say(f"SIGSTOP to broker {node}{self.watch.office(node)}")
-        self.children[node].pause()
+        super().pause(node)
 
     def resume(self, node: int) -> None:
         if self.children[node].state == "paused":
-            self.children[node].resume()
+            super().resume(node)
             self.say(f"SIGCONT to broker {node}")
-
-    def cut(self, source: int, target: int) -> None:
-        for relay in self._relays[source, target]:
-            relay.hold() if self.silent else relay.cut()
-
-    def heal(self) -> None:
-        for relays in self._relays.values():
-            for relay in relays:
-                relay.release()
-                relay.heal()
 
     def slow_disk(self, node: int, factor: float) -> None:
         """Do nothing.  Only the simulator has slow disks, but `Nemesis.mend` calls this."""
 
     def clock_rate(self, node: int, rate: float) -> None:
         """Do nothing.  Only the simulator can change clocks."""
-
-    def power_loss(self, node: int) -> None:
-        raise NotImplementedError("only the simulator can make the power fail")
 
     def strike(self, node: int, steps: int) -> None:
         self.power_loss(node)
@@ -212,11 +203,19 @@ class RealCluster:
 
     async def until(self, reached: Callable[[], bool], seconds: float, look_s: float = 0.05) -> bool:
         """Wait until `reached()` is true, and return False after `seconds`.  Raises ChildError if a node exits by itself."""
-        loop = asyncio.get_running_loop()
-        end = loop.time() + seconds
-        while not reached():
-            self.check_alive()
-            if loop.time() > end:
-                return False
-            await asyncio.sleep(look_s)
+        try:
+            await self.wait_until("", reached, seconds, look_s)
+        except Violated:
+            return False
         return True
+
+    async def wait_until(self, what: str, reached: Callable[[], bool], seconds: float, poll_s: float = 0.05) -> None:
+        """Wait until `reached()` is true.  Raises Violated after `seconds`, and ChildError if a node exits by itself."""
+
+        def reached_or_raise() -> bool:
+            if reached():
+                return True
+            self.check_alive()
+            return False
+
+        await wait_until(what, reached_or_raise, seconds, poll_s)

@@ -8,6 +8,7 @@ SETTLE_S after the faults have stopped.  clients.py has the workload, nemesis.py
 """
 
 import asyncio
+from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from itertools import pairwise
@@ -15,8 +16,8 @@ from random import Random
 from typing import Any
 
 from lab.faults import frame
-from lab.faults.frame import Violated
-from lab.faults.kv.checker import ACKNOWLEDGED, SLOPPY, STRICT, History, Read, violations_of
+from lab.faults.frame import Layout, Violated
+from lab.faults.kv.checker import ACKNOWLEDGED, OPEN, REFUSED, SLOPPY, STRICT, History, Read, violations_of
 from lab.faults.kv.clients import Workload
 from lab.faults.kv.nemesis import Nemesis, Stage
 
@@ -66,6 +67,23 @@ class Report(frame.Report):
     stall_s: float = 0.0
     settling_s: float = 0.0
     hints_delivered: int = 0
+
+    LAYOUT = Layout(label_width=40, violation_prefix="", violations_max=20)
+
+    def rows(self) -> dict[str, object]:
+        outcomes = Counter(write.outcome for history in self.histories for write in history.writes)
+        return {
+            "faults": len(self.faults),
+            "writes acknowledged": f"{outcomes[ACKNOWLEDGED]:,}",
+            "writes refused": f"{outcomes[REFUSED]:,}",
+            "writes with an unknown outcome": f"{outcomes[OPEN]:,}",
+            "reads answered": f"{sum(len(history.reads) for history in self.histories):,}",
+            "reads failed": f"{self.failed_reads:,}",
+            "longest stall of reads or writes": f"{self.stall_s:.2f} s",
+            "hints delivered by the running nodes": f"{self.hints_delivered:,}",
+            "longest wait for equal trees": f"{self.settling_s:.1f} s",
+            "violations": len(self.violations),
+        }
 
 
 class Run:

@@ -14,9 +14,9 @@ from random import Random
 from typing import Any, Protocol
 
 from lab.faults import frame
-from lab.faults.frame import Violated
+from lab.faults.frame import Layout, Violated
 from lab.faults.lb.backend import MISBEHAVIOURS
-from lab.faults.lb.checker import PRIMARIES, STANDBY, Fault, violations
+from lab.faults.lb.checker import PRIMARIES, STANDBY, Fault, failed, violations
 from lab.faults.lb.clients import Call, Clients
 from lab.faults.lb.visitors import VISITS, Visitors
 
@@ -69,6 +69,20 @@ class Report(frame.Report):
     faults: list[Fault] = field(default_factory=list)
     noticed_s: list[float] = field(default_factory=list)  # how long after each fault the backend was out of service
     violations: list[str] = field(default_factory=list)
+
+    LAYOUT = Layout(label_width=42, violation_prefix="", violations_max=20)
+
+    def rows(self) -> dict[str, object]:
+        failures = [call for call in self.calls if failed(call)]
+        return {
+            "faults": len(self.faults),
+            "requests": f"{len(self.calls):,}",
+            "failed, though they may be repeated": sum(call.repeatable and call.status != 200 for call in failures),
+            "failed, and must not be repeated": sum(not call.repeatable and call.status != 200 for call in failures),
+            "broken off after their answer had begun": sum(call.status == 200 for call in failures),
+            "longest wait": f"{max(call.ended - call.began for call in self.calls):.2f} s",
+            "longest time until a backend was out": f"{max(self.noticed_s):.2f} s" if self.noticed_s else "-",
+        }
 
 
 def lb_toml(stage: Stage, plan: Plan, algorithm: str) -> str:

@@ -24,7 +24,7 @@ from random import Random
 from typing import Protocol, cast
 
 from lab.faults import frame
-from lab.faults.frame import Violated
+from lab.faults.frame import Violated, counted
 from lab.faults.rabbit.checker import History, Strike, Windows
 from lab.faults.rabbit.clients import LOST, RECONNECT_S, Consumer, Desk, Pace, Publisher
 from lab.faults.rabbit.owners import Owned, Owner, read_all
@@ -101,6 +101,19 @@ class Report(frame.Report):
     longest_unavailability_s: float = 0.0
     faults: dict[str, int] = field(default_factory=dict)
     violations: list[str] = field(default_factory=list)
+
+    def rows(self) -> dict[str, object]:
+        return {
+            "faults": f"{counted(self.faults)}; {self.restarts} restarts",
+            "published": f"{self.published:,}",
+            "  confirmed": f"{self.confirmed:,}",
+            "  refused": f"{self.refused:,}",
+            "  without an answer": f"{self.unknown:,}",
+            "delivered": f"{self.delivered:,}",
+            "  once more": f"{self.redelivered:,}",
+            "  dead letters": f"{self.died:,}",
+            "longest unavailability": f"{self.longest_unavailability_s:.2f} s",
+        }
 
 
 class Arena:

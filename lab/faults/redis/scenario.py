@@ -28,7 +28,7 @@ from random import Random
 from typing import Protocol, cast
 
 from lab.faults import frame
-from lab.faults.frame import Violated
+from lab.faults.frame import Violated, counted
 from lab.faults.redis.cache import CacheWriter
 from lab.faults.redis.checker import DATABASES, Claim, History, Session, Unit
 from lab.faults.redis.errands import Errands
@@ -125,6 +125,17 @@ class Report(frame.Report):
     longest_unavailability_s: float = 0.0
     faults: dict[str, int] = field(default_factory=dict)
     violations: list[str] = field(default_factory=list)
+
+    def rows(self) -> dict[str, object]:
+        return {
+            "faults": f"{counted(self.faults)}; {self.restarts} restarts, {self.rewrites} rewrites begun",
+            "acknowledged": f"{self.acknowledged:,}",
+            "  of them lost": f"{self.lost:,}",
+            "unknown to the client": f"{self.unknown:,}",
+            "refused": f"{self.refused:,}",
+            "longest unavailability": f"{self.longest_unavailability_s:.2f} s",
+            "everything read": f"{self.checks} times",
+        }
 
 
 class Arena:

@@ -9,7 +9,6 @@ cleaners run all the time.  In the end, the consumer must have seen every input 
 from __future__ import annotations
 
 import asyncio
-import tempfile
 from collections import Counter
 from collections.abc import Callable
 from contextlib import closing
@@ -19,22 +18,17 @@ from pathlib import Path
 from random import Random
 
 from lab.faults import frame
-from lab.faults.frame import Violated
+from lab.faults.frame import Drill, Layout, Note, Violated, cancel
 from lab.faults.kafka import wire
-from lab.faults.kafka.real import PARTITIONS, Drill
+from lab.faults.kafka.real import PARTITIONS, Plan
 from lab.faults.kafka.real_clients import CLIENT, PRODUCER, confluent, create_topic
-from lab.faults.kafka.real_cluster import RealCluster
+from lab.faults.kafka.real_cluster import RealCluster, Timeline
 from lab.faults.kafka.transactions.clients import GROUP, TRANSACTION
 from lab.faults.kafka.transactions.real_worker import INPUT, NAME, OUTPUT
+from lab.faults.real import by_name
 from lab.processes.child import Child, our_program
 
 COORDINATORS = {"transaction coordinator": TRANSACTION, "group coordinator": GROUP}
-DRILL = Drill(
-    "kafka-exactly-once",
-    "kill -9 for a transactional worker, its coordinators and its leaders: every input is in the output once",
-    (*COORDINATORS, "leader"),
-)
-DRILLS = {DRILL.name: DRILL}
 SETTINGS = {
     "offsets.topic.num.partitions": "3",
     "transaction.state.log.num.partitions": "3",
@@ -57,6 +51,16 @@ class Report(frame.Report):
     offsets_bytes: int = 0
     violations: list[str] = field(default_factory=list)
 
+    LAYOUT = Layout(label_width=21)
+
+    def rows(self) -> dict[str, object]:
+        return {
+            "killed": ", ".join(f"{role} {count} times" for role, count in sorted(self.kills.items())),
+            "inputs": f"{self.inputs:,}",
+            "outputs": f"{self.outputs.total():,}, of which {len(self.outputs):,} are different",
+            "__consumer_offsets": f"{self.offsets_bytes:,} bytes on broker 1",
+        }
+
     def judge(self) -> None:
         """Add a violation if the outputs are not the inputs in upper case, each once."""
         expected = Counter(b"RECORD %d" % number for number in range(self.inputs))
@@ -77,8 +81,8 @@ class Course:
         )
         self.feeding, self.striking = True, False
 
-    async def run(self, drill: Drill, seconds: float) -> None:
-        """Strike for `seconds`, then let the worker finish.  Raises Violated, ChildError."""
+    async def run(self, drill: Plan, seconds: float) -> None:
+        """Kill the worker and brokers for `seconds`, then let the worker finish.  Raises Violated, ChildError."""
         cluster, report, now = self.cluster, self.report, asyncio.get_running_loop().time
         tasks = [asyncio.create_task(each) for each in (self._feed_and_read(), self._kill_workers())]
         try:
@@ -91,15 +95,11 @@ class Course:
             self.feeding = False
             await self._until("the last output", lambda: len(report.outputs) >= report.inputs)
         finally:
-            for task in tasks:
-                task.cancel()
-            ended = await asyncio.gather(*tasks, return_exceptions=True)
-            report.violations += [repr(each) for each in ended if isinstance(each, Exception)]
+            report.violations += map(repr, await cancel(tasks))
             self.worker.kill()
 
     async def _until(self, what: str, reached: Callable[[], bool]) -> None:
-        if not await self.cluster.until(reached, PATIENCE_S):
-            raise Violated(f"timed out after {PATIENCE_S:g} s of waiting for {what}")
+        await self.cluster.wait_until(what, reached, PATIENCE_S)
 
     async def _feed_and_read(self) -> None:
         kafka, report, client = confluent(), self.report, CLIENT | {"bootstrap.servers": self.cluster.bootstrap}
@@ -139,48 +139,33 @@ class Course:
     async def _coordinator(self, kind: bytes) -> int | None:
         streams = await asyncio.open_connection("127.0.0.1", self.cluster.ports[1])
         with closing(wire.Connection(streams, "nemesis")) as connection:
-            answer = await connection.ask(wire.FIND_COORDINATOR, wire.string(NAME) + kind, PATIENCE_S)
-        error, node = wire.find_coordinator(answer)
+            response = await connection.ask(wire.FIND_COORDINATOR, wire.string(NAME) + kind, PATIENCE_S)
+        error, node = wire.find_coordinator(response)
         return None if error else node
 
 
-def run(
-    drill: Drill, *, seconds: float | None = None, seed: int = 1, note: Callable[[str], None] = lambda _: None
-) -> Report:
-    """Run the drill in a temporary folder; `note` is given the timeline.  Raises ChildError, PeerMissing."""
-    with tempfile.TemporaryDirectory(prefix="mini-chaos-") as folder:
-        report = asyncio.run(_run(drill, seconds or drill.seconds, seed, Path(folder), note))
-        report.offsets_bytes = sum(path.stat().st_size for path in Path(folder).glob("1/__consumer_offsets-*/*.log"))
-    report.judge()
-    return report
-
-
-async def _run(drill: Drill, seconds: float, seed: int, folder: Path, note: Callable[[str], None]) -> Report:
-    now = asyncio.get_running_loop().time
-    since = now()
-
-    def say(text: str) -> None:
-        note(f"{now() - since:7.2f} s  {text}")
-
-    async with RealCluster(folder, (OUTPUT, PARTITIONS), say, SETTINGS) as cluster:
+async def play(plan: Plan, folder: Path, random: Random, note: Note, *, seconds: float | None = None) -> Report:
+    """Start the brokers, kill them and the worker under load, and compare the outputs with the inputs."""
+    async with RealCluster(folder, (OUTPUT, PARTITIONS), Timeline(note).say, SETTINGS) as cluster:
         for topic in (INPUT, OUTPUT):
             await asyncio.to_thread(create_topic, cluster.bootstrap, topic, PARTITIONS)
         cluster.watch.start()
-        course = Course(cluster, Random(seed))
+        course = Course(cluster, random)
         try:
-            await course.run(drill, seconds)
+            await course.run(plan, seconds or plan.seconds)
         except Violated as violated:
             course.report.violations.append(str(violated))
         cluster.watch.stop()
+    course.report.offsets_bytes = sum(path.stat().st_size for path in folder.glob("1/__consumer_offsets-*/*.log"))
+    course.report.judge()
     return course.report
 
 
-def report_lines(report: Report) -> list[str]:
-    """Return the report as it is printed."""
-    return [
-        f"killed               {', '.join(f'{role} {count} times' for role, count in sorted(report.kills.items()))}",
-        f"inputs               {report.inputs:,}",
-        f"outputs              {report.outputs.total():,}, of which {len(report.outputs):,} are different",
-        f"__consumer_offsets   {report.offsets_bytes:,} bytes on broker 1",
-        *(f"VIOLATION  {text}" for text in report.violations),
-    ]
+DRILLS = by_name(
+    Drill(
+        "kafka-exactly-once",
+        "kill -9 for a transactional worker, its coordinators and its leaders: every input is in the output once",
+        play,
+        Plan((*COORDINATORS, "leader")),
+    ),
+)

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from lab.faults.frame import Violated
+from lab.faults.frame import Violated, report_lines
 from lab.faults.kafka.checker import History
-from lab.faults.kafka.real import DRILLS, Report, Striker, count, report_lines
+from lab.faults.kafka.real import DRILLS, Report, Striker, count
 from lab.faults.kafka.real_clients import Outages
 from lab.faults.kafka.wire import Stored, batch_of
 
@@ -27,7 +27,7 @@ def test_leaders_and_controllers_killed_and_frozen_lose_nothing():
 
 @pytest.mark.parametrize("drill", DRILLS.values(), ids=lambda drill: drill.name)
 def test_every_fault_of_a_drill_is_one_that_the_nemesis_knows(drill):
-    assert all(callable(getattr(Striker, fault)) for fault in drill.faults)
+    assert all(callable(getattr(Striker, fault)) for fault in drill.plan.faults)
 
 
 def test_a_report_names_faults_losses_and_outages():

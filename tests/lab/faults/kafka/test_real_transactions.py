@@ -2,7 +2,9 @@
 
 from collections import Counter
 
-from lab.faults.kafka.transactions.real import DRILL, Report, report_lines, run
+from lab.faults.frame import report_lines
+from lab.faults.kafka.transactions.real import DRILLS, Report
+from lab.faults.real import run
 
 
 def test_a_lost_and_a_doubled_output_are_violations():
@@ -15,5 +17,5 @@ def test_a_lost_and_a_doubled_output_are_violations():
 
 
 def test_every_input_is_in_the_output_once_after_worker_and_coordinator_were_killed():
-    report = run(DRILL, seconds=1)
+    report = run(DRILLS["kafka-exactly-once"], seconds=1)
     assert (report.violations, set(report.kills)) == ([], {"worker", "transaction coordinator"})

@@ -7,22 +7,24 @@ import pytest
 from click.testing import CliRunner
 
 from cli.main import main
-from lab.faults.kv import real as kv_chaos
+from lab.faults.frame import report_lines
 from lab.faults.kv.checker import ACKNOWLEDGED
+from lab.faults.kv.real import DRILLS
+from lab.faults.real import run
 from lab.processes.child import ROOT
 from lab.processes.kv import http
 from lab.up.servers import kv_server
 from tests.lab.up.test_supervisor import eventually, lab
 
 
-@pytest.mark.parametrize("name", kv_chaos.DRILLS)
+@pytest.mark.parametrize("name", DRILLS)
 def test_real_nodes_keep_their_promises(name):
-    drill = kv_chaos.DRILLS[name]
+    drill = DRILLS[name]
     short = replace(drill.plan, seconds=(1.5, 2.0), pause_s=0.03, request_timeout=1.5)
-    report = kv_chaos.run(replace(drill, plan=short), 1, print, rounds=1)
+    report = run(replace(drill, plan=short), note=print, rounds=1)
     assert report.violations == []
     assert sum(write.outcome == ACKNOWLEDGED for history in report.histories for write in history.writes) > 60
-    assert kv_chaos.report_lines(report)[0].split() == ["faults", "1"]
+    assert report_lines(report)[0].split() == ["faults", "1"]
 
 
 async def test_a_node_that_has_left_joins_the_next_mini_up_as_a_new_one(tmp_path):

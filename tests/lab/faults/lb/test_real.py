@@ -7,7 +7,9 @@ import pytest
 
 from lab.bench.lb import crowd as lb_crowd
 from lab.bench.lb import rows as lb
-from lab.faults.lb import real as lb_chaos
+from lab.faults.frame import report_lines
+from lab.faults.lb.real import DRILLS
+from lab.faults.real import run
 from lab.processes.lb import lb_command
 from lab.up.servers import SERVERS
 from tests.lab.up.test_supervisor import asked, lab
@@ -37,9 +39,9 @@ def test_mini_up_changes_only_the_port_in_a_file_that_was_edited(tmp_path):
 @pytest.mark.parametrize("name", ["lb-kill-backend", "lb-freeze-backend"])
 def test_a_drill_keeps_every_promise(name):
     """The promises about time are checked exactly in the simulation; here the machine may lag."""
-    drill = lb_chaos.DRILLS[name]
-    report = lb_chaos.run(replace(drill, plan=replace(drill.plan, rate=100, lag_s=10)), 1, print, rounds=1)
-    assert report.violations == [] and len(report.calls) > 100, lb_chaos.report_lines(report)
+    drill = DRILLS[name]
+    report = run(replace(drill, plan=replace(drill.plan, rate=100, lag_s=10)), note=print, rounds=1)
+    assert report.violations == [] and len(report.calls) > 100, report_lines(report)
 
 
 def test_a_crowd_loses_nothing_and_an_upload_takes_no_memory(tmp_path):

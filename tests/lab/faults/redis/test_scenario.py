@@ -8,11 +8,11 @@ from random import Random
 import pytest
 
 from lab.faults.frame import Violated
+from lab.faults.real import RealServer
 from lab.faults.redis import scenario as redis
-from lab.faults.redis.real import RealServer
 from lab.faults.redis.scenario import Plan
 from lab.processes import redis as peers
-from lab.processes.child import free_port
+from lab.processes.child import Child, free_port
 
 PLAN = Plan(
     rounds=2, private_writers=2, sharing_writers=2, load_s=(0.05, 0.1), double_kill_chance=0.5, idle_crash_chance=0.0
@@ -27,7 +27,7 @@ class Redis(RealServer):
         aof = ("--save", "", "--appendonly", "yes", "--appendfsync", "always")
         binary = peers.redis_server_binary()
         command = [binary, "--port", str(port), "--dir", str(folder), *aof, *directives]
-        super().__init__(command, port, folder / "server.log")
+        super().__init__(Child("redis", command, folder / "server.log"), port)
         self.folder = folder
 
 

@@ -1,0 +1,138 @@
+"""Drills: scenarios against real processes, with real signals, and with relays that cut the links.
+
+A drill covers what the simulator cannot: the kernel, uvloop, real fsync, file locks, and the time that a start takes.  It
+cannot cut the power.  Nor can it repeat a run exactly: a seed fixes the workload and the faults, but not the timing of the
+machine.
+
+Each real.py in a folder below this one has a table DRILLS.  `all_drills` finds these files, so no other list exists.
+"""
+
+import asyncio
+import tempfile
+from importlib import import_module
+from pathlib import Path
+from random import Random
+from typing import Any, Generic, TypeVar
+
+from lab.faults.frame import Drill, Note, Report, Streams, Violated, quiet
+from lab.processes.child import Child, ChildError
+from lab.processes.relays import Relay
+
+Node = TypeVar("Node")
+
+
+def by_name(*drills: Drill) -> dict[str, Drill]:
+    """Return a table of drills, with their names as its keys."""
+    return {drill.name: drill for drill in drills}
+
+
+def all_drills() -> dict[str, Drill]:
+    """Return the drills of all servers, by their names."""
+    here = Path(__file__).parent
+    drills: dict[str, Drill] = {}
+    for path in sorted(here.glob("*/**/real.py")):
+        drills |= import_module(".".join(["lab.faults", *path.parent.relative_to(here).parts, "real"])).DRILLS
+    return drills
+
+
+def run(drill: Drill, *, seed: int = 1, note: Note = quiet, **options: Any) -> Report:
+    """Run a drill in a temporary folder, and return its report.  `options` are some of `drill.options`.
+
+    Raises ChildError if a server does not start at all, and PeerMissing if a program or a library is not installed.
+    """
+    with tempfile.TemporaryDirectory(prefix="mini-chaos-") as folder:
+        try:
+            return asyncio.run(drill.play(drill.plan, Path(folder), Random(seed), note, **options))
+        except ChildError as error:
+            raise ChildError(f"{drill.name}: {error}") from error
+
+
+class RealServer:
+    """A single server as a child process; it implements `frame.Server`.  Every start uses the same port and folder.
+
+    If there is a `relay`, clients connect through it, so that their connections can be cut.
+    """
+
+    def __init__(self, child: Child, port: int, relay: Relay | None = None) -> None:
+        self.child, self.port, self.relay = child, port, relay
+
+    async def connect(self) -> Streams:
+        return await asyncio.open_connection("127.0.0.1", self.relay.port if self.relay else self.port)
+
+    async def start(self) -> None:
+        self.child.start()
+
+    async def kill(self) -> None:
+        self._still_there()
+        self.child.kill()
+
+    async def stop(self) -> None:
+        self._still_there()
+        await self.child.stopped(deadline_s=30.0)
+
+    def _still_there(self) -> None:
+        if not self.child.running:
+            raise Violated(f"the server ended by itself, exit code {self.child.exit_code}\n{self.child.last_lines()}")
+
+    async def pause(self) -> None:
+        self.child.pause()
+
+    async def resume(self) -> None:
+        self.child.resume()
+
+    async def cut(self) -> None:
+        assert self.relay, "only a link with a relay can be cut"
+        self.relay.cut()
+
+    async def heal(self) -> None:
+        assert self.relay
+        self.relay.heal()
+
+    async def power_failure(self) -> None:
+        raise NotImplementedError("only the simulator can make the power fail")
+
+
+class RealNodes(Generic[Node]):
+    """The base of the stages that have several child processes.
+
+    children   the process of each node
+    links      for a pair of nodes, the relays through which the first one dials the second one
+    silent     whether a cut holds bytes back, instead of resetting old and new connections
+    """
+
+    def __init__(self, children: dict[Node, Child], *, silent: bool = False) -> None:
+        self.children, self.silent = children, silent
+        self.links: dict[tuple[Node, Node], list[Relay]] = {}
+
+    def running(self, node: Node) -> bool:
+        return self.children[node].running
+
+    def start(self, node: Node) -> None:
+        self.children[node].start()
+
+    def kill(self, node: Node) -> None:
+        self.children[node].kill()
+
+    def terminate(self, node: Node) -> None:
+        self.children[node].terminate()
+
+    def pause(self, node: Node) -> None:
+        self.children[node].pause()
+
+    def resume(self, node: Node) -> None:
+        self.children[node].resume()
+
+    def power_loss(self, node: Node) -> None:
+        raise NotImplementedError("only the simulator can make the power fail")
+
+    def cut(self, source: Node, target: Node) -> None:
+        """Let nothing pass on the connections that `source` opens to `target`."""
+        for relay in self.links[source, target]:
+            relay.hold() if self.silent else relay.cut()
+
+    def heal(self, source: Node | None = None, target: Node | None = None) -> None:
+        """End the cut from `source` to `target`.  Without arguments, end all cuts."""
+        for link, relays in self.links.items():
+            for relay in relays if source is None or link == (source, target) else ():
+                relay.release()
+                relay.heal()

@@ -1,0 +1,32 @@
+"""What `lab.kafka_chaos` offered beyond lab/faults/kafka/real.py."""
+
+from dataclasses import dataclass
+from typing import cast
+
+from lab.faults import frame
+from lab.faults import real as stages
+from lab.faults.frame import report_lines as report_lines
+from lab.faults.kafka import real as present
+
+
+@dataclass(frozen=True)
+class Drill:
+    name: str
+    doc: str
+    faults: tuple[str, ...]
+    seconds: float = 120.0
+
+
+DRILLS = {name: Drill(name, each.doc, each.plan.faults, each.plan.seconds) for name, each in present.DRILLS.items()}
+
+
+def run(
+    drill: Drill,
+    *,
+    seconds: float | None = None,
+    outage: float = present.UNAVAILABLE_MAX_S,
+    seed: int = 1,
+    note: frame.Note = frame.quiet,
+) -> present.Report:
+    chosen = frame.Drill(drill.name, drill.doc, present.play, present.Plan(drill.faults, drill.seconds))
+    return cast(present.Report, stages.run(chosen, seed=seed, note=note, seconds=seconds, outage=outage))
