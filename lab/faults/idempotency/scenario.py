@@ -5,17 +5,17 @@
             ├─ nemesis    kills, pauses and cuts off workers and their shared store; may start the store after the workers
             └─ checker    reads the shop's ledger, which no fault touches, and what every shopper was told
 
-A deed is one execution of an order.  The promises depend on whether a worker may take over from one that has not come
-back, and on whether the shop checks its ledger (fenced):
+The promises depend on whether a worker may take over from one that has not come back, and on whether the shop checks its
+ledger (fenced):
 
-    takeover   shop         deeds for a key             answers to a key
+    takeover   shop         executions of a key         responses to a key
     off        any          at most one                 all the same, or "nobody knows"
     on         fenced       at most one                 all the same
-    on         plain        at most one per attempt,    each is the result of a deed
+    on         plain        at most one per attempt,    each is the result of an execution
                             with growing fences
 
 In every case, all replays of a key are the same, and every order that was answered was executed.  Without faults, each
-key has exactly one deed.  After the last fault, every shopper gets an answer.
+key is executed exactly once.  After the last fault, every shopper gets a response.
 
 An order is a multipart upload.  Like a real client, a shopper draws a new boundary for every attempt, so the bytes
 differ although the order is the same.
@@ -26,17 +26,17 @@ if nothing was done.  Source: draft-ietf-httpapi-idempotency-key-header-07 §2.6
 
 import asyncio
 from collections import Counter
-from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import partial
 from random import Random
 from typing import NamedTuple, Protocol
 
 from lab.faults import frame
+from lab.faults.frame import LOST, Note, cancel, for_a_while, fork, next_fault, quiet
 from lab.faults.frame import Violated as Violated  # programs import it from here too
 
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
-LOST = (OSError, EOFError, TimeoutError, asyncio.TimeoutError)
 WORKER_FAULTS = ("kill", "pause", "cut")
 STORE_FAULTS = ("kill store", "pause store", "power failure of the store")
 HEAD = b"\r\n".join(
@@ -56,7 +56,7 @@ AGAIN_S = 0.1, 1.0  # Retry-After is whole seconds; these shoppers are less pati
 
 
 class Deed(NamedTuple):
-    """A line in the shop's ledger: an order was carried out."""
+    """One execution of an order, as a line in the shop's ledger."""
 
     key: str
     order: str
@@ -69,7 +69,7 @@ class Deed(NamedTuple):
 class Stage(Protocol):
     """What the nemesis can do, and what the checker may see.
 
-    ledger           every deed, in order
+    ledger           every execution, in order
     connect          connect to a worker, as a client
     start, kill      start or kill a worker; None means the store
     power_failure    like kill, and data that was not durable is lost
@@ -94,7 +94,7 @@ class Plan:
     """How hard to push.  Times are in seconds, and values are drawn uniformly from the ranges.
 
     takeover, fenced   the settings that the workers were started with
-    lease_s            the lease of the workers; the calm at the end lasts for several leases
+    lease_s            the lease of the workers; the time without faults at the end lasts for several leases
     """
 
     takeover: bool = True
@@ -119,7 +119,7 @@ class Plan:
 
 
 class Answer(NamedTuple):
-    """What a worker said; `again` is whether there was a Retry-After."""
+    """The response of a worker.  `again` says whether it had a Retry-After header."""
 
     status: int
     body: bytes
@@ -137,9 +137,9 @@ class Report(frame.Report):
     """What happened, in numbers; `violations` is empty when the promises were kept."""
 
     keys: int = 0
-    deeds: int = 0
-    executed_twice: int = 0  # keys with more than one deed
-    successions: int = 0  # deeds of a second or later attempt
+    deeds: int = 0  # executions
+    executed_twice: int = 0  # keys with more than one execution
+    successions: int = 0  # executions by a second or later attempt
     nobody_knows: int = 0  # keys that were given up
     answers: Counter[str] = field(default_factory=Counter)
     faults: Counter[str] = field(default_factory=Counter)
@@ -149,59 +149,51 @@ class Report(frame.Report):
 class Arena:
     """One run."""
 
-    def __init__(self, stage: Stage, plan: Plan, random: Random, note: Callable[[str], None] = lambda _: None) -> None:
+    def __init__(self, stage: Stage, plan: Plan, random: Random, note: Note = quiet) -> None:
         self.stage, self.plan, self.note = stage, plan, note
         self.report = Report()
-        self.told: dict[str, list[Answer]] = {}  # final answers, in the order in which they came
-        self._random = Random(random.getrandbits(64))
+        self.told: dict[str, list[Answer]] = {}  # final responses, in the order in which they came
+        self._random = fork(random)
         self._open = 0  # requests whose shopper still waits
 
     async def run(self) -> Report:
         """Run the whole scenario on workers and a store that have been started."""
         shoppers = [
-            asyncio.create_task(self._shopper(number, Random(self._random.getrandbits(64))))
-            for number in range(self.plan.shoppers)
+            asyncio.create_task(self._shopper(number, fork(self._random))) for number in range(self.plan.shoppers)
         ]
         try:
             if self.plan.store_after_s:
                 await asyncio.sleep(self.plan.store_after_s)
                 await self.stage.start(None)
             if self.plan.faults:
-                await self._nemesis(Random(self._random.getrandbits(64)))
+                await self._nemesis(fork(self._random))
             async with asyncio.timeout(self.plan.patience_s):
                 await asyncio.gather(*shoppers)
         except TimeoutError:
             seconds = self.plan.patience_s
             self.report.violations.append(f"{self._open} requests have no answer {seconds:.0f} s after the last fault")
         finally:
-            for shopper in shoppers:
-                shopper.cancel()
-            await asyncio.gather(*shoppers, return_exceptions=True)
+            await cancel(shoppers)
         self._check()
         return self.report
 
     # The nemesis
 
     async def _nemesis(self, random: Random) -> None:
-        for turn in range(1, self.plan.rounds + 1):
-            await asyncio.sleep(random.uniform(*self.plan.calm_s))
-            fault = random.choice(self.plan.faults)
-            worker = None if fault in STORE_FAULTS else random.randrange(self.plan.workers)
-            self.report.faults[fault] += 1
-            self.note(f"round {turn}/{self.plan.rounds}: {fault} {'' if worker is None else worker}")
+        plan, stage = self.plan, self.stage
+        for turn in range(1, plan.rounds + 1):
+            fault = await next_fault(random, plan.faults, plan.calm_s, self.report.faults)
+            worker = None if fault in STORE_FAULTS else random.randrange(plan.workers)
+            self.note(f"round {turn}/{plan.rounds}: {fault} {'' if worker is None else worker}")
+            seconds = random.uniform(*plan.fault_s)
             if fault.startswith(("kill", "power")):
-                await (self.stage.kill(worker) if fault.startswith("kill") else self.stage.power_failure(worker))
-                await asyncio.sleep(random.uniform(*self.plan.fault_s))
-                await self.stage.start(worker)
+                crash = stage.kill if fault.startswith("kill") else stage.power_failure
+                await for_a_while(partial(crash, worker), partial(stage.start, worker), seconds)
             elif fault.startswith("pause"):
-                await self.stage.pause(worker)
-                await asyncio.sleep(random.uniform(*self.plan.fault_s))
-                await self.stage.resume(worker)
+                await for_a_while(partial(stage.pause, worker), partial(stage.resume, worker), seconds)
             else:
                 assert worker is not None
-                await self.stage.cut(worker)
-                await asyncio.sleep(random.uniform(*self.plan.fault_s))
-                await self.stage.heal()
+                await for_a_while(partial(stage.cut, worker), stage.heal, seconds)
 
     # The shoppers
 
@@ -209,60 +201,58 @@ class Arena:
         for turn in range(self.plan.orders):
             key = f"{number}-{turn}"
             self.report.keys += 1
-            requests = [
-                self._until_answered(key, number, Random(random.getrandbits(64)))
-                for _ in range(random.randint(*self.plan.duplicates))
-            ]
+            requests = [self._retry(key, number, fork(random)) for _ in range(random.randint(*self.plan.duplicates))]
             await asyncio.gather(*requests)
             if random.random() < 0.3:
                 await asyncio.sleep(random.uniform(0, 3))
-                await self._until_answered(key, number, random)
+                await self._retry(key, number, random)
 
-    async def _until_answered(self, key: str, number: int, random: Random) -> None:
+    async def _retry(self, key: str, number: int, random: Random) -> None:
         self._open += 1
-        while not await self._answered(key, number, random):  # noqa: ASYNC110 (each iteration sends a request)
+        while not await self._attempt(key, number, random):  # noqa: ASYNC110 (each iteration sends a request)
             await asyncio.sleep(random.uniform(*AGAIN_S))
         self._open -= 1
 
-    async def _answered(self, key: str, number: int, random: Random) -> bool:
+    async def _attempt(self, key: str, number: int, random: Random) -> bool:
+        """Send the order to one worker, and return whether the shopper is done with it."""
         try:
             async with asyncio.timeout(self.plan.request_s):
                 streams = await self.stage.connect(random.randrange(self.plan.workers))
                 boundary = b"%016x" % random.getrandbits(64)
-                answer = await ask(streams, key, b"shopper-%d" % number, b"book of " + key.encode(), boundary)
+                response = await ask(streams, key, b"shopper-%d" % number, b"book of " + key.encode(), boundary)
         except LOST:
             self.report.answers["lost"] += 1
             return False
-        self.report.answers[f"{answer.status}{' replayed' if answer.replayed else ''}"] += 1
-        if answer.final:
-            self.told.setdefault(key, []).append(answer)
-        elif answer.status not in (409, 500, 503):
-            self.report.violations.append(f"{key} was answered {answer}")
+        self.report.answers[f"{response.status}{' replayed' if response.replayed else ''}"] += 1
+        if response.final:
+            self.told.setdefault(key, []).append(response)
+        elif response.status not in (409, 500, 503):
+            self.report.violations.append(f"{key} was answered {response}")
             return True
-        return answer.final
+        return response.final
 
     # The checker
 
     def _check(self) -> None:
-        deeds: dict[str, list[Deed]] = {}
-        for deed in self.stage.ledger:
-            deeds.setdefault(deed.key, []).append(deed)
-        for key, answers in self.told.items():
-            for text in violations(self.plan, key, deeds.get(key, []), answers):
-                self.report.violations.append(f"{text}\n    deeds {deeds.get(key, [])}\n    answers {answers}")
+        executions: dict[str, list[Deed]] = {}
+        for execution in self.stage.ledger:
+            executions.setdefault(execution.key, []).append(execution)
+        for key, responses in self.told.items():
+            for text in violations(self.plan, key, executions.get(key, []), responses):
+                self.report.violations.append(f"{text}\n    deeds {executions.get(key, [])}\n    answers {responses}")
         report = self.report
         report.deeds = len(self.stage.ledger)
-        report.executed_twice = sum(len(done) > 1 for done in deeds.values())
-        report.successions = sum(deed.attempt > 1 for deed in self.stage.ledger)
-        report.nobody_knows = sum(any(answer.status == 409 for answer in told) for told in self.told.values())
+        report.executed_twice = sum(len(done) > 1 for done in executions.values())
+        report.successions = sum(execution.attempt > 1 for execution in self.stage.ledger)
+        report.nobody_knows = sum(any(response.status == 409 for response in told) for told in self.told.values())
 
 
 def violations(plan: Plan, key: str, deeds: list[Deed], answers: list[Answer]) -> list[str]:
     """Return the promises that were broken for one key."""
     broken = []
-    orders = {answer.body for answer in answers if answer.status == 201}
-    replayed = {answer.body for answer in answers if answer.replayed}
-    done = {deed.order.encode() for deed in deeds}
+    orders = {response.body for response in answers if response.status == 201}
+    replayed = {response.body for response in answers if response.replayed}
+    done = {execution.order.encode() for execution in deeds}
     if plan.once and len(deeds) > 1:
         broken.append(f"{key} was executed {len(deeds)} times")
     if plan.once and len(orders) > 1:
@@ -273,18 +263,18 @@ def violations(plan: Plan, key: str, deeds: list[Deed], answers: list[Answer]) -
         broken.append(f"{key} was answered with {orders - done}, which was never done")
     if not plan.faults and len(deeds) != 1:
         broken.append(f"{key} was executed {len(deeds)} times, and there was no fault")
-    if plan.takeover and any(answer.status == 409 for answer in answers):
+    if plan.takeover and any(response.status == 409 for response in answers):
         broken.append(f"{key} was given up though another may take over")
-    attempts = [deed.attempt for deed in deeds]
+    attempts = [execution.attempt for execution in deeds]
     if len(set(attempts)) < len(attempts):
         broken.append(f"{key} was executed twice by one attempt")
-    if sorted(deeds, key=lambda deed: deed.attempt) != sorted(deeds, key=lambda deed: deed.fence):
+    if sorted(deeds, key=lambda execution: execution.attempt) != sorted(deeds, key=lambda execution: execution.fence):
         broken.append(f"the fences of {key} do not grow with its attempts")
     return broken
 
 
 async def ask(streams: Streams, key: str, who: bytes, order: bytes, boundary: bytes = b"-") -> Answer:
-    """Send one POST, return its answer, and close the connection.  Raises OSError or EOFError if the connection is lost."""
+    """Send one POST, return its response, and close the connection.  Raises OSError or EOFError if the connection is lost."""
     reader, writer = streams
     try:
         body = BODY % (boundary, order, boundary)
@@ -299,6 +289,6 @@ async def ask(streams: Streams, key: str, who: bytes, order: bytes, boundary: by
             await writer.wait_closed()
 
 
-async def run(stage: Stage, plan: Plan, random: Random, note: Callable[[str], None] = lambda _: None) -> Report:
+async def run(stage: Stage, plan: Plan, random: Random, note: Note = quiet) -> Report:
     """Run the scenario on the running loop's time.  The report says whether the promises were kept."""
     return await Arena(stage, plan, random, note).run()

@@ -1,4 +1,4 @@
-"""The producers and consumers of a drill.  They use librdkafka, as real programs do, and record every answer.
+"""The producers and consumers of a drill.  They use librdkafka, as real programs do, and record every response.
 
     producers   two, with acks=all, each to every partition.  The idempotent one has five batches in flight.  The plain one
                 has one for each broker, and may duplicate and reorder: a batch in flight to a frozen leader is sent
@@ -11,14 +11,14 @@ The library has threads of its own, so one task of ours is enough.  It hands ove
 Some settings differ from librdkafka's defaults, as they would in any client that must fail over quickly:
 
                                    here     default
-    wait for an answer             1 s      30 s     a frozen broker closes no connection
+    wait for a response            1 s      30 s     a frozen broker closes no connection
     reconnect after at most        0.5 s    10 s
     retry after at most            0.3 s    1 s
     ask for the leaders every      0.3 s    5 min    and after an error, but a frozen broker sends none
 
 A partition is unavailable for the brokers' election and session timeout, plus one of these times of the client.
 
-Source: librdkafka's CONFIGURATION.md.  Next: checker.py judges what is noted here.
+Source: librdkafka's CONFIGURATION.md.  Next: checker.py checks what is recorded here.
 """
 
 from __future__ import annotations
@@ -105,13 +105,16 @@ class Writer:
             value = f"{self.name}:{sent.partition}:{number}".encode()
             try:
                 self.producer.produce(
-                    self.load.topic, value, partition=sent.partition, on_delivery=partial(self._told, sent, number, now)
+                    self.load.topic,
+                    value,
+                    partition=sent.partition,
+                    on_delivery=partial(self._on_delivery, sent, number, now),
                 )
             except BufferError:  # the queue is full; what is in it goes first
                 continue
             sent.values.append(value)
 
-    def _told(self, sent: Sent, number: int, since: float, error: Any, message: Any) -> None:
+    def _on_delivery(self, sent: Sent, number: int, since: float, error: Any, message: Any) -> None:
         now = self.load.now()
         if error is not None:
             self.load.refused[error.name()] = self.load.refused.get(error.name(), 0) + 1
@@ -155,7 +158,7 @@ class Load:
 
     @property
     def waiting(self) -> int:
-        """The number of records that were sent and have no answer yet."""
+        """The number of records that were sent and have no response yet."""
         return sum(len(writer.producer) for writer in self.writers)
 
     async def run(self) -> None:
@@ -196,5 +199,5 @@ def create_topic(bootstrap: str, topic: str, partitions: int) -> None:
     confluent()
     from confluent_kafka import admin
 
-    client = admin.AdminClient(CLIENT | {"bootstrap.servers": bootstrap})  # kept while its answer is awaited
+    client = admin.AdminClient(CLIENT | {"bootstrap.servers": bootstrap})  # kept while its response is awaited
     client.create_topics([admin.NewTopic(topic, partitions)])[topic].result(20.0)  # type: ignore[attr-defined]

@@ -3,7 +3,7 @@
     Metadata    of every broker: the leader, leader epoch and ISR of each partition        wire.py
     /metrics    of every node: the active controller and its term; the under-replicated partitions
 
-After a change, the answers differ for a moment.  The one with the highest leader epoch counts, and within an epoch the
+After a change, the responses differ for a moment.  The one with the highest leader epoch counts, and within an epoch the
 leader's own ISR.  Each change becomes a line of the timeline, beside the fault that caused it.
 """
 
@@ -19,7 +19,7 @@ from lab.faults.kafka.wire import LOST, Connection, Led
 LOOK_S = 0.1
 ANSWER_S = 0.5
 FRESH_S = 1.0
-"""A node whose last answer is older than this counts as not answering."""
+"""A node whose last response is older than this counts as silent."""
 
 
 @dataclass
@@ -53,7 +53,7 @@ class Watch:
         self._tasks: list[asyncio.Task[None]] = []
 
     def start(self) -> None:
-        self._tasks = [asyncio.create_task(self._look(node)) for node in self._ports]
+        self._tasks = [asyncio.create_task(self._poll(node)) for node in self._ports]
 
     def stop(self) -> None:
         for task in self._tasks:
@@ -89,14 +89,14 @@ class Watch:
     def office(self, node: int) -> str:
         """Describe the roles of a node, for the timeline."""
         led = [str(partition) for partition, led in sorted(self.leaders.items()) if led.leader == node]
-        offices = [f"leads {' '.join(led)}"] if led else []
+        roles = [f"leads {' '.join(led)}"] if led else []
         if self.controller() == node:
-            offices.append("active controller")
-        return f" ({', '.join(offices)})" if offices else ""
+            roles.append("active controller")
+        return f" ({', '.join(roles)})" if roles else ""
 
-    # -- looking ------------------------------------------------------------------------------------------------------
+    # -- polling ------------------------------------------------------------------------------------------------------
 
-    async def _look(self, node: int) -> None:
+    async def _poll(self, node: int) -> None:
         connection: Connection | None = None
         sight = self.sights[node]
         try:
@@ -107,22 +107,22 @@ class Watch:
                             connection = Connection(
                                 await asyncio.open_connection("127.0.0.1", self._ports[node]), "watch"
                             )
-                    answer = await connection.ask(wire.METADATA, wire.metadata_request(self.topic), ANSWER_S)
-                    figures = await self._figures(node)
+                    response = await connection.ask(wire.METADATA, wire.metadata_request(self.topic), ANSWER_S)
+                    figures = await self._metrics(node)
                 except LOST:
                     if connection is not None:
                         connection.close()
                     connection = None
                 else:
                     sight.at = asyncio.get_running_loop().time()
-                    sight.leaders, sight.figures = wire.metadata(answer)[1], figures
+                    sight.leaders, sight.figures = wire.metadata(response)[1], figures
                     self._compare(node, sight)
                 await asyncio.sleep(LOOK_S)
         finally:
             if connection is not None:
                 connection.close()
 
-    async def _figures(self, node: int) -> dict[str, float]:
+    async def _metrics(self, node: int) -> dict[str, float]:
         """Return the metrics that have no labels, without their prefix.  Raises OSError, EOFError, TimeoutError."""
         async with asyncio.timeout(ANSWER_S):
             reader, writer = await asyncio.open_connection("127.0.0.1", self._admin_ports[node])
@@ -133,14 +133,14 @@ class Watch:
                 writer.transport.abort()
 
     def _compare(self, node: int, sight: Sight) -> None:
-        """Compare a node's answer with what is known, and add the changes to the timeline."""
+        """Compare a node's response with what is known, and add the changes to the timeline."""
         if sight.figures.get("active_controller"):
-            office = int(sight.figures.get("quorum_term", -1)), node
-            if office[0] > self.active[0]:
+            active = int(sight.figures.get("quorum_term", -1)), node
+            if active[0] > self.active[0]:
                 if self.active[1] >= 0:
                     self.takeovers += 1
-                    self.say(f"  broker {node} is the active controller, term {office[0]}")
-                self.active = office
+                    self.say(f"  broker {node} is the active controller, term {active[0]}")
+                self.active = active
         for partition, led in sight.leaders.items():
             known = self.leaders.get(partition)
             if known is None:

@@ -1,10 +1,10 @@
-"""Kafka under faults: clients use a replicated topic while a nemesis strikes, and everything is read back at the end.
+"""Kafka under faults: clients use a replicated topic while faults happen, and everything is read back at the end.
 
     producers   use acks=all; half are idempotent, and several share a partition         clients.py
     consumers   read below the high watermark, ask where partitions end, commit, and resume from there
     a group     shares the partitions among members that come and go                     groups/clients.py
-    nemesis     breaks brokers, links, disks and clocks, then mends them all             nemesis.py
-    calm        within `calm_s` every producer is answered again; all replicas copy what they lack and are in sync
+    nemesis     breaks brokers, links, disks and clocks, then heals them all             nemesis.py
+    recovery    within `calm_s` every producer is served again; all replicas copy what they lack and are in sync
     drained     every record that was sent is acknowledged
     read back   the logs of all replicas are compared with what the clients were told    checker.py
                 and the group must have read every record                                groups/checker.py
@@ -23,7 +23,7 @@ from random import Random
 from typing import Protocol
 
 from lab.faults import frame
-from lab.faults.frame import Violated
+from lab.faults.frame import Violated, cancel, fork, wait_until
 from lab.faults.kafka import wire
 from lab.faults.kafka.checker import History
 from lab.faults.kafka.clients import TOPIC, Client, Consumer, Pace, Producer
@@ -78,7 +78,7 @@ class Report(frame.Report):
 
 
 class Arena:
-    """One run.  It is also the `Place` through which clients reach the cluster."""
+    """One run.  The clients reach the cluster through it."""
 
     def __init__(self, cluster: Cluster, plan: Plan, random: Random) -> None:
         self.cluster, self.plan = cluster, plan
@@ -94,75 +94,76 @@ class Arena:
     def nodes(self) -> list[int]:
         return self.cluster.nodes()
 
-    def _fork(self) -> Random:
-        return Random(self._random.getrandbits(64))
-
     async def run(self) -> Report:
         """Run the whole scenario against brokers that are being started.  Raises Violated."""
         # Create the topic, the clients and the nemesis.
         plan = self.plan
-        await self._create_topic(Client("admin", self, plan.pace, self._fork()))
+        await self._create_topic(Client("admin", self, plan.pace, fork(self._random)))
         producers = [
             Producer(
-                f"p{each}", self, plan.pace, self._fork(), each // 2 % plan.partitions, each % 2 == 1, self.history
+                f"p{each}",
+                self,
+                plan.pace,
+                fork(self._random),
+                each // 2 % plan.partitions,
+                each % 2 == 1,
+                self.history,
             )
             for each in range(plan.producers)
         ]
         consumers = [
-            Consumer(f"c{each}", self, plan.pace, self._fork(), plan.partitions, self.history)
+            Consumer(f"c{each}", self, plan.pace, fork(self._random), plan.partitions, self.history)
             for each in range(plan.consumers)
         ]
-        nemesis = Nemesis(self.cluster, plan.weather, self._fork())
-        crew = Crew(self, plan.pace, self._fork(), plan.group, self.history, self.group)
+        nemesis = Nemesis(self.cluster, plan.weather, fork(self._random))
+        members = Crew(self, plan.pace, fork(self._random), plan.group, self.history, self.group)
         report = Report(faults=nemesis.counts)
         # Run them together.  A client that sees a violation ends the run at once.
         clients = [asyncio.create_task(each.run()) for each in producers]
         clients += [asyncio.create_task(each.run()) for each in consumers]
         if plan.group.members:
-            clients.append(asyncio.create_task(crew.run()))
-        course = asyncio.create_task(self._course(nemesis, producers, consumers, report))
+            clients.append(asyncio.create_task(members.run()))
+        faults = asyncio.create_task(self._run_faults(nemesis, producers, consumers, report))
         try:
-            await asyncio.wait([course, *clients], return_when=asyncio.FIRST_COMPLETED)
-            for task in (*clients, course):
+            await asyncio.wait([faults, *clients], return_when=asyncio.FIRST_COMPLETED)
+            for task in (*clients, faults):
                 if task.done():
                     task.result()
-            await course
+            await faults
         finally:
             self.over = True
-            for task in (course, *clients):
-                task.cancel()
-            await asyncio.gather(course, *clients, return_exceptions=True)
+            await cancel([faults, *clients])
         # Add up the figures of the clients.
         for producer in producers:
             report.acknowledged += producer.acknowledged
             report.retried += producer.retried
             for name, count in producer.errors.items():
                 report.errors[name] = report.errors.get(name, 0) + count
-        report.read = crew.read + sum(consumer.read for consumer in consumers)
-        report.resumed = crew.resumed + sum(consumer.resumed for consumer in consumers)
-        report.shares = crew.shares
+        report.read = members.read + sum(consumer.read for consumer in consumers)
+        report.resumed = members.resumed + sum(consumer.resumed for consumer in consumers)
+        report.shares = members.shares
         return report
 
     async def _create_topic(self, admin: Client) -> None:
         plan = self.plan
         body = wire.create_topics_request(TOPIC, plan.partitions, plan.replicas, dict(plan.topic_settings), 2000)
-        await self._until(20.0, "the brokers to serve", self.cluster.all_in_sync)
+        await wait_until("the brokers to serve", self.cluster.all_in_sync, 20.0, LOOK_S)
         until = self._now() + self.plan.calm_s
         while True:
-            answer = await admin.ask_anyone(wire.CREATE_TOPICS, body)
-            error, message = wire.create_topics(answer) if answer is not None else (-1, None)
+            response = await admin.ask_anyone(wire.CREATE_TOPICS, body)
+            error, message = wire.create_topics(response) if response is not None else (-1, None)
             if error in (0, TOPIC_EXISTS):
                 return admin.close()
             if self._now() > until:
                 raise Violated(f"the topic could not be created: {error} {message}")
             await admin.pause()
 
-    async def _course(
+    async def _run_faults(
         self, nemesis: Nemesis, producers: list[Producer], consumers: list[Consumer], report: Report
     ) -> None:
         """Run the nemesis, wait until the cluster has recovered, and check the logs."""
         if self.plan.group.members:
-            await self._until(self.plan.calm_s, "the group's first assignment", lambda: self.group.generation > 0)
+            await self._until("the group's first assignment", lambda: self.group.generation > 0)
         await nemesis.run()
         began = self._now()
         before = [producer.acknowledged for producer in producers]
@@ -170,25 +171,23 @@ class Arena:
         def served() -> bool:
             return all(producer.acknowledged > count for producer, count in zip(producers, before, strict=True))
 
-        await self._until(self.plan.calm_s, "every producer to be served after everything was mended", served)
+        await self._until("every producer to be served after everything was mended", served)
         self.draining = True
         await self._caught_up()
         report.calm_after_s = self._now() - began
-        await self._until(self.plan.calm_s, "what was sent to be acknowledged", lambda: all(p.idle for p in producers))
+        await self._until("what was sent to be acknowledged", lambda: all(p.idle for p in producers))
         try:
-            await self._until(self.plan.calm_s, "the replicas to become the same", self._same)
+            await self._until("the replicas to become the same", self._same)
         except Violated:
             self._verify()  # its error says where the replicas differ
             raise
         ends = {partition: self._end(partition) for partition in range(self.plan.partitions)}
         await self._until(
-            self.plan.calm_s,
             "consumers to read to the end",
             lambda: all(consumer.positions[each] >= end for consumer in consumers for each, end in ends.items()),
         )
         if self.plan.group.members:
             await self._until(
-                self.plan.calm_s,
                 "the group to commit where partitions end",
                 lambda: all(self.group.committed(each) == end for each, end in ends.items() if end),
             )
@@ -220,17 +219,12 @@ class Arena:
         while not self.cluster.all_in_sync() and (held := self.cluster.records_held()) > most:
             most = held
             with suppress(Violated):
-                await self._until(self.plan.calm_s, "every replica to be in sync again", self.cluster.all_in_sync)
+                await self._until("every replica to be in sync again", self.cluster.all_in_sync)
         if not self.cluster.all_in_sync():
             raise Violated(f"not every replica is in sync again, and nothing was copied for {self.plan.calm_s:g} s")
 
-    async def _until(self, seconds: float, what: str, reached: Callable[[], bool]) -> None:
-        """Wait until `reached()` is true.  Raises Violated after `seconds`."""
-        until = self._now() + seconds
-        while not reached():
-            if self._now() > until:
-                raise Violated(f"timed out after {seconds:g} s of waiting for {what}")
-            await asyncio.sleep(LOOK_S)
+    async def _until(self, what: str, reached: Callable[[], bool]) -> None:
+        await wait_until(what, reached, self.plan.calm_s, LOOK_S)
 
 
 async def run(cluster: Cluster, plan: Plan, random: Random) -> Report:

@@ -9,14 +9,13 @@ SETTLE_S after the faults have stopped.  clients.py has the workload, nemesis.py
 
 import asyncio
 from collections import Counter
-from collections.abc import Callable
 from dataclasses import dataclass, field
 from itertools import pairwise
 from random import Random
 from typing import Any
 
 from lab.faults import frame
-from lab.faults.frame import Layout, Violated
+from lab.faults.frame import Layout, Note, Violated
 from lab.faults.kv.checker import ACKNOWLEDGED, OPEN, REFUSED, SLOPPY, STRICT, History, Read, violations_of
 from lab.faults.kv.clients import Workload
 from lab.faults.kv.nemesis import Nemesis, Stage
@@ -58,7 +57,7 @@ class Plan:
 
 @dataclass
 class Report(frame.Report):
-    """What has happened.  `stall_s` is the longest time in which no read, or no write, was answered."""
+    """What has happened.  `stall_s` is the longest time in which no read, or no write, succeeded."""
 
     violations: list[str] = field(default_factory=list)
     faults: list[str] = field(default_factory=list)
@@ -89,7 +88,7 @@ class Report(frame.Report):
 class Run:
     """One run of a plan on a stage whose NODES have been started."""
 
-    def __init__(self, stage: Stage, plan: Plan, random: Random, note: Callable[[str], None]) -> None:
+    def __init__(self, stage: Stage, plan: Plan, random: Random, note: Note) -> None:
         self._stage, self._plan, self._random, self._note = stage, plan, random, note
         self._members, self._now = list(NODES), asyncio.get_running_loop().time
         self._nemesis = Nemesis(stage, self._members, Random(random.random()), plan.sync == "always", note)
@@ -135,8 +134,8 @@ class Run:
         ended, histories = breaking.result(), self._workload.histories.values()
         reads = [read.ended for each in histories for read in each.reads]
         writes = [write.ended for each in histories for write in each.writes if write.outcome == ACKNOWLEDGED]
-        for answers in (reads, writes):
-            moments = [began, *sorted(moment for moment in answers if began < moment < ended), ended]
+        for completed in (reads, writes):
+            moments = [began, *sorted(moment for moment in completed if began < moment < ended), ended]
             report.stall_s = max(report.stall_s, *(later - earlier for earlier, later in pairwise(moments)))
         await self._settle()
         report.settling_s = max(report.settling_s, self._now() - ended)
@@ -149,12 +148,12 @@ class Run:
     async def _until_settled(self, without_tombstones: bool = False) -> None:
         """Return when the cluster has settled.  Raises Violated after SETTLE_S."""
         deadline = self._now() + SETTLE_S
-        while unrest := await self._unrest(without_tombstones):
+        while reason := await self._why_unsettled(without_tombstones):
             if self._now() > deadline:
-                raise Violated(f"the cluster has not settled within {SETTLE_S:.0f} s: {unrest}")
+                raise Violated(f"the cluster has not settled within {SETTLE_S:.0f} s: {reason}")
             await asyncio.sleep(LOOK_S)
 
-    async def _unrest(self, without_tombstones: bool) -> str | None:
+    async def _why_unsettled(self, without_tombstones: bool) -> str | None:
         """Return one reason why the cluster has not settled, or None."""
         wanted = {"ring_members": sorted(self._members), "up": sorted(self._members), "ring_stable": True}
         wanted |= {"hints": 0, "refilling": False} | ({"tombstones": 0} if without_tombstones else {})

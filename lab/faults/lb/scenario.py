@@ -14,7 +14,7 @@ from random import Random
 from typing import Any, Protocol
 
 from lab.faults import frame
-from lab.faults.frame import Layout, Violated
+from lab.faults.frame import Layout, Note, Violated
 from lab.faults.lb.backend import MISBEHAVIOURS
 from lab.faults.lb.checker import PRIMARIES, STANDBY, Fault, failed, violations
 from lab.faults.lb.clients import Call, Clients
@@ -55,7 +55,7 @@ class Stage(Protocol):
         """Give the balancer a new lb.toml."""
 
     async def status(self) -> dict[str, Any]:
-        """Return what the balancer's `/api/status` answers."""
+        """Return the response of the balancer's `/api/status`."""
 
     def reports(self) -> Iterable[str]:
         """Return all lines that the backends have reported."""
@@ -111,7 +111,7 @@ def lb_toml(stage: Stage, plan: Plan, algorithm: str) -> str:
 class Run:
     """One run: the nemesis, and the checks of the balancer's own figures."""
 
-    def __init__(self, stage: Stage, plan: Plan, random: Random, note: Callable[[str], None]) -> None:
+    def __init__(self, stage: Stage, plan: Plan, random: Random, note: Note) -> None:
         self._stage, self._plan, self._random, self._note = stage, plan, random, note
         self._now = asyncio.get_running_loop().time
         self._clients = Clients(stage.http, stage.tcp, Random(random.random()), plan.large)
@@ -129,7 +129,7 @@ class Run:
             finally:
                 self._clients.stopping = True
                 await load
-            await self._until("every count is back at 0", _is_empty)
+            await self._until("every count is back at 0", _is_idle)
         except Violated as violation:
             report.violations.append(str(violation))
         report.violations += violations(report.calls, self._stage.reports(), report.faults)
@@ -163,7 +163,7 @@ class Run:
         # Requests that the fault has touched may still eject the victim, so the round waits for their end.
         touched = [call for call in self.report.calls if not call.ended]
         await self._until("the requests of the round have ended", lambda _: all(call.ended for call in touched))
-        await self._until("all backends are up again", _is_well)
+        await self._until("all backends are up again", _all_up)
         fault.healed_at = self._now()
         fault.harmless_at = -1 if kind in HARMLESS else min(fault.harmless_at, fault.healed_at)
 
@@ -217,10 +217,10 @@ class Run:
             await asyncio.sleep(POLL_S)
 
 
-def _is_well(status: dict[str, Any]) -> bool:
+def _all_up(status: dict[str, Any]) -> bool:
     return all(row["serving"] != row["standby"] for pool in status["pools"] for row in pool["backends"])
 
 
-def _is_empty(status: dict[str, Any]) -> bool:
+def _is_idle(status: dict[str, Any]) -> bool:
     counts = [row["active"] or pool["queued"] for pool in status["pools"] for row in pool["backends"]]
     return not status["connections"] and not any(counts)

@@ -1,13 +1,13 @@
-"""RabbitMQ under faults: clients publish and consume while a nemesis strikes, and then every queue is read to its end.
+"""RabbitMQ under faults: clients publish and consume while faults happen, and then every queue is read to its end.
 
     clients    publish by all kinds of routes, consume, requeue, reject, disconnect       clients.py
     nemesis    kill -9, power failure, a clean stop, pause, cut connections, a disk that is full or fails; a start
-    drained    publishers have their answers, messages expire, and one consumer for each queue reads what is left
-    judged     nothing that was confirmed is missing                                      checker.py
-    empty      the server is struck once more, and comes back with empty queues: no settled message returns
+    drained    publishers have their confirms, messages expire, and one consumer for each queue reads what is left
+    checked    nothing that was confirmed is missing                                      checker.py
+    empty      the server is ended once more, and comes back with empty queues: no settled message returns
 
-Clients need not disconnect before a fault.  Each notes in which life of the server it got each answer; a life lasts
-from one start to the next stop or crash.  The outcome of what was in flight counts as unknown.
+Clients need not disconnect before a fault.  A client notes with each reply how often the server had ended before (its
+`life`).  The outcome of what was in flight counts as unknown.
 
 Source: RabbitMQ documentation, "Reliability Guide".  Next: real.py has real processes,
 simulated.py a simulated host.
@@ -24,47 +24,33 @@ from random import Random
 from typing import Protocol, cast
 
 from lab.faults import frame
-from lab.faults.frame import Violated, counted
+from lab.faults.frame import DISK_FAULTS as DISK_FAULTS
+from lab.faults.frame import (
+    Note,
+    ServerWithDisk,
+    Violated,
+    cancel,
+    counted,
+    for_a_while,
+    fork,
+    next_fault,
+    quiet,
+)
 from lab.faults.rabbit.checker import History, Strike, Windows
 from lab.faults.rabbit.clients import LOST, RECONNECT_S, Consumer, Desk, Pace, Publisher
 from lab.faults.rabbit.owners import Owned, Owner, read_all
 from lab.faults.rabbit.queues import ROUTES, Queue, count_ready, declare, reachable
-from lab.faults.rabbit.wire import Client, Fault, Streams
+from lab.faults.rabbit.wire import Client, Fault
 
 CRASHES = ("kill", "power_failure", "stop")
-DISK_FAULTS = ("disk_full", "append_error", "fsync_error")
 RETRY_S = 1.5  # a queue that holds dead letters tries again within this time
 
 
-class Server(Protocol):
-    """What a nemesis can do to a server.  `start` returns at once; the scenario waits until a client gets through.
+class Server(frame.Server, Protocol):
+    """A server that can also be stopped cleanly."""
 
-    kill, power_failure    return when the process is gone; a power failure also loses what was not durable
-    stop                   asks the server to stop cleanly, and returns when it has
-    pause, resume          the process is frozen, and its connections stay open
-    cut, heal              every connection is reset, new ones too, while the process keeps running
-    """
-
-    async def connect(self) -> Streams: ...
-    async def start(self) -> None: ...
-    async def kill(self) -> None: ...
-    async def stop(self) -> None: ...
-    async def pause(self) -> None: ...
-    async def resume(self) -> None: ...
-    async def cut(self) -> None: ...
-    async def heal(self) -> None: ...
-    async def power_failure(self) -> None: ...
-
-
-class ServerWithDisk(Server, Protocol):
-    """A server whose disk can fail while it runs.
-
-    break_disk   disk_full: nothing more fits, perhaps after some bytes; append_error, fsync_error: some or all fail
-    mend_disk    repairs the disk, and returns whether the server has exited during the fault
-    """
-
-    async def break_disk(self, fault: str) -> None: ...
-    async def mend_disk(self) -> bool: ...
+    async def stop(self) -> None:
+        """Ask the server to stop, and return when it has."""
 
 
 @dataclass(frozen=True)
@@ -117,11 +103,9 @@ class Report(frame.Report):
 
 
 class Arena:
-    """One run.  Each actor gets its own random generator, so that an extra draw in one does not change the others."""
+    """One run: the nemesis and the final checks.  The clients get their connections from it."""
 
-    def __init__(
-        self, server: Server, plan: Plan, random: Random, note: Callable[[str], None] = lambda _: None
-    ) -> None:
+    def __init__(self, server: Server, plan: Plan, random: Random, note: Note = quiet) -> None:
         self.server, self.plan, self.note = server, plan, note
         self.pace = plan.pace
         self.history = History(plan.windows)
@@ -131,19 +115,19 @@ class Arena:
         self.queues = reachable(plan.routes)
         self._random = random
 
-    def _fork(self) -> Random:
-        return Random(self._random.getrandbits(64))
-
     async def run(self) -> Report:
         """Run the whole scenario against a server that has been started, and leave that running."""
         publishers = [
-            Publisher(f"p{number}", self, self._fork(), self.plan.routes) for number in range(self.plan.publishers)
+            Publisher(f"p{number}", self, fork(self._random), self.plan.routes)
+            for number in range(self.plan.publishers)
         ]
         many = {"crowd": self.plan.consumers, "nobody": 0}
         consumers = [
-            Consumer(self, self._fork(), queue) for queue in self.queues for _ in range(many.get(queue.readers, 1))
+            Consumer(self, fork(self._random), queue)
+            for queue in self.queues
+            for _ in range(many.get(queue.readers, 1))
         ]
-        self.owners = [Owner(f"o{number}", self, self._fork()) for number in range(self.plan.owners)]
+        self.owners = [Owner(f"o{number}", self, fork(self._random)) for number in range(self.plan.owners)]
         publishing: list[Publisher | Owner] = [*publishers, *self.owners]
         clients: list[Publisher | Owner | Consumer] = [*publishing, *consumers]
         tasks: list[asyncio.Task[None]] = []
@@ -152,7 +136,7 @@ class Arena:
             if "power_failure" in self.plan.faults:
                 await asyncio.sleep(self.plan.windows.longest)  # a declaration may become durable as late as an ack
             tasks += [asyncio.create_task(client.run()) for client in clients]
-            tasks.append(asyncio.create_task(self._course(tasks[: len(publishing)], tasks[len(publishing) :])))
+            tasks.append(asyncio.create_task(self._run_faults(tasks[: len(publishing)], tasks[len(publishing) :])))
             await asyncio.wait(tasks, return_when=asyncio.FIRST_EXCEPTION)
             for task in tasks:
                 if task.done():
@@ -160,15 +144,13 @@ class Arena:
         except (Violated, Fault) as broken:
             self.report.violations.append(str(broken))
         finally:
-            for task in tasks:
-                task.cancel()
-            await asyncio.gather(*tasks, return_exceptions=True)
+            await cancel(tasks)
         self._tally()
         return self.report
 
-    async def _course(self, publishers: list[asyncio.Task[None]], consumers: list[asyncio.Task[None]]) -> None:
+    async def _run_faults(self, publishers: list[asyncio.Task[None]], consumers: list[asyncio.Task[None]]) -> None:
         """Run the nemesis, read every queue to its end, and check.  Raises Violated."""
-        random = self._fork()
+        random = fork(self._random)
         await self._nemesis(random)
         self.publishing = False
         await self._ended(publishers, "publishers to have their answers")
@@ -183,7 +165,7 @@ class Arena:
 
         # Once all settlements are durable, the queues must stay empty across a restart.
         await asyncio.sleep(self.plan.windows.longest)
-        await self._strike(random.choice([fault for fault in self.plan.faults if fault in CRASHES] or ["stop"]))
+        await self._end_server(random.choice([fault for fault in self.plan.faults if fault in CRASHES] or ["stop"]))
         await self.server.start()
         await self._until_served(self._all_empty)
 
@@ -215,15 +197,15 @@ class Arena:
     async def _drained(self, queue: Queue) -> bool:
         """Read a queue as its exclusive consumer until it is empty.  Raises Refused while it has another consumer."""
         async with self._client() as client:
-            desk = Desk(self, client, self.history.life, queue, prefetch=50, last=True)
-            await desk.open()
+            consumer = Desk(self, client, self.history.life, queue, prefetch=50, last=True)
+            await consumer.open()
             while True:
-                while await desk.take(RECONNECT_S / 2):
-                    if len(desk.held) == desk.reader.prefetch:
+                while await consumer.take(RECONNECT_S / 2):
+                    if len(consumer.held) == consumer.reader.prefetch:
                         break
-                if desk.held:
-                    desk.settle_up_to(max(desk.held), "ack")
-                elif not await desk.ask() and not await desk.take(RETRY_S if queue.late else 0):
+                if consumer.held:
+                    consumer.settle_up_to(max(consumer.held), "ack")
+                elif not await consumer.ask() and not await consumer.take(RETRY_S if queue.late else 0):
                     return True
 
     def _owned(self) -> list[Owned]:
@@ -252,26 +234,20 @@ class Arena:
 
     async def _nemesis(self, random: Random) -> None:
         for turn in range(1, self.plan.rounds + 1):
-            await asyncio.sleep(random.uniform(*self.plan.load_s))
-            fault = random.choice(self.plan.faults)
-            self.report.faults[fault] = self.report.faults.get(fault, 0) + 1
+            fault = await next_fault(random, self.plan.faults, self.plan.load_s, self.report.faults)
             since = self.now()
             if fault == "pause":
-                await self.server.pause()
-                await asyncio.sleep(random.uniform(*self.plan.pause_s))
-                await self.server.resume()
+                await for_a_while(self.server.pause, self.server.resume, random.uniform(*self.plan.pause_s))
             elif fault == "cut":
-                await self.server.cut()
-                await asyncio.sleep(random.uniform(*self.plan.pause_s))
-                await self.server.heal()
+                await for_a_while(self.server.cut, self.server.heal, random.uniform(*self.plan.pause_s))
             elif fault in DISK_FAULTS:
                 await self._fail_disk(fault, random)
             else:
-                await self._strike(fault)
+                await self._end_server(fault)
                 await self.server.start()
                 if random.random() < self.plan.double_kill_chance:
                     await asyncio.sleep(random.uniform(0, 0.3))
-                    await self._strike(fault)
+                    await self._end_server(fault)
                     await self.server.start()
                 self.report.restarts += 1
             await self._until_served(self._greet)
@@ -279,9 +255,9 @@ class Arena:
             confirmed = sum(message.answer == "ack" for message in self.history.messages.values())
             self.note(f"round {turn}/{self.plan.rounds}: {fault}, {confirmed} messages confirmed so far")
 
-    async def _strike(self, how: str) -> None:
-        deeds = {"kill": self.server.kill, "power_failure": self.server.power_failure, "stop": self.server.stop}
-        await deeds[how]()
+    async def _end_server(self, how: str) -> None:
+        actions = {"kill": self.server.kill, "power_failure": self.server.power_failure, "stop": self.server.stop}
+        await actions[how]()
         self.history.strikes.append(Strike(how, self.now()))
 
     async def _fail_disk(self, fault: str, random: Random) -> None:
@@ -298,14 +274,14 @@ class Arena:
     async def _greet(self, client: Client) -> None:
         """Do nothing: a client that came through the handshake has been served."""
 
-    async def _until_served(self, deed: Callable[[Client], Awaitable[None]]) -> None:
-        """Connect and run `deed`, retrying until that works.  Raises Violated if the server does not come back."""
+    async def _until_served(self, action: Callable[[Client], Awaitable[None]]) -> None:
+        """Connect and run `action`, retrying until that works.  Raises Violated if the server does not come back."""
         deadline = self.now() + self.plan.start_deadline_s
         last: object = None
         while self.now() < deadline:
             try:
                 async with asyncio.timeout(self.plan.pace.answer_s), self._client() as client:
-                    return await deed(client)
+                    return await action(client)
             except LOST as error:
                 last = error
             await asyncio.sleep(RECONNECT_S)
@@ -314,7 +290,7 @@ class Arena:
     # Connections for the clients
 
     async def join(self) -> tuple[Client, int]:
-        """Return a new connection and the number of the server's current life.  Raises one of LOST."""
+        """Return a new connection and the number of times that the server has ended.  Raises one of LOST."""
         life = self.history.life
         client = await Client.connected(self.server.connect)
         if self.history.life != life:
@@ -332,16 +308,16 @@ class Arena:
             await client.hang_up()
 
     def _tally(self) -> None:
-        answers = [message.answer for message in self.history.messages.values()]
-        deliveries = [each for stay in self.history.stays.values() for each in stay]
+        confirms = [message.answer for message in self.history.messages.values()]
+        deliveries = [each for of_message in self.history.stays.values() for each in of_message]
         report = self.report
-        report.published, report.confirmed = len(answers), answers.count("ack")
-        report.refused, report.unknown = answers.count("nack"), answers.count("")
+        report.published, report.confirmed = len(confirms), confirms.count("ack")
+        report.refused, report.unknown = confirms.count("nack"), confirms.count("")
         report.delivered = len(deliveries)
         report.redelivered = sum(each.flagged for each in deliveries)
         report.died = sum(bool(each.death) for each in deliveries)
 
 
-async def run(server: Server, plan: Plan, random: Random, note: Callable[[str], None] = lambda _: None) -> Report:
+async def run(server: Server, plan: Plan, random: Random, note: Note = quiet) -> Report:
     """Run the scenario on the running loop's time.  The report says whether the server kept its promises."""
     return await Arena(server, plan, random, note).run()

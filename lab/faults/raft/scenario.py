@@ -1,18 +1,18 @@
 """Raft under faults: clients use a replicated table while a nemesis breaks machines, links, disks and clocks.
 
-    clients    each has a session, and sends one command at a time to the node that it takes for the leader.  Without an
-               answer, it sends the same command to another node.  The history of what they saw must be linearizable
+    clients    each has a session, and sends one command at a time to the node that it takes for the leader.  Without a
+               response, it sends the same command to another node.  The history of what they saw must be linearizable
     nemesis    draws one fault after another, and several may overlap.  More nodes may be down than Raft tolerates; it
-               must then wait, and give no wrong answer
-    calm       everything is healed: within `calm_s` a leader must be there, and every client must get an answer
+               must then wait, and give no wrong response
+    recovery   everything is healed: within `calm_s` a leader must be there, and every client must get a response
 
-This module covers only what a client can see.  The testbed checks Raft's own invariants (one leader per term, matching
+This module covers only what a client can see.  invariants.py checks Raft's own invariants (one leader per term, matching
 logs, ...) after every event.
 
     request   [number, "propose", command] | [number, "read", key] | [number, "transfer", to] | [number, "members", ...]
-    answer    [number, "ok", value]          carried out
+    response  [number, "ok", value]          carried out
               [number, "elsewhere", leader]  certainly not carried out: ask the leader, when it is known (else None)
-              [number, "lost", None]         certainly not carried out: another entry took its place
+              [number, "lost", None]         certainly not carried out: another entry replaced it
               [number, "unknown", None]      the outcome is unknown; the session makes a retry safe
               [number, "refused", reason]    not carried out, and will not be; but an earlier attempt may have been
 
@@ -29,9 +29,8 @@ from typing import Any, Protocol, cast
 import msgpack
 
 from lab.faults import frame
-from lab.faults.frame import Violated
+from lab.faults.frame import LOST, Violated, cancel, fork, next_fault
 
-LOST = (OSError, EOFError, TimeoutError)  # IncompleteReadError is an EOFError
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 FAULTS = (
     "kill", "strike", "power_loss", "power_loss_of_all", "restart_storm", "pause", "cut_off", "cut_one_way", "split",
@@ -84,12 +83,12 @@ class Plan:
     clients: int = 3
     keys: int = 3
     faults: tuple[str, ...] = ("kill",)
-    strikes: int = 8
+    strikes: int = 8  # the number of faults
     between_s: tuple[float, float] = (0.2, 2.0)
     lasts_s: tuple[float, float] = (0.1, 3.0)
     overlap: float = 0.3  # chance that the next fault does not wait for the end of this one
     think_s: tuple[float, float] = (0.01, 0.2)
-    answer_s: float = 1.0  # how long a client waits for one answer
+    answer_s: float = 1.0  # how long a client waits for one response
     patience_s: float = 8.0  # how long a client retries one command before it gives up and opens a new session
     calm_s: float = 60.0  # longer than the slowest fsync that began before
 
@@ -114,19 +113,19 @@ class Link:
         self.number = 0
 
     async def ask(self, *request: Any) -> tuple[str, Any]:
-        """Send a request, and return the status and the value of its answer.  Raises OSError, EOFError."""
+        """Send a request, and return the status and the value of its response.  Raises OSError, EOFError."""
         self.number += 1
         data = cast(bytes, msgpack.packb([self.number, *request]))
         self.writer.write(len(data).to_bytes(4, "big") + data)
         while True:
             size = int.from_bytes(await self.reader.readexactly(4), "big")
             number, status, value = msgpack.unpackb(await self.reader.readexactly(size), use_list=False)
-            if number == self.number:  # else an answer to a request we gave up on
+            if number == self.number:  # else a response to a request we gave up on
                 return status, value
 
 
 class Asker:
-    """Asks the leader, wherever it is: connects, follows hints, tries others."""
+    """Sends requests to the leader.  It follows the hints of other nodes, and tries random ones if it has no hint."""
 
     def __init__(self, cluster: Cluster, random: Random, answer_s: float) -> None:
         self._cluster, self._random, self._answer_s = cluster, random, answer_s
@@ -134,7 +133,7 @@ class Asker:
         self._believed: int | None = None
 
     async def ask(self, *request: Any, anyone: bool = False) -> tuple[str, Any]:
-        """Make one attempt.  The status is "unknown" if the answer was lost, and "elsewhere" if nothing was carried out."""
+        """Make one attempt.  The status is "unknown" if the response was lost, and "elsewhere" if nothing was carried out."""
         node = self._believed
         if node is None or anyone:
             node = self._random.choice(self._cluster.members)
@@ -175,11 +174,11 @@ class Client:
     def __init__(self, name: str, arena: Arena, random: Random) -> None:
         self.name, self._arena, self._random = name, arena, random
         self.answered = 0
-        self._lives = 0
+        self._sessions = 0
 
     async def run(self) -> None:
         while not self._arena.over:
-            self._lives += 1
+            self._sessions += 1
             asker = Asker(self._arena.cluster, self._random, self._arena.plan.answer_s)
             try:
                 await self._session(asker)
@@ -188,33 +187,33 @@ class Client:
 
     async def _session(self, asker: Asker) -> None:
         """Send commands until the outcome of one is unknown.  That one may still take effect, so the session must end."""
-        status, session = await self._until_answered(asker, "propose", msgpack.packb(["open"]))
+        status, session = await self._retry(asker, "propose", msgpack.packb(["open"]))
         number = 0
         while status == "ok" and not self._arena.over:
             key = f"k{self._random.randrange(self._arena.plan.keys)}"
             value = self._arena.next_value()
             operation = self._random.choice((("get",), ("put", value), ("cas", self._arena.last.get(key), value)))
-            call = self._arena.history.invoke(f"{self.name}.{self._lives}", key, operation)
+            call = self._arena.history.invoke(f"{self.name}.{self._sessions}", key, operation)
             if operation == ("get",):
-                status, answer = await self._until_answered(asker, "read", key)
+                status, response = await self._retry(asker, "read", key)
             else:
                 number += 1
                 command = msgpack.packb([session, number, operation[0], key, *operation[1:]])
-                status, answer = await self._until_answered(asker, "propose", command)
+                status, response = await self._retry(asker, "propose", command)
             if status == "ok":
-                self._arena.history.complete(call, answer)
+                self._arena.history.complete(call, response)
                 self._arena.report.acknowledged += 1
                 self.answered += 1
-                if operation[0] == "get" or answer is not False:
-                    self._arena.last[key] = answer if operation[0] == "get" else value
+                if operation[0] == "get" or response is not False:
+                    self._arena.last[key] = response if operation[0] == "get" else value
             elif operation == ("get",):
                 self._arena.history.refuse(call)
             else:
                 self._arena.report.unknown += 1
             await asyncio.sleep(self._random.uniform(*self._arena.plan.think_s))
 
-    async def _until_answered(self, asker: Asker, kind: str, content: Any) -> tuple[str, Any]:
-        """Retry a request until it is "ok" or "refused", and return the answer.  After `patience_s` it is "unknown"."""
+    async def _retry(self, asker: Asker, kind: str, content: Any) -> tuple[str, Any]:
+        """Retry a request until it is "ok" or "refused", and return the response.  After `patience_s` it is "unknown"."""
         until = asyncio.get_running_loop().time() + self._arena.plan.patience_s
         while True:
             anyone = kind == "read" and self._random.random() < 0.5
@@ -245,21 +244,19 @@ class Arena:
 
     async def run(self) -> Report:
         """Run the whole scenario against a cluster that has been started.  Raises Violated."""
-        fork = [Random(self._random.getrandbits(64)) for _ in range(self.plan.clients + 1)]
-        clients = [Client(f"c{number}", self, random) for number, random in enumerate(fork[1:])]
+        nemesis = Nemesis(self, fork(self._random))
+        clients = [Client(f"c{number}", self, fork(self._random)) for number in range(self.plan.clients)]
         tasks = [asyncio.create_task(client.run()) for client in clients]
         try:
-            await Nemesis(self, fork[0]).run()
-            await self._calm(clients)
+            await nemesis.run()
+            await self._recovery(clients)
         finally:
             self.over = True
-            for task in tasks:
-                task.cancel()
-            await asyncio.gather(*tasks, return_exceptions=True)
+            await cancel(tasks)
         self.report.members = sorted(self.cluster.members)
         return self.report
 
-    async def _calm(self, clients: list[Client]) -> None:
+    async def _recovery(self, clients: list[Client]) -> None:
         """Check that every client is served soon after the faults have ended (liveness)."""
         loop = asyncio.get_running_loop()
         began, answered = loop.time(), [client.answered for client in clients]
@@ -276,7 +273,7 @@ class Arena:
 
 
 class Nemesis:
-    """Breaks things, one after the other or together, and mends them all in the end."""
+    """Breaks things, one after the other or together, and heals them all in the end."""
 
     def __init__(self, arena: Arena, random: Random) -> None:
         self._arena, self._cluster, self._plan, self._random = arena, arena.cluster, arena.plan, random
@@ -286,15 +283,12 @@ class Nemesis:
     async def run(self) -> None:
         under_way: list[asyncio.Task[None]] = []
         for _ in range(self._plan.strikes):
-            await asyncio.sleep(self._random.uniform(*self._plan.between_s))
-            fault = self._random.choice(self._plan.faults)
-            self._arena.report.faults[fault] = self._arena.report.faults.get(fault, 0) + 1
-            strike = asyncio.create_task(getattr(self, fault)())
-            under_way.append(strike)
+            fault = await next_fault(self._random, self._plan.faults, self._plan.between_s, self._arena.report.faults)
+            under_way.append(asyncio.create_task(getattr(self, fault)()))
             if self._random.random() >= self._plan.overlap:
-                await strike
-        for strike in under_way:
-            await strike
+                await under_way[-1]
+        for task in under_way:
+            await task
         self._cluster.heal()
         for node in self._cluster.members:
             self._cluster.strike(node, 0)
@@ -391,9 +385,9 @@ class Nemesis:
         self._random.shuffle(nodes)
         chain = self._random.random() < 0.3
         half = self._random.randint(1, len(nodes))
-        for place, node in enumerate(nodes):
-            for other_place, other in enumerate(nodes):
-                apart = abs(place - other_place) > 1 if chain else (place < half) != (other_place < half)
+        for index, node in enumerate(nodes):
+            for other_index, other in enumerate(nodes):
+                apart = abs(index - other_index) > 1 if chain else (index < half) != (other_index < half)
                 if apart:
                     self._cluster.cut(node, other)
         await self._lasting()

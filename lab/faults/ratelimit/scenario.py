@@ -5,7 +5,7 @@
             │             and breaks the file of rules; starts the store after the limiters
             └─ checker    has what every caller was told, and when it asked
 
-A caller knows an interval in which its hit was admitted: from its request to the answer.  If n such intervals lie
+A caller knows an interval in which its hit was admitted: from its request to the response.  If n such intervals lie
 within t seconds, then n hits were admitted within t seconds, whatever the network did.  For no key may n exceed the
 algorithm's bound.  With R hits per period P, and a burst of B, the bounds are:
 
@@ -36,7 +36,6 @@ one line, `ALLOWED BY LIFE SECONDS`:
 import asyncio
 from bisect import insort
 from collections import Counter
-from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from math import floor
@@ -44,10 +43,10 @@ from random import Random
 from typing import NamedTuple, Protocol
 
 from lab.faults import frame
+from lab.faults.frame import LOST, Note, cancel, fork, next_fault, quiet
 from lab.faults.frame import Violated as Violated  # programs import it from here too
 
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
-LOST = (OSError, EOFError, TimeoutError, asyncio.TimeoutError)
 LIMITER_FAULTS = ("kill", "pause", "cut")
 STORE_FAULTS = ("kill store", "pause store", "power failure")
 RULES_FAULTS = ("empty rules", "broken rules")
@@ -128,7 +127,7 @@ class Plan:
 
     limits         the limits of every key, as the limiters were given them; a hit is charged to all or to none
     appendfsync    the setting that the store was started with
-    on_failure     what a limiter does if the store does not answer within `timeout_s`: open, closed or local
+    on_failure     what a limiter does if the store does not respond within `timeout_s`: open, closed or local
     clock_rate     how fast any clock may run, the store's or a limiter's
     store_after_s  how long after the limiters the nemesis starts the store; 0 if it is already running
     """
@@ -168,28 +167,23 @@ class Report(frame.Report):
 class Arena:
     """One run."""
 
-    def __init__(self, stage: Stage, plan: Plan, random: Random, note: Callable[[str], None] = lambda _: None) -> None:
+    def __init__(self, stage: Stage, plan: Plan, random: Random, note: Note = quiet) -> None:
         self.stage, self.plan, self.note = stage, plan, note
         self.report = Report()
         self.hits: list[Hit] = []
         self.power_failures: list[float] = []
         self.disturbed: list[tuple[int, float, float]] = []  # (limiter, from, to) for each fault of a limiter
-        self._random = Random(random.getrandbits(64))
+        self._random = fork(random)
         self._now = asyncio.get_running_loop().time
 
     async def run(self) -> Report:
         """Run the whole scenario on limiters and a store that have been started."""
-        callers = [
-            asyncio.create_task(self._caller(Random(self._random.getrandbits(64)))) for _ in range(self.plan.callers)
-        ]
+        callers = [asyncio.create_task(self._caller(fork(self._random))) for _ in range(self.plan.callers)]
         try:
-            await self._nemesis(Random(self._random.getrandbits(64)))
+            await self._nemesis(fork(self._random))
             await asyncio.sleep(self.plan.calm_s[1])
         finally:
-            for caller in callers:
-                caller.cancel()
-            outcomes = await asyncio.gather(*callers, return_exceptions=True)
-        self.report.violations += [f"a caller failed: {each!r}" for each in outcomes if isinstance(each, Exception)]
+            self.report.violations += [f"a caller failed: {error!r}" for error in await cancel(callers)]
         await self._spend_everything()
         self._check()
         return self.report
@@ -202,12 +196,11 @@ class Arena:
             await asyncio.sleep(plan.store_after_s)
             await stage.start(None)
         for turn in range(1, plan.rounds + 1):
-            await asyncio.sleep(random.uniform(*plan.calm_s))
             if not plan.faults:
+                await asyncio.sleep(random.uniform(*plan.calm_s))
                 continue
-            fault = random.choice(plan.faults)
+            fault = await next_fault(random, plan.faults, plan.calm_s, self.report.faults)
             limiter = None if fault in STORE_FAULTS + RULES_FAULTS else random.randrange(plan.limiters)
-            self.report.faults[fault] += 1
             self.note(f"round {turn}/{plan.rounds}: {fault} {'' if limiter is None else limiter}")
             # Begin the fault.
             since = self._now()
@@ -261,7 +254,7 @@ class Arena:
     async def _hits(self, streams: Streams, node: int, key: str, count: int) -> Hit:
         """Make `count` hits at once, and return the last.
 
-        Raises OSError or EOFError if the connection is lost.  Hits without an answer count as not admitted.
+        Raises OSError or EOFError if the connection is lost.  Hits without a response count as not admitted.
         """
         reader, writer = streams
         asked = self._now()
@@ -276,20 +269,20 @@ class Arena:
     async def _spend_everything(self) -> None:
         """Check that after a rest each key admits its full burst again.
 
-        On a slow network the store may count a hit and answer too late, so only a denial by the store is a violation.
+        On a slow network the store may count a hit and respond too late, so only a denial by the store is a violation.
         """
         plan = self.plan
         await asyncio.sleep(plan.full_again_s + REST_S)
         whole = min(limit.burst if limit.algorithm in BUCKETS else limit.rate for limit in plan.limits)
         for number in range(plan.keys):
-            told: list[Hit] = []
+            hits: list[Hit] = []
             until = self._now() + REST_S
             streams = await self.stage.connect(number % plan.limiters)
-            while len(told) < whole or not any(hit.by == "store" for hit in told):
-                told.append(await self._hits(streams, number % plan.limiters, f"key-{number}", 1))
-                if told[-1].by == "store" and not told[-1].allowed and len(told) <= whole:
+            while len(hits) < whole or not any(hit.by == "store" for hit in hits):
+                hits.append(await self._hits(streams, number % plan.limiters, f"key-{number}", 1))
+                if hits[-1].by == "store" and not hits[-1].allowed and len(hits) <= whole:
                     self.report.violations.append(
-                        f"key-{number} denies hit {len(told)} of {whole} when all is well again"
+                        f"key-{number} denies hit {len(hits)} of {whole} when all is well again"
                     )
                     break
                 if self._now() > until:
@@ -300,7 +293,7 @@ class Arena:
     # The checker
 
     def _check(self) -> None:
-        # Check each hit.  Group the admitted ones by key, and those admitted locally also by limiter and life.
+        # Check each hit.  Group the admitted ones by key, and those admitted locally also by limiter and start.
         plan, broken = self.plan, self.report.violations
         groups: dict[tuple[object, ...], list[Hit]] = {}
         for hit in self.hits:
@@ -314,10 +307,10 @@ class Arena:
                     broken.append(f"the rule fails {plan.on_failure}, and yet {hit}")
             elif hit.allowed:
                 groups.setdefault((hit.key,) if hit.by == "store" else (hit.key, hit.node, hit.life), []).append(hit)
-            if hit.took_s > plan.timeout_s + CLOCK_S and not self._stood_still(hit):
+            if hit.took_s > plan.timeout_s + CLOCK_S and not self._during_fault(hit):
                 broken.append(f"more than the timeout of {plan.timeout_s} s: {hit}")
+        # Check each group against each limit.
         for who, admitted in groups.items():
-            # Check each group against each limit.
             for limit in plan.limits:
                 if len(who) == 1:
                     text = self._too_many(limit, admitted)
@@ -326,7 +319,7 @@ class Arena:
                 if text:
                     broken.append(f"{' '.join(map(str, who))}: {text}")
 
-    def _stood_still(self, hit: Hit) -> bool:
+    def _during_fault(self, hit: Hit) -> bool:
         return any(
             hit.node == node and since <= hit.answered and hit.asked <= until for node, since, until in self.disturbed
         )
@@ -360,6 +353,6 @@ async def hang_up(streams: Streams) -> None:
         await streams[1].wait_closed()
 
 
-async def run(stage: Stage, plan: Plan, random: Random, note: Callable[[str], None] = lambda _: None) -> Report:
+async def run(stage: Stage, plan: Plan, random: Random, note: Note = quiet) -> Report:
     """Run the scenario on the running loop's time.  The report says whether the promises were kept."""
     return await Arena(stage, plan, random, note).run()

@@ -1,9 +1,9 @@
 """Redis under faults: clients write, a nemesis kills the server, and a checker reads everything afterwards.
 
-    Arena ──┬─ private writers   each owns its keys, so every reply can be predicted, and after a crash one cut through
+    Arena ──┬─ private writers   each owns its keys, so every reply can be predicted, and after a crash one prefix of
             │                    its commands must explain all its keys (checker.py)
-            ├─ sharing writers   counter, set, list, queues for all (errands.py): nothing acknowledged may be
-            │                    missing, nothing may appear twice or out of nowhere, no job may be in two places
+            ├─ sharing writers   all use one counter, set, list and queue (errands.py): nothing acknowledged
+            │                    may be missing, nothing may appear twice or unsent, no job may be in two lists
             ├─ cache writers     keys that may be evicted, while memory is short (cache.py)
             ├─ stream writers    producers and consumers of shared streams, and functions (streams.py)
             └─ nemesis           kill -9, power failure, SHUTDOWN, pause, cut, failing disk; a start; a check; and again
@@ -16,8 +16,8 @@ What must survive is the documented promise.  If the process is killed, every ac
 fails, those older than `WINDOW_S[appendfsync]` survive.  Under `always`, whose window is zero, what the checker has
 once read after a crash must also be there at every later check.
 
-Source: redis.io/docs, "Redis persistence"; the single-cut check is the prefix property of a write-ahead log.
-Next: real.py runs this against real processes, `mini simulate redis` under virtual time.
+Source: redis.io/docs, "Redis persistence"; the check relies on recovery replaying a prefix of the log.
+Next: real.py runs this against real processes, and simulated.py under virtual time.
 """
 
 import asyncio
@@ -28,50 +28,33 @@ from random import Random
 from typing import Protocol, cast
 
 from lab.faults import frame
-from lab.faults.frame import Violated, counted
+from lab.faults.frame import DISK_FAULTS as DISK_FAULTS
+from lab.faults.frame import (
+    LOST,
+    Action,
+    Note,
+    Server,
+    ServerWithDisk,
+    Violated,
+    cancel,
+    counted,
+    for_a_while,
+    fork,
+    next_fault,
+    quiet,
+)
 from lab.faults.redis.cache import CacheWriter
 from lab.faults.redis.checker import DATABASES, Claim, History, Session, Unit
 from lab.faults.redis.errands import Errands
 from lab.faults.redis.model import Model, draw
 from lab.faults.redis.streams import StreamWriter
-from lab.faults.redis.wire import Client, Command, PatientReader, Reply, ReplyError, Streams
+from lab.faults.redis.wire import Client, Command, PatientReader, Reply, ReplyError
 
 # Seconds of acknowledged writes that a power failure may take; everysec waits up to two for a slow fsync to end.
 WINDOW_S = {"always": 0.0, "everysec": 2.0}
 CHECK_DEADLINE_S = 60.0
 CRASHES = ("kill", "power_failure", "shutdown")
-DISK_FAULTS = ("disk_full", "append_error", "fsync_error")
 RECONNECT_S = 0.02
-LOST = (OSError, EOFError, TimeoutError, asyncio.TimeoutError)  # IncompleteReadError is an EOFError
-
-
-class Server(Protocol):
-    """What a nemesis can do to a server.  `start` returns at once; the scenario waits until PING is answered.
-
-    kill, power_failure    return when the process is gone; a power failure also loses what was not durable
-    pause, resume          the process is frozen, and its connections stay open
-    cut, heal              every connection is reset, new ones too, while the process keeps running
-    """
-
-    async def connect(self) -> Streams: ...
-    async def start(self) -> None: ...
-    async def kill(self) -> None: ...
-    async def pause(self) -> None: ...
-    async def resume(self) -> None: ...
-    async def cut(self) -> None: ...
-    async def heal(self) -> None: ...
-    async def power_failure(self) -> None: ...
-
-
-class ServerWithDisk(Server, Protocol):
-    """A server whose disk can fail while it runs.
-
-    break_disk   disk_full: nothing more fits, perhaps after some bytes; append_error, fsync_error: some or all fail
-    mend_disk    repairs the disk, and returns whether the server has exited during the fault
-    """
-
-    async def break_disk(self, fault: str) -> None: ...
-    async def mend_disk(self) -> bool: ...
 
 
 class ServerWithShutdown(Server, Protocol):
@@ -83,7 +66,8 @@ class ServerWithShutdown(Server, Protocol):
     async def shut_down(self) -> None: ...
 
 
-Deed = Callable[[], Awaitable[None]]
+Deed = Action
+"""The action that begins or ends a fault."""
 Role = Callable[[Client, int, int, Random], Awaitable[None]]
 """What a writer does with one connection.  It is given its own number, and the number of the connection."""
 
@@ -97,17 +81,17 @@ class Plan:
     private_writers: int = 4
     sharing_writers: int = 3
     cache_writers: int = 0  # for a server that evicts: no other writer can work with that
-    leases: tuple[str, ...] = ("PX",)  # how keys get their deadlines: of redis_errands.LEASES
+    leases: tuple[str, ...] = ("PX",)  # how keys get their deadlines: of errands.LEASES
     faults: tuple[str, ...] = ("kill",)  # of CRASHES, pause, cut, and DISK_FAULTS
     load_s: tuple[float, float] = (0.1, 0.6)
     pause_s: tuple[float, float] = (0.1, 1.0)  # how long a pause or a cut lasts
     request_deadline_s: float = 5.0
     think_s: float = 0.0  # longest wait between two batches; virtual time would pass too slowly without one
-    rewrite_chance: float = 0.3  # that a BGREWRITEAOF is running when the fault strikes
+    rewrite_chance: float = 0.3  # that a BGREWRITEAOF is running when the server crashes
     double_kill_chance: float = 0.15  # that the server dies again while it starts
     idle_crash_chance: float = 0.1  # that it dies once more before anybody has written again
     start_deadline_s: float = 60.0
-    recovery_deadline_s: float = 30.0  # how soon after its disk is mended the server must accept writes
+    recovery_deadline_s: float = 30.0  # how soon after its disk is repaired the server must accept writes
     stream_writers: int = 0
 
 
@@ -139,14 +123,12 @@ class Report(frame.Report):
 
 
 class Arena:
-    """One run.  Each actor gets its own random generator, so that an extra draw in one does not change the others."""
+    """One run: the writers, the nemesis, and the checks after each crash."""
 
-    def __init__(
-        self, server: Server, plan: Plan, random: Random, note: Callable[[str], None] = lambda _: None
-    ) -> None:
+    def __init__(self, server: Server, plan: Plan, random: Random, note: Note = quiet) -> None:
         self.server, self.plan, self.note = server, plan, note
         self.report = Report()
-        self._random = Random(random.getrandbits(64))
+        self._random = fork(random)
         self._now = asyncio.get_running_loop().time
         self._gate = asyncio.Event()
         self._nobody = asyncio.Event()
@@ -167,25 +149,20 @@ class Arena:
             + [self._stream_session] * plan.stream_writers
         )
         writers = [
-            asyncio.create_task(self._writer(role, number, Random(self._random.getrandbits(64))))
-            for number, role in enumerate(roles)
+            asyncio.create_task(self._writer(role, number, fork(self._random))) for number, role in enumerate(roles)
         ]
         try:
-            await self._nemesis(Random(self._random.getrandbits(64)))
+            await self._nemesis(fork(self._random))
             if not self.history.violations:
                 await asyncio.sleep(self.plan.load_s[0])
-                await self._everybody_out()
+                await self._close_gate()
                 await self._check(nothing_in_flight=False)
         except Violated as violated:
             self._violation(str(violated))
         finally:
             self._stopped = True
-            for writer in writers:
-                writer.cancel()
-            outcomes = await asyncio.gather(*writers, return_exceptions=True)
-        for outcome in outcomes:
-            if isinstance(outcome, Exception):
-                self._violation(f"a writer failed: {outcome!r}")
+            for error in await cancel(writers):
+                self._violation(f"a writer failed: {error!r}")
         self._tally()
         return self.report
 
@@ -193,9 +170,7 @@ class Arena:
 
     async def _nemesis(self, random: Random) -> None:
         for turn in range(1, self.plan.rounds + 1):
-            await asyncio.sleep(random.uniform(*self.plan.load_s))
-            fault = random.choice(self.plan.faults)
-            self.report.faults[fault] = self.report.faults.get(fault, 0) + 1
+            fault = await next_fault(random, self.plan.faults, self.plan.load_s, self.report.faults)
             if fault == "pause":
                 await self._disturb(random, self.server.pause, self.server.resume)
             elif fault == "cut":
@@ -212,9 +187,7 @@ class Arena:
     async def _disturb(self, random: Random, begin: Deed, end: Deed) -> None:
         """Make the server unreachable for a while.  Clients time out or lose their connections, but no data is lost."""
         since = self._now()
-        await begin()
-        await asyncio.sleep(random.uniform(*self.plan.pause_s))
-        await end()
+        await for_a_while(begin, end, random.uniform(*self.plan.pause_s))
         await self._until_ready()
         self._unavailable(since)
 
@@ -234,7 +207,7 @@ class Arena:
             await asyncio.sleep(random.uniform(0, 0.5))
         await asyncio.sleep(random.uniform(*self.plan.pause_s))
         ended = await server.mend_disk()
-        await self._everybody_out()
+        await self._close_gate()
         if ended:
             if self.plan.appendfsync != "always":
                 raise Violated(f"the server ended because of {fault}, with appendfsync {self.plan.appendfsync}")
@@ -285,49 +258,54 @@ class Arena:
             await self._rewrite(random)
             await asyncio.sleep(random.uniform(0, 0.05))
         since = self._now()
-        await self._strike(fault)
-        await self._come_back(fault, random, since)
+        await self._end_server(fault)
+        await self._restart(fault, random, since)
         while random.random() < self.plan.idle_crash_chance and not self.history.violations:
             since = self._now()
             fault = random.choice([fault for fault in self.plan.faults if fault in CRASHES])
-            await self._strike(fault)
-            await self._come_back(fault, random, since)
+            await self._end_server(fault)
+            await self._restart(fault, random, since)
         self._gate.set()
 
-    async def _come_back(self, fault: str, random: Random, since: float) -> None:
+    async def _restart(self, fault: str, random: Random, since: float) -> None:
         await self.server.start()
         if random.random() < self.plan.double_kill_chance:
             await asyncio.sleep(random.uniform(0, 0.3))
-            await self._strike(fault)
+            await self._end_server(fault)
             await self.server.start()
         await self._until_ready()
         self._unavailable(since)
         self.report.restarts += 1
         await self._check(nothing_in_flight=True)
 
-    async def _strike(self, fault: str) -> None:
+    async def _end_server(self, fault: str) -> None:
         if fault == "power_failure":
             await self.server.power_failure()
         elif fault == "shutdown":
             await cast(ServerWithShutdown, self.server).shut_down()
         else:
             await self.server.kill()
-        struck = self._now()
-        await self._everybody_out()
+        ended = self._now()
+        await self._close_gate()
         if fault == "power_failure":
-            self.history.power_failures.append((struck, self._now()))  # replies may have been on their way
+            self.history.power_failures.append((ended, self._now()))  # replies may have been on their way
 
     async def _rewrite(self, random: Random) -> None:
         command = random.choice(("BGREWRITEAOF", "BGREWRITEAOF", "BGSAVE"))
         with suppress(*LOST, ReplyError):  # "already in progress" is not a violation
-            client = await asyncio.wait_for(Client.connected(self.server.connect), self.plan.request_deadline_s)
-            try:
-                await asyncio.wait_for(client.call(command), self.plan.request_deadline_s)
-                self.report.rewrites += 1
-            finally:
-                await client.close()
+            await self._call(command)
+            self.report.rewrites += 1
 
-    async def _everybody_out(self) -> None:
+    async def _call(self, command: str) -> None:
+        """Send one command on a new connection.  Raises ReplyError, or one of LOST."""
+        client = await asyncio.wait_for(Client.connected(self.server.connect), self.plan.request_deadline_s)
+        try:
+            await asyncio.wait_for(client.call(command), self.plan.request_deadline_s)
+        finally:
+            await client.close()
+
+    async def _close_gate(self) -> None:
+        """Keep the writers away, and wait until all have disconnected."""
         self._gate.clear()
         if self._connected:
             self._nobody.clear()
@@ -337,12 +315,7 @@ class Arena:
         deadline = self._now() + self.plan.start_deadline_s
         while self._now() < deadline:
             with suppress(*LOST, ReplyError):
-                client = await asyncio.wait_for(Client.connected(self.server.connect), self.plan.request_deadline_s)
-                try:
-                    await asyncio.wait_for(client.call("PING"), self.plan.request_deadline_s)
-                    return
-                finally:
-                    await client.close()
+                return await self._call("PING")
             await asyncio.sleep(RECONNECT_S)
         raise Violated(f"the server does not answer PING within {self.plan.start_deadline_s:.0f} s of its start")
 
@@ -433,15 +406,15 @@ class Arena:
 
     async def _sharing_session(self, client: Client, number: int, turn: int, random: Random) -> None:
         done = b"shared:done:%d:%d" % (number, turn)
-        errands = Errands(client, self.history, random, self._now, done, self.plan.leases)
+        shared = Errands(client, self.history, random, self._now, done, self.plan.leases)
         serial = 0
         while self._gate.is_set():
             serial += 1
             unique = b"%d-%d-%d" % (number, turn, serial)
-            errand = random.choice(errands.all)
+            operation = random.choice(shared.all)
             async with asyncio.timeout(self.plan.request_deadline_s):
                 try:
-                    await errand(Claim(unique, number))
+                    await operation(Claim(unique, number))
                 except ReplyError as error:
                     if not is_refusal([error]):
                         raise
@@ -506,6 +479,6 @@ def is_refusal(reply: list[Reply]) -> bool:
     return bool(reply) and all(isinstance(one, ReplyError) and one.code in refusals for one in reply)
 
 
-async def run(server: Server, plan: Plan, random: Random, note: Callable[[str], None] = lambda _: None) -> Report:
+async def run(server: Server, plan: Plan, random: Random, note: Note = quiet) -> Report:
     """Run the scenario on the running loop's time.  The report says whether the server kept its promises."""
     return await Arena(server, plan, random, note).run()

@@ -30,7 +30,7 @@ from random import Random
 from typing import Any, Protocol
 
 from lab.faults import frame
-from lab.faults.frame import Violated
+from lab.faults.frame import Violated, wait_until
 from lab.faults.kafka import wire
 from lab.faults.kafka.nemesis import Cluster as Breakable
 
@@ -265,12 +265,7 @@ class Operator:
 
     async def until(self, what: str, reached: Callable[[], bool]) -> None:
         """Wait until `reached()` is true.  Raises Violated after PATIENCE_S."""
-        loop = asyncio.get_running_loop()
-        end = loop.time() + PATIENCE_S
-        while not reached():
-            if loop.time() > end:
-                raise Violated(f"timed out after {PATIENCE_S:g} s of waiting for {what}")
-            await asyncio.sleep(LOOK_S)
+        await wait_until(what, reached, PATIENCE_S, LOOK_S)
 
     async def in_sync(self) -> None:
         await self.until("every replica to be in sync", self.cluster.all_in_sync)
@@ -287,7 +282,7 @@ class Operator:
         await self.until(f"broker {node} to stop", lambda: not self.cluster.running(node))
 
     async def ask(self, node: int, key: int, body: bytes) -> wire.Reader | None:
-        """Send a request on a new connection.  Return the answer, or None if there is none."""
+        """Send a request on a new connection.  Return the response, or None if there is none."""
         try:
             connection = wire.Connection(await self.cluster.connect(node), "operator")
         except wire.LOST:
@@ -300,7 +295,7 @@ class Operator:
             connection.close()
 
     async def done(self, what: str, attempt: Callable[[], Coroutine[Any, Any, bool]]) -> None:
-        """Try again until it works.  Raises Violated when it takes too long."""
+        """Try again until it works.  Raises Violated after PATIENCE_S."""
         loop = asyncio.get_running_loop()
         end = loop.time() + PATIENCE_S
         while not await attempt():
@@ -316,16 +311,16 @@ class Operator:
         body = wire.create_topics_request(topic, 1, 3, {"min.insync.replicas": "2", **settings}, 2000)
 
         async def attempt() -> bool:
-            answer = await self.ask(self.anyone(), wire.CREATE_TOPICS, body)
-            return answer is not None and wire.create_topics(answer)[0] in (0, TOPIC_EXISTS)
+            response = await self.ask(self.anyone(), wire.CREATE_TOPICS, body)
+            return response is not None and wire.create_topics(response)[0] in (0, TOPIC_EXISTS)
 
         await self.done(f"create {topic}", attempt)
         await self.in_sync()
 
     async def delete(self, topic: str) -> None:
         async def attempt() -> bool:
-            answer = await self.ask(self.anyone(), wire.DELETE_TOPICS, wire.delete_topics_request(topic, 2000))
-            return answer is not None and wire.delete_topics(answer) in (0, UNKNOWN_TOPIC)
+            response = await self.ask(self.anyone(), wire.DELETE_TOPICS, wire.delete_topics_request(topic, 2000))
+            return response is not None and wire.delete_topics(response) in (0, UNKNOWN_TOPIC)
 
         await self.done(f"delete {topic}", attempt)
 
@@ -337,12 +332,12 @@ class Operator:
             body = wire.produce_request(topic, 0, wire.batch_of([record], TIMESTAMP_MS), 2000)
 
             async def attempt(record: bytes = record, body: bytes = body) -> bool:
-                answer = await self.ask(self.anyone(), wire.METADATA, wire.metadata_request(topic))
-                led = wire.metadata(answer)[1].get(0) if answer is not None else None
-                if led is None or led.leader < 0:
+                response = await self.ask(self.anyone(), wire.METADATA, wire.metadata_request(topic))
+                partition = wire.metadata(response)[1].get(0) if response is not None else None
+                if partition is None or partition.leader < 0:
                     return False
-                answer = await self.ask(led.leader, wire.PRODUCE, body)
-                error, offset = wire.produce(answer) if answer is not None else (-1, -1)
+                response = await self.ask(partition.leader, wire.PRODUCE, body)
+                error, offset = wire.produce(response) if response is not None else (-1, -1)
                 if not error and topic == TOPIC:
                     self.life.acknowledged[offset] = record
                     self.report.acknowledged += 1
@@ -352,16 +347,16 @@ class Operator:
 
     async def coordinator(self, group: str) -> int:
         """Return the coordinator of a group, or -1 if there is none now."""
-        answer = await self.ask(self.anyone(), wire.FIND_COORDINATOR, wire.find_coordinator_request(group))
-        error, node = wire.find_coordinator(answer) if answer is not None else (-1, -1)
+        response = await self.ask(self.anyone(), wire.FIND_COORDINATOR, wire.find_coordinator_request(group))
+        error, node = wire.find_coordinator(response) if response is not None else (-1, -1)
         return -1 if error else node
 
     async def commit(self, group: str, offset: int) -> None:
         async def attempt() -> bool:
             node = await self.coordinator(group)
             body = wire.offset_commit_request(group, TOPIC, 0, offset)
-            answer = await self.ask(node, wire.OFFSET_COMMIT, body) if node >= 0 else None
-            return answer is not None and not wire.offset_commit(answer)
+            response = await self.ask(node, wire.OFFSET_COMMIT, body) if node >= 0 else None
+            return response is not None and not wire.offset_commit(response)
 
         await self.done(f"commit for {group}", attempt)
         self.life.committed[group] = offset
@@ -373,8 +368,8 @@ class Operator:
             nonlocal found
             node = await self.coordinator(group)
             body = wire.offset_fetch_request(group, TOPIC, 0)
-            answer = await self.ask(node, wire.OFFSET_FETCH, body) if node >= 0 else None
-            error, found = wire.offset_fetch(answer) if answer is not None else (-1, -1)
+            response = await self.ask(node, wire.OFFSET_FETCH, body) if node >= 0 else None
+            error, found = wire.offset_fetch(response) if response is not None else (-1, -1)
             return not error
 
         await self.done(f"ask for the offset of {group}", attempt)

@@ -18,7 +18,7 @@ def work(bootstrap: str) -> None:
     kafka, client = confluent(), CLIENT | {"bootstrap.servers": bootstrap}
     producer = kafka.Producer(client | {"transactional.id": NAME, "transaction.timeout.ms": 20_000})
     producer.init_transactions()
-    # As a static member, it takes the place of its dead predecessor without waiting for that one's session to end.
+    # As a static member, it replaces the dead process at once, without waiting for that one's session to end.
     member = {"group.id": NAME, "group.instance.id": NAME, "enable.auto.commit": False, "auto.offset.reset": "earliest"}
     consumer = kafka.Consumer(client | member)
     consumer.subscribe([INPUT], on_revoke=lambda *_: sys.exit("the partitions were taken away"))

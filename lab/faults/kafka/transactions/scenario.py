@@ -6,7 +6,7 @@
     no hang    the last stable offset reaches the end of each log
     compact    after the delete horizon, the table holds nothing but the last values
 
-All is checked when the cluster is mended.  Then the clocks jump past the horizon, the cleaners finish, all brokers are
+All is checked when the faults have ended.  Then the clocks jump past the horizon, the cleaners finish, all brokers are
 killed and started, and all is checked again.
 
 Next: simulated.py runs this on simulated brokers.
@@ -22,7 +22,7 @@ from dataclasses import dataclass
 from random import Random
 from typing import Any, Protocol, TypeVar
 
-from lab.faults.frame import Violated
+from lab.faults.frame import Violated, fork
 from lab.faults.kafka import scenario as kafka
 from lab.faults.kafka import wire
 from lab.faults.kafka.clients import OUT_OF_RANGE, Pace
@@ -50,7 +50,7 @@ ClientType = TypeVar("ClientType", bound=Transactor)
 
 
 class Cluster(kafka.Cluster, Protocol):
-    """Brokers whose wall clocks can be read and moved, and which can be struck inside the cleaner."""
+    """Brokers whose wall clocks can be read and moved, and which can be crashed inside the cleaner."""
 
     def wall_ms(self) -> int: ...
     def jump_clocks(self, ahead_ms: int) -> None: ...
@@ -115,7 +115,7 @@ class Run:
         self.ledger = Ledger(cluster.wall_ms)
         self.inputs = [0] * WORKERS  # the number of records in each partition
         self._clients: list[Transactor] = []
-        self._judge = self._client(Transactor, "judge")
+        self._checker = self._client(Transactor, "judge")
 
     async def connect(self, node: int) -> wire.Streams:
         return await self.cluster.connect(node)
@@ -124,7 +124,7 @@ class Run:
         return self.cluster.nodes()
 
     def _client(self, kind: type[ClientType], name: str) -> ClientType:
-        client = kind(name, self, self.pace, Random(self.random.getrandbits(64)), self.ledger)
+        client = kind(name, self, self.pace, fork(self.random), self.ledger)
         self._clients.append(client)
         return client
 
@@ -132,7 +132,7 @@ class Run:
         """Return how many transactions were committed and aborted.  Raises Violated."""
         try:
             await self._create_topics()
-            await self._under_fire()
+            await self._run_faults()
             await self._verify(with_tombstones=True)
             await self._pass_the_horizon()
             for node in self.nodes():
@@ -152,13 +152,13 @@ class Run:
             body = wire.create_topics_request(topic, partitions, 3, settings, 2000)
             async with in_time(f"the topic {topic}"):
                 while True:
-                    answer = await self._judge.ask_anyone(wire.CREATE_TOPICS, body)
-                    if answer is not None and wire.create_topics(answer)[0] in (0, kafka.TOPIC_EXISTS):
+                    response = await self._checker.ask_anyone(wire.CREATE_TOPICS, body)
+                    if response is not None and wire.create_topics(response)[0] in (0, kafka.TOPIC_EXISTS):
                         break
-                    await self._judge.pause()
+                    await self._checker.pause()
 
-    async def _under_fire(self) -> None:
-        """Let the clients work while the nemesis strikes, and until the input is used up."""
+    async def _run_faults(self) -> None:
+        """Let the clients work during the faults, and then until the input is used up."""
         endless: list[Coroutine[Any, Any, None]] = [self._follow_output()]
         endless += [self._client(Worker, f"w{each}").run(each) for each in range(WORKERS)]
         meddler = self._client(Meddler, "meddler").run(self._client(Transactor, "sender"))
@@ -204,19 +204,21 @@ class Run:
     def _last_rows(self) -> dict[bytes, bytes | None]:
         return dict(table_row(each, offset) for each, count in enumerate(self.inputs) for offset in range(count))
 
-    async def _read(self, node: int, place: Place) -> list[Pair]:
+    async def _read(self, node: int, partition: Place) -> list[Pair]:
         """Return the committed records of one replica, up to where the longest replica ends."""
         offset, records = 0, list[Pair]()
-        async with in_time(f"a hanging transaction of {place} on broker {node}"):
-            while offset < max(map(end_of, self.cluster.logs(*place).values())):
-                answers = await self._judge.exchange(node, fetch_committed(place, offset, self.pace.fetch_wait_ms))
-                if answers and not answers[0][0]:
-                    records += answers[0][1].records.values()
-                    offset = answers[0][1].next_offset
-                elif answers and answers[0][0] == OUT_OF_RANGE:
-                    raise Violated(f"{place[0]}: broker {node} has lost the records at offset {offset}")
+        async with in_time(f"a hanging transaction of {partition} on broker {node}"):
+            while offset < max(map(end_of, self.cluster.logs(*partition).values())):
+                responses = await self._checker.exchange(
+                    node, fetch_committed(partition, offset, self.pace.fetch_wait_ms)
+                )
+                if responses and not responses[0][0]:
+                    records += responses[0][1].records.values()
+                    offset = responses[0][1].next_offset
+                elif responses and responses[0][0] == OUT_OF_RANGE:
+                    raise Violated(f"{partition[0]}: broker {node} has lost the records at offset {offset}")
                 else:
-                    await self._judge.pause()
+                    await self._checker.pause()
         return records
 
     async def _verify(self, with_tombstones: bool) -> None:
@@ -229,22 +231,22 @@ class Run:
             table = set(dict(await self._read(node, TABLE)).items())
             if table != rows:
                 raise Violated(f"table: broker {node} lacks {sorted(rows - table)}, and has {sorted(table - rows)}")
-        for (group, place), expected in self.ledger.offsets.items():
+        for (group, partition), expected in self.ledger.offsets.items():
             async with in_time(f"a stable offset of {group}"):
-                found = max(0, await self._judge.committed_offset(group, place))
+                found = max(0, await self._checker.committed_offset(group, partition))
             if found != expected:
                 raise Violated(f"offsets: the group {group} is at {found}, but has committed {expected}")
 
     async def _pass_the_horizon(self) -> None:
         """Move the clocks on, and make the table dirty with an aborted record, until only the last values are left."""
-        judge, values = self._judge, sum(value is not None for value in self._last_rows().values())
+        checker, values = self._checker, sum(value is not None for value in self._last_rows().values())
         async with in_time("the table to be compacted"):
             while True:
                 self.cluster.jump_clocks(DELETE_RETENTION_MS + 1)
                 try:
-                    await judge.start(judge.name, protocol=2)
-                    await judge.write(TABLE, [(b"dirty", POISON)])
-                    await judge.end(commit=False)
+                    await checker.start(checker.name, protocol=2)
+                    await checker.write(TABLE, [(b"dirty", POISON)])
+                    await checker.end(commit=False)
                 except SessionEnded:
                     continue
                 await asyncio.sleep(2)
