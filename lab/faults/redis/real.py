@@ -76,4 +76,10 @@ DRILLS = by_name(
         play,
         Plan(appendfsync="always", faults=("kill", "cut", "cut"), pause_s=(0.0, 0.3)),
     ),
+    Drill(
+        "redis-kill-rewrite",
+        "kill -9 right after each BGREWRITEAOF or BGSAVE: a half-written snapshot may cost no acknowledged write",
+        play,
+        Plan(appendfsync="always", faults=("kill",), rewrite_chance=1.0),
+    ),
 )
