@@ -80,7 +80,7 @@ def grow_old(live, seconds):
     for served in live.server.clients.values():
         served.heard_at -= seconds
         served.spoke_at -= seconds
-    live.server._look()
+    live.server._check_regularly()
 
 
 async def test_a_silent_client_gets_a_heartbeat_and_is_cut_off_after_two_intervals():
@@ -109,7 +109,7 @@ async def test_who_never_opens_a_virtual_host_is_cut_off():
         client.writer.write(PROTOCOL_HEADER)
         await live.until(lambda: live.server.clients)
         for _ in range(2):
-            live.server._look()
+            live.server._check_regularly()
         await client.rest()
         assert not live.server.clients
 
@@ -145,12 +145,12 @@ async def test_publishers_wait_during_an_alarm_and_others_do_not():
     async with live_server(alarms=alarms, disk_free=lambda: free[0]) as live:
         publisher, other = await live.client(), await live.client()
         await other.call(QueueDeclare(queue="q"))
-        live.server._look_at_resources()
+        live.server._check_resources()
         publisher.publish("q", b"later")
         assert await publisher.next() == ConnectionBlocked("low on disk")
         assert await other.call(BasicGet(queue="q")) == BasicGetEmpty()
         free[0] = 10
-        live.server._look_at_resources()
+        live.server._check_resources()
         assert await publisher.next() == ConnectionUnblocked()
         publisher.send(QueueDeclare(queue="q", passive=True))
         assert await publisher.next() == QueueDeclareOk("q", 1, 0)
