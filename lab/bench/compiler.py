@@ -1,9 +1,10 @@
-"""Compiles the load generators that are written in C, into the user's cache folder."""
+"""Builds the load generators that are written in C, in the user's cache folder, and runs load generators."""
 
 import os
 import shutil
 import subprocess
 import tempfile
+from collections.abc import Sequence
 from hashlib import sha256
 from pathlib import Path
 
@@ -27,8 +28,19 @@ def compiled(source: Path, *headers: Path) -> Path:
     cache.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=cache) as folder:
         built = Path(folder) / source.stem
-        ended = subprocess.run([compiler, "-O2", "-Wall", "-o", built, source], capture_output=True, text=True)
-        if ended.returncode:
-            raise ChildError(f"{source.name} does not compile:\n{ended.stderr}")
+        output_of([compiler, "-O2", "-Wall", "-o", built, source], None)
         os.replace(built, program)
     return program
+
+
+def output_of(command: Sequence[str | Path], deadline_s: float | None, given: bytes = b"") -> str:
+    """Run a program with `given` as its input, and return what it prints.  Raises ChildError if it fails or is late."""
+    name = " ".join([Path(command[0]).name, *map(str, command[1:])])
+    try:
+        ended = subprocess.run(command, input=given, capture_output=True, timeout=deadline_s)
+    except subprocess.TimeoutExpired:
+        raise ChildError(f"{name}: timed out") from None
+    if ended.returncode:
+        reason = (ended.stderr or ended.stdout)[-2000:].decode(errors="replace").strip()
+        raise ChildError(f"{name}: {reason or f'exit code {ended.returncode}'}")
+    return ended.stdout.decode(errors="replace")

@@ -13,13 +13,15 @@ import struct
 import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AbstractContextManager, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from types import SimpleNamespace
 from typing import Any
 from urllib.parse import urlsplit
 
+from lab.bench.printer import by_server, heading, table
 from lab.bench.rabbit.load import Preparing, drive
+from lab.bench.runner import Note, collect, may_be_absent
 from lab.faults.rabbit.wire import content, frame, method
 from lab.processes import kafka as kafka_peers
 from lab.processes import lb as lb_peers
@@ -31,6 +33,7 @@ from mini_infra.testing import KeyValueStore, LoadBalancer, RateLimiter
 PROBE_SECONDS = 0.01
 FLOOD_BYTES = 1024 * 1024
 PATIENCE_SECONDS = 60
+PERCENTILES = {"p50": 0.5, "p90": 0.9, "longest": 1}
 
 Start = Callable[[], AbstractContextManager[Any]]
 """Runs a server for the length of a block, and yields something that has its `port`."""
@@ -64,7 +67,7 @@ def balancer() -> Iterator[LoadBalancer]:
 
 @dataclass(frozen=True)
 class Protocol:
-    """What the flood repeats, and what a probe asks.  The answer to a probe is small enough to arrive in one piece."""
+    """What the flood repeats, and what a probe asks.  The response to a probe is small enough to arrive in one piece."""
 
     flood: bytes
     probe: bytes
@@ -101,7 +104,7 @@ CONSUMERS = {"prefetch 100": ("--ack", "--prefetch=100"), "no acks": ()}
 
 
 def send_forever(connection: socket.socket, request: bytes) -> None:
-    """Repeat `request`.  If it has a place for a key, each request gets a new one, so that the server's data grows."""
+    """Repeat `request`.  If it has a placeholder for a key, each request gets a new one, so that the server's data grows."""
     count = FLOOD_BYTES // len(request)
     many = b"".join(request.replace(b"NUMBER", b"%06d" % number) for number in range(count))
     with suppress(BrokenPipeError):  # the end of the measurement
@@ -111,7 +114,7 @@ def send_forever(connection: socket.socket, request: bytes) -> None:
 
 def read_forever(connection: socket.socket) -> None:
     buffer = bytearray(FLOOD_BYTES)
-    with suppress(TimeoutError):  # a publisher gets no answers
+    with suppress(TimeoutError):  # a publisher gets no responses
         while connection.recv_into(buffer):
             pass
 
@@ -130,8 +133,8 @@ def waits_ms(port: int, protocol: Protocol, seconds: float) -> list[float]:
                 probing.sendall(protocol.probe)  # after a stall, one request stands for all probes that are due
                 if not probing.recv(65536) or sending.done():
                     raise ConnectionError("the server has closed a connection")
-                answered = time.perf_counter() - began
-                waits += [1000 * (answered - number * PROBE_SECONDS) for number in due]
+                arrived = time.perf_counter() - began
+                waits += [1000 * (arrived - number * PROBE_SECONDS) for number in due]
         finally:
             with suppress(OSError):
                 flooding.shutdown(socket.SHUT_RDWR)
@@ -151,22 +154,31 @@ def beside_a_publisher(port: int, consumer: Sequence[str], seconds: float) -> tu
     return measured.published / measured.seconds, measured.delivered / measured.seconds, longest
 
 
-def run(names: Sequence[str], seconds: float) -> Iterator[str]:
-    """Measure the named servers, and yield each line as soon as it is known.  Raises ChildError, ServerError, OSError."""
-    yield f"{'probes beside a flood, in ms':32}{'median':>12}{'p90':>12}{'longest':>12}"
-    for name in names:
-        start, protocol = FLOODED[name]
-        try:
-            with start() as server:
-                waits = waits_ms(server.port, protocol, seconds)
-            yield f"{name:32}" + "".join(f"{waits[int(share * (len(waits) - 1))]:12.1f}" for share in (0.5, 0.9, 1))
-        except peers.PeerMissing as error:
-            yield f"{name:32}{error}"
+def run(names: Sequence[str], rounds: int, seconds: float, note: Note) -> list[str]:
+    """Measure the named servers, each time a new one, and return the report.  Raises ServerError, OSError."""
+    absent: dict[str, str] = {}
 
-    if brokers := [name for name in names if name in BROKERS]:
-        yield f"\n{'a consumer beside a publisher':32}{'published/s':>12}{'consumed/s':>12}{'backlog':>12}"
-    for name in brokers:
-        with suppress(peers.PeerMissing), BROKERS[name]() as broker:
-            for text, consumer in CONSUMERS.items():
-                figures = beside_a_publisher(broker.port, consumer, seconds)
-                yield f"{f'{name}, {text}':32}" + "".join(f"{figure:12,.0f}" for figure in figures)
+    def flood(name: str, _: None) -> dict[str, float]:
+        start, protocol = FLOODED[name]
+        with may_be_absent(name, absent), start() as server:
+            waits = waits_ms(server.port, protocol, seconds)
+            return {figure: waits[int(share * (len(waits) - 1))] for figure, share in PERCENTILES.items()}
+        return {}
+
+    def consume(broker: Any, consumer: Sequence[str]) -> dict[str, float]:
+        figures = beside_a_publisher(broker.port, consumer, seconds)
+        return dict(zip(("published/s", "consumed/s", "backlog"), figures, strict=True))
+
+    [flooded] = collect(rounds, {"floods": None}, {name: name for name in names}, flood, note).values()
+    waits = by_server(flooded)
+    for name, samples in flooded.items():
+        waits[name]["longest"] = max(samples.of("longest"), default=None)
+    with ExitStack() as stack:
+        brokers = {name: stack.enter_context(BROKERS[name]()) for name in names if name in BROKERS.keys() - absent}
+        consumed = collect(rounds, CONSUMERS if brokers else {}, brokers, consume, note)
+    consumers = {f"{name}, {text}": line for text in consumed for name, line in by_server(consumed[text]).items()}
+    return [
+        *heading(f"Medians of {rounds} interleaved rounds of {seconds:g} s.", absent),
+        *table("How many ms a probe waits beside a flood. The longest wait is that of all rounds.", waits),
+        *table("A consumer beside a publisher.", consumers),
+    ]

@@ -1,17 +1,17 @@
 """`mini bench start`: how long a test waits for an empty server, ours beside the real ones.
 
-Each time runs from the request for a server until it accepts clients.  One round warms up the caches, and the median of
-the others is printed.  A real server that is not installed is left out.
+Each time runs from the request for a server until it accepts clients.  A real server that is not installed is left out.
 """
 
 import asyncio
-import statistics
 import time
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager
 from functools import partial
 from importlib.util import find_spec
 
+from lab.bench.printer import by_server, heading, table
+from lab.bench.runner import Note, collect, may_be_absent
 from lab.processes import kafka as kafka_peers
 from lab.processes import rabbit as rabbit_peers
 from lab.processes import redis as peers
@@ -51,27 +51,36 @@ def time_in_process(server: Server) -> float:
     return asyncio.run(enter())
 
 
-def run(rounds: int) -> Iterator[str]:
-    """Measure, and yield each line of the table as soon as it is known.  Raises ChildError, ServerError."""
+def time_to_reset(kind: type[Server]) -> float:
+    with kind() as server:
+        server.reset()  # the first reset also warms up
+        return time_to_call(server.reset)
 
-    def median_ms(measure: Callable[[], float]) -> str:
-        return f"{statistics.median([measure() for _ in range(rounds + 1)][1:]) * 1000:12,.0f}"
 
-    yield f"{'fixtures, in ms':30}{'first test':>12}{'next test':>12}{'in process':>12}"
-    for kind in (Redis, Kafka, Rabbit, KeyValueStore, RateLimiter):
-        with kind() as server:
-            again = median_ms(partial(time_to_call, server.reset))
-        first, embedded = median_ms(partial(time_to_enter, kind)), median_ms(partial(time_in_process, kind()))
-        yield f"{kind.package:30}{first}{again}{embedded}"
-    if has_fakeredis := find_spec("fakeredis"):
+def run(rounds: int, note: Note = lambda _: None) -> Iterator[str]:
+    """Measure, and yield the lines of the report.  Raises ServerError."""
+    timers: dict[str, dict[str, Callable[[], float]]] = {
+        kind.package: {
+            "first test": partial(time_to_enter, kind),
+            "next test": partial(time_to_reset, kind),
+            "in process": partial(time_in_process, kind()),
+        }
+        for kind in (Redis, Kafka, Rabbit, KeyValueStore, RateLimiter)
+    }
+    if find_spec("fakeredis"):
         from fakeredis import FakeRedis, FakeServer
 
-        yield f"{'fakeredis':54}{median_ms(partial(time_to_call, lambda: FakeRedis(server=FakeServer()).ping()))}"
+        timers["fakeredis"] = {"in process": partial(time_to_call, lambda: FakeRedis(server=FakeServer()).ping())}
+    timers |= {name: {"as a command": partial(time_to_enter, start)} for name, start in COMMANDS.items()}
+    absent: dict[str, str] = {}
 
-    yield "\ncommands, in ms"
-    for name, start in COMMANDS.items():
-        try:
-            if has_fakeredis or start is not peers.fakeredis_server:
-                yield f"{name:30}{median_ms(partial(time_to_enter, start))}"
-        except peers.PeerMissing as error:
-            yield f"{name:30}{error}"
+    def measure(name: str, _: None) -> dict[str, float]:
+        with may_be_absent(name, absent):
+            return {figure: 1000 * timer() for figure, timer in timers[name].items()}
+        return {}
+
+    [measured] = collect(
+        rounds, {"starts": None}, {name: name for name in timers}, measure, note, warm_up=True
+    ).values()
+    yield from heading(f"Medians of {rounds} interleaved rounds after a warm-up.", absent)
+    yield from table("Milliseconds until an empty server accepts clients.", by_server(measured))

@@ -39,7 +39,7 @@
 
 enum { BROKERS_MAX = 64, FRAMES_A_WRITE = 64, ERRORS_MAX = 200, RECEIVE_SIZE = 1 << 16, FRAME_MAX = 1 << 30 };
 static const int64_t SECOND = 1000000000;
-static const int64_t PATIENCE_S = 30; /* how long to wait for leaders, and for the last answers */
+static const int64_t PATIENCE_S = 30; /* how long to wait for leaders, and for the last responses */
 
 static struct {
     const char *bootstrap, *topic, *configs[16];
@@ -62,7 +62,7 @@ typedef struct {
 typedef struct {
     int index, leader;
     Buffer head;            /* of a produce request, up to the batch */
-    int64_t first, end;     /* produced: lowest base offset answered, offset after the highest */
+    int64_t first, end;     /* produced: lowest base offset in a response, offset after the highest */
     int64_t position, high; /* fetched: next offset, high watermark last seen */
 } Partition;
 
@@ -129,7 +129,7 @@ static void count_latency(int64_t ns) {
     measured.latencies_us[measured.latency_count++] = (float)ns / 1000;
 }
 
-/* ---- one question, one answer: topics and leaders ---- */
+/* ---- one request, one response: topics and leaders ---- */
 
 static int dial(const char *host, int port) {
     char service[16];
@@ -154,19 +154,19 @@ static int dial_bootstrap(void) { /* only the first address of a list is used */
     return dial(host, atoi(colon + 1));
 }
 
-static void receive_all(int fd, uint8_t *place, size_t size) {
-    for (ssize_t got; size; place += got, size -= (size_t)got)
-        if ((got = read(fd, place, size)) <= 0) die("the broker closed the connection");
+static void receive_all(int fd, uint8_t *position, size_t size) {
+    for (ssize_t got; size; position += got, size -= (size_t)got)
+        if ((got = read(fd, position, size)) <= 0) die("the broker closed the connection");
 }
 
-/* Send the request, and read the answer into the same buffer.  Return a cursor after the correlation id. */
+/* Send the request, and read the response into the same buffer.  Return a cursor after the correlation id. */
 static Cursor ask(int fd, Buffer *frame) {
     end_request(frame, 0);
     if (write(fd, frame->data, frame->size) != (ssize_t)frame->size) die("the broker closed the connection");
     uint8_t length[4];
     receive_all(fd, length, 4);
     size_t size = load(length, 4);
-    if (size < 4 || size > FRAME_MAX) die("an answer of %zu bytes", size);
+    if (size < 4 || size > FRAME_MAX) die("a response of %zu bytes", size);
     frame->size = 0;
     receive_all(fd, room(frame, size), size);
     return (Cursor){frame->data + 4, frame->data + size};
@@ -192,11 +192,11 @@ static void create_topic(void) {
     }
     put32(&frame, 60000);
     put8(&frame, 0);
-    Cursor answer = ask(fd, &frame);
-    take32(&answer); /* throttle time */
-    if (take32(&answer) != 1) die("CreateTopics answered for another number of topics");
-    skip_string(&answer);
-    int code = take16(&answer);
+    Cursor response = ask(fd, &frame);
+    take32(&response); /* throttle time */
+    if (take32(&response) != 1) die("CreateTopics responded for another number of topics");
+    skip_string(&response);
+    int code = take16(&response);
     if (code) die("creating %s: error %d", options.topic, code);
     close(fd);
     free(frame.data);
@@ -209,54 +209,54 @@ static void delete_topic(void) {
     put32(&frame, 1);
     put_string(&frame, options.topic);
     put32(&frame, 60000);
-    Cursor answer = ask(fd, &frame);
-    take32(&answer);
-    if (take32(&answer) != 1) die("DeleteTopics answered for another number of topics");
-    skip_string(&answer);
-    int code = take16(&answer);
+    Cursor response = ask(fd, &frame);
+    take32(&response);
+    if (take32(&response) != 1) die("DeleteTopics responded for another number of topics");
+    skip_string(&response);
+    int code = take16(&response);
     if (code) die("deleting %s: error %d", options.topic, code);
     close(fd);
     free(frame.data);
 }
 
-/* Fill `brokers` and `partitions` from a Metadata answer.  Returns how many partitions have a leader. */
-static int read_metadata(Cursor answer) {
-    take32(&answer);
-    broker_count = take32(&answer);
+/* Fill `brokers` and `partitions` from a Metadata response.  Returns how many partitions have a leader. */
+static int read_metadata(Cursor response) {
+    take32(&response);
+    broker_count = take32(&response);
     if (broker_count < 0 || broker_count > BROKERS_MAX) die("%d brokers", broker_count);
     for (Broker *broker = brokers; broker < brokers + broker_count; broker++) {
-        broker->id = take32(&answer);
-        int length = take16(&answer);
+        broker->id = take32(&response);
+        int length = take16(&response);
         if (length < 0 || length >= (int)sizeof broker->host) die("a host name of %d bytes", length);
-        memcpy(broker->host, take(&answer, (size_t)length), (size_t)length);
+        memcpy(broker->host, take(&response, (size_t)length), (size_t)length);
         broker->host[length] = 0;
-        broker->port = take32(&answer);
-        skip_string(&answer);
+        broker->port = take32(&response);
+        skip_string(&response);
     }
-    skip_string(&answer); /* cluster id */
-    take32(&answer);      /* controller */
-    if (take32(&answer) != 1 || take16(&answer)) return 0;
-    skip_string(&answer);
-    take8(&answer); /* internal */
-    int count = take32(&answer), led = 0;
+    skip_string(&response); /* cluster id */
+    take32(&response);      /* controller */
+    if (take32(&response) != 1 || take16(&response)) return 0;
+    skip_string(&response);
+    take8(&response); /* internal */
+    int count = take32(&response), led = 0;
     free(partitions);
     partitions = calloc(count > 0 ? (size_t)count : 1, sizeof *partitions);
     options.partitions = count;
     for (Partition *partition = partitions; partition < partitions + count; partition++) {
-        int code = take16(&answer);
-        partition->index = take32(&answer);
-        partition->leader = take32(&answer);
+        int code = take16(&response);
+        partition->index = take32(&response);
+        partition->leader = take32(&response);
         partition->first = partition->high = -1;
         for (int list = 0; list < 2; list++) { /* replicas, in-sync replicas */
-            int length = take32(&answer);
-            if (length > 0) take(&answer, 4 * (size_t)length);
+            int length = take32(&response);
+            if (length > 0) take(&response, 4 * (size_t)length);
         }
         led += !code && partition->leader >= 0;
     }
     return led;
 }
 
-/* Return whether all leaders answer ListOffsets.  Metadata may name a leader before that broker knows it. */
+/* Return whether all leaders respond to ListOffsets.  Metadata may name a leader before that broker knows it. */
 static int leaders_serve(void) {
     Buffer frame = {0};
     int refused = 0;
@@ -275,13 +275,13 @@ static int leaders_serve(void) {
                 put32(&frame, partitions[index].index);
                 put64(&frame, -1); /* the end */
             }
-        Cursor answer = ask(fd, &frame);
-        if (take32(&answer) != 1) die("ListOffsets answered for another number of topics");
-        skip_string(&answer);
-        for (int count = take32(&answer); count > 0; count--) {
-            take32(&answer);
-            refused += take16(&answer) != 0;
-            take(&answer, 16);
+        Cursor response = ask(fd, &frame);
+        if (take32(&response) != 1) die("ListOffsets responded for another number of topics");
+        skip_string(&response);
+        for (int count = take32(&response); count > 0; count--) {
+            take32(&response);
+            refused += take16(&response) != 0;
+            take(&response, 16);
         }
         close(fd);
     }
@@ -316,10 +316,10 @@ static int64_t new_producer_id(void) {
         begin_request(&frame, INIT_PRODUCER_ID, 0, 0);
         put_string(&frame, NULL);
         put32(&frame, 60000);
-        Cursor answer = ask(fd, &frame);
-        take32(&answer);
-        code = take16(&answer);
-        id = take64(&answer);
+        Cursor response = ask(fd, &frame);
+        take32(&response);
+        code = take16(&response);
+        id = take64(&response);
         if (code && now_ns() > deadline) die("no producer id: error %d", code);
         if (code) usleep(20000);
     } while (code);
@@ -341,11 +341,11 @@ static void open_connection(Connection *connection, Broker *broker, Role role, i
     int led = 0;
     for (int index = 0; index < options.partitions; index++) led += partitions[index].leader == broker->id;
     int shared = role == STEADY || of > led; /* readers share the partitions out; producers take turns over all */
-    for (int index = 0, place = 0; index < options.partitions; index++)
+    for (int index = 0, position = 0; index < options.partitions; index++)
         if (partitions[index].leader == broker->id) {
-            if (role == STEADY || (shared ? place == number % led : place % of == number))
+            if (role == STEADY || (shared ? position == number % led : position % of == number))
                 connection->mine[connection->mine_count++] = &partitions[index];
-            place++;
+            position++;
         }
 }
 
@@ -395,11 +395,11 @@ static void encode_fetch(Connection *connection, Buffer *frame) {
 }
 
 /* Number the records of a batch that is to be sent. */
-static void number_records(Connection *connection, int place, uint8_t *head) {
+static void number_records(Connection *connection, int position, uint8_t *head) {
     store(head + PRODUCER_ID_AT, (uint64_t)connection->producer_id, 8);
     store(head + PRODUCER_ID_AT + 8, 0, 2); /* epoch */
-    store(head + PRODUCER_ID_AT + 10, (uint64_t)connection->sequences[place], 4);
-    connection->sequences[place] += options.records;
+    store(head + PRODUCER_ID_AT + 10, (uint64_t)connection->sequences[position], 4);
+    connection->sequences[position] += options.records;
     uint32_t crc = crc32c(head + CRC_FROM, BATCH_HEADER - CRC_FROM);
     store(head + CRC_AT, after_zeros(&records.zeros, crc) ^ records.crc, 4);
 }
@@ -412,12 +412,12 @@ static void launch(Connection *connection, int64_t now) {
         flight->partition = NULL;
         encode_fetch(connection, &flight->head);
     } else {
-        int place = connection->turn++ % connection->mine_count;
-        flight->partition = connection->mine[place];
+        int position = connection->turn++ % connection->mine_count;
+        flight->partition = connection->mine[position];
         flight->head.size = 0;
         put_bytes(&flight->head, flight->partition->head.data, flight->partition->head.size);
         if (connection->producer_id >= 0)
-            number_records(connection, place, flight->head.data + flight->head.size - BATCH_HEADER);
+            number_records(connection, position, flight->head.data + flight->head.size - BATCH_HEADER);
         measured.sent_messages += options.records;
         if (options.messages_max && measured.sent_messages >= options.messages_max) stopping = 1;
     }
@@ -484,16 +484,16 @@ static void flush(int events, Connection *connection) {
     if (connection->watching_writes != unanswered) watch(events, connection, unanswered);
 }
 
-/* ---- answers ---- */
+/* ---- responses ---- */
 
-static void read_produce_answer(Cursor answer, Partition *partition, int steady) {
-    skip_tags(&answer);
-    if (take_compact_count(&answer) != 1) die("a produce was answered for another number of topics");
-    skip_compact(&answer);
-    if (take_compact_count(&answer) != 1) die("a produce was answered for another number of partitions");
-    if (take32(&answer) != partition->index) die("a produce was answered for another partition");
-    int code = take16(&answer);
-    int64_t base = take64(&answer);
+static void read_produce_response(Cursor response, Partition *partition, int steady) {
+    skip_tags(&response);
+    if (take_compact_count(&response) != 1) die("a produce got a response for another number of topics");
+    skip_compact(&response);
+    if (take_compact_count(&response) != 1) die("a produce got a response for another number of partitions");
+    if (take32(&response) != partition->index) die("a produce got a response for another partition");
+    int code = take16(&response);
+    int64_t base = take64(&response);
     count_error(code);
     if (code) return;
     if (partition->first < 0 || base < partition->first) partition->first = base;
@@ -508,7 +508,7 @@ static void read_produce_answer(Cursor answer, Partition *partition, int steady)
 static Partition *by_index(Connection *connection, int index) {
     for (int number = 0; number < connection->mine_count; number++)
         if (connection->mine[number]->index == index) return connection->mine[number];
-    die("a fetch was answered for another partition");
+    die("a fetch got a response for another partition");
 }
 
 /* Count whole batches; the last one may be cut, and is asked for again. */
@@ -526,28 +526,28 @@ static void count_batches(Partition *partition, const uint8_t *data, size_t size
     }
 }
 
-static void read_fetch_answer(Connection *connection, Cursor answer) {
-    skip_tags(&answer);
-    take32(&answer);
-    count_error(take16(&answer));
-    take32(&answer); /* session */
+static void read_fetch_response(Connection *connection, Cursor response) {
+    skip_tags(&response);
+    take32(&response);
+    count_error(take16(&response));
+    take32(&response); /* session */
     measured.requests++;
-    for (uint64_t topics = take_compact_count(&answer); topics; topics--) {
-        skip_compact(&answer);
-        for (uint64_t count = take_compact_count(&answer); count; count--) {
-            Partition *partition = by_index(connection, take32(&answer));
-            count_error(take16(&answer));
-            partition->high = take64(&answer);
-            take64(&answer); /* last stable offset */
-            take64(&answer); /* log start offset */
-            for (uint64_t aborted = take_compact_count(&answer); aborted; aborted--) take(&answer, 16), skip_tags(&answer);
-            take32(&answer); /* preferred read replica */
-            uint64_t size = take_uvarint(&answer);
-            if (size) count_batches(partition, take(&answer, size - 1), size - 1);
-            skip_tags(&answer);
+    for (uint64_t topics = take_compact_count(&response); topics; topics--) {
+        skip_compact(&response);
+        for (uint64_t count = take_compact_count(&response); count; count--) {
+            Partition *partition = by_index(connection, take32(&response));
+            count_error(take16(&response));
+            partition->high = take64(&response);
+            take64(&response); /* last stable offset */
+            take64(&response); /* log start offset */
+            for (uint64_t aborted = take_compact_count(&response); aborted; aborted--) take(&response, 16), skip_tags(&response);
+            take32(&response); /* preferred read replica */
+            uint64_t size = take_uvarint(&response);
+            if (size) count_batches(partition, take(&response, size - 1), size - 1);
+            skip_tags(&response);
             if (!follow && !options.once && partition->position >= partition->high) partition->position = 0;
         }
-        skip_tags(&answer);
+        skip_tags(&response);
     }
 }
 
@@ -555,31 +555,31 @@ static void receive(Connection *connection) {
     Buffer *in = &connection->in;
     size_t wanted = RECEIVE_SIZE;
     if (in->size >= 4 && load(in->data, 4) + 4 > in->size) wanted = load(in->data, 4) + 4 - in->size;
-    if (wanted > FRAME_MAX) die("an answer of %zu bytes", wanted);
+    if (wanted > FRAME_MAX) die("a response of %zu bytes", wanted);
     if (wanted < RECEIVE_SIZE) wanted = RECEIVE_SIZE;
     size_t before = in->size;
     ssize_t got = recv(connection->fd, room(in, wanted), wanted, 0);
     in->size = before + (got > 0 ? (size_t)got : 0);
     if (got < 0 && (errno == EAGAIN || errno == EINTR)) return;
     if (got <= 0) die("the broker closed the connection");
-    size_t place = 0, size;
+    size_t position = 0, size;
     int64_t now = now_ns();
-    while (in->size - place >= 4 && in->size - place - 4 >= (size = load(in->data + place, 4))) {
-        Cursor answer = {in->data + place + 4, in->data + place + 4 + size};
-        if (take32(&answer) != connection->expected_id++) die("an answer out of turn");
+    while (in->size - position >= 4 && in->size - position - 4 >= (size = load(in->data + position, 4))) {
+        Cursor response = {in->data + position + 4, in->data + position + 4 + size};
+        if (take32(&response) != connection->expected_id++) die("a response out of turn");
         Flight *flight = &connection->flights[connection->oldest];
-        if (connection->flying == connection->unsent) die("an answer to no question");
+        if (connection->flying == connection->unsent) die("a response to no request");
         landed(connection, now);
-        if (flight->partition) read_produce_answer(answer, flight->partition, connection->role == STEADY);
-        else if (connection->role == READER && !follow) read_fetch_answer(connection, answer);
+        if (flight->partition) read_produce_response(response, flight->partition, connection->role == STEADY);
+        else if (connection->role == READER && !follow) read_fetch_response(connection, response);
         else {
             int64_t requests = measured.requests, messages = measured.messages, bytes = measured.bytes;
-            read_fetch_answer(connection, answer);
+            read_fetch_response(connection, response);
             measured.requests = requests, measured.messages = messages, measured.bytes = bytes;
         }
-        place += 4 + size;
+        position += 4 + size;
     }
-    memmove(in->data, in->data + place, in->size -= place);
+    memmove(in->data, in->data + position, in->size -= position);
 }
 
 static int wants_more(Connection *connection) {
@@ -594,7 +594,7 @@ static int wants_more(Connection *connection) {
     return 1;
 }
 
-/* Keep everything in flight until the time is up, then wait for the last answers. */
+/* Keep everything in flight until the time is up, then wait for the last responses. */
 static void run(Connection *connections, int count, int paced) {
     int events = epoll_create1(0), flying;
     for (int number = 0; number < count; number++) {
@@ -629,7 +629,7 @@ static void run(Connection *connections, int count, int paced) {
             if (!pacer->flying) launch(pacer, now), flush(events, pacer);
         }
         if (!options.once && now > deadline) stopping = 1;
-        if (now > deadline + PATIENCE_S * SECOND) die("answers are still missing after %ld s", (long)PATIENCE_S);
+        if (now > deadline + PATIENCE_S * SECOND) die("responses are still missing after %ld s", (long)PATIENCE_S);
         flying = 0;
         for (int number = 0; number < count && !flying; number++) flying = connections[number].flying;
     } while (flying || (!stopping && (paced || options.acks == 0)));
@@ -644,8 +644,8 @@ static int by_size(const void *left, const void *right) {
 
 static double quantile(double share) {
     if (!measured.latency_count) return 0;
-    size_t place = (size_t)(share * (double)measured.latency_count);
-    return measured.latencies_us[place < measured.latency_count ? place : measured.latency_count - 1];
+    size_t position = (size_t)(share * (double)measured.latency_count);
+    return measured.latencies_us[position < measured.latency_count ? position : measured.latency_count - 1];
 }
 
 static void report(void) {
@@ -673,8 +673,8 @@ static void measure_alike(Role role) {
     Connection *connections = calloc((size_t)(options.connections * broker_count), sizeof *connections);
     int count = 0;
     for (int number = 0; number < options.connections; number++)
-        for (int place = 0; place < broker_count; place++) {
-            open_connection(&connections[count], &brokers[place], role, number, options.connections);
+        for (int position = 0; position < broker_count; position++) {
+            open_connection(&connections[count], &brokers[position], role, number, options.connections);
             count += connections[count].mine_count > 0;
         }
     run(connections, count, 0);

@@ -1,13 +1,11 @@
 """Runs the load generator driver.c, and reads the line of JSON that it prints."""
 
 import json
-import subprocess
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from lab.bench.compiler import compiled
-from lab.processes.child import ChildError
+from lab.bench.compiler import compiled, output_of
 
 HERE = Path(__file__).parent
 SOURCE, HEADER = HERE / "driver.c", HERE / "wire.h"
@@ -16,13 +14,13 @@ DEADLINE_S = 120
 
 @dataclass(frozen=True)
 class Measured:
-    """What one run of the driver saw.  Latencies in microseconds, from writing a request to reading its answer."""
+    """What one run of the driver saw.  Latencies in microseconds, from writing a request to reading its response."""
 
     requests: int
     messages: int  # acknowledged, or fetched in whole batches
     bytes: int  # of values produced, of batches fetched
-    stored: int  # by how many offsets the partitions grew, according to the answers
-    seconds: float  # first request to last answer
+    stored: int  # by how many offsets the partitions grew, according to the responses
+    seconds: float  # first request to last response
     latency_us: dict[str, float]  # p50 p90 p99 p999 max; of produce requests only
     driver_cpu_s: float
     errors: dict[str, int]  # Kafka's error code -> how often
@@ -41,16 +39,9 @@ def binary() -> Path:
 def drive(what: str, bootstrap: str, topic: str, *arguments: str) -> Measured | None:
     """Run the driver to its end: `what` is create, delete (both give None), produce, fetch or crowd.
 
-    Raises ChildError when the broker closed a connection, left requests unanswered or answered nonsense.
+    Raises ChildError when the broker closed a connection, or a response was missing or malformed.
     """
-    command = [str(binary()), what, "--bootstrap", bootstrap, "--topic", topic, *arguments]
-    try:
-        ended = subprocess.run(command, capture_output=True, text=True, timeout=DEADLINE_S)
-    except subprocess.TimeoutExpired:
-        raise ChildError(f"the driver did not come back: {' '.join(command[1:])}") from None
-    if ended.returncode:
-        raise ChildError(f"{' '.join(command[1:])}: {ended.stderr.strip()}")
-    report = json.loads(ended.stdout)
+    report = json.loads(output_of([binary(), what, "--bootstrap", bootstrap, "--topic", topic, *arguments], DEADLINE_S))
     return Measured(**report) if report else None
 
 

@@ -1,9 +1,9 @@
-"""The floor: the smallest Kafka broker in Python that still answers correctly, as a yardstick for ours.
+"""The floor: the smallest Kafka broker in Python that still responds correctly, as a yardstick for ours.
 
 It is one process with one file per partition.  It has no replicas, groups, time index or recovery.  For a produced
 batch it does only what every broker must: cut the frame, find the batch, check its CRC32C, give it an offset, write it.
 
-    frame -> header -> topic, partition, batch -> CRC32C -> offset stamped in place -> one write -> 60 bytes of answer
+    frame -> header -> topic, partition, batch -> CRC32C -> offset stamped in place -> one write -> 60 bytes of response
 
 No record is touched.  A frame is read into one buffer (BufferedProtocol) and written to its file from there, so a batch
 of 250 KB passes through Python as four numbers.  Everything that a single recv brought in is answered in a single send.
@@ -32,7 +32,7 @@ from crc32c import crc32c
 
 SMALLEST_BUFFER = 256 * 1024
 FRAME_MAX = 100 * 1024 * 1024
-JOINED_MAX = 64 * 1024  # below this size, joining an answer is cheaper than sending its pieces
+JOINED_MAX = 64 * 1024  # below this size, joining a response is cheaper than sending its pieces
 EARLIEST, LATEST = -2, -1
 CORRUPT_MESSAGE, OFFSET_OUT_OF_RANGE, UNKNOWN_TOPIC_OR_PARTITION, TOPIC_ALREADY_EXISTS = 2, 1, 3, 36
 
@@ -88,13 +88,13 @@ class Partition:
     def read(self, offset: int, size: int) -> bytes:
         """Return up to `size` bytes, beginning with the batch that holds `offset`.  That batch is always whole."""
         number = bisect_right(self.bases, offset) - 1
-        place = self.places[number]
+        position = self.places[number]
         after = self.places[number + 1] if number + 1 < len(self.places) else self.size
-        return os.pread(self.file, max(min(size, self.size - place), after - place), place)
+        return os.pread(self.file, max(min(size, self.size - position), after - position), position)
 
 
 class WaitingFetch:
-    """A fetch that found nothing.  It answers once: when a partition grows, or when its time is over."""
+    """A fetch that found nothing.  It calls `answer` to respond once: when a partition grows, or when its time is over."""
 
     def __init__(self, partitions: list[Partition], answer: Callable[[], None], wait_ms: int) -> None:
         self.partitions, self.answer = partitions, answer
@@ -110,7 +110,7 @@ class WaitingFetch:
 
 
 class Broker:
-    """The topics, and an answer for each request."""
+    """The topics, and a response for each request."""
 
     def __init__(self, port: int, folder: Path) -> None:
         self.port, self.folder = port, folder
@@ -253,7 +253,7 @@ class Connection(asyncio.BufferedProtocol):
                 return
             self.handlers[key](memory[:end], start + 14 + max(client, 0), version, INT32.pack(correlation))
             start = end
-        # Send all answers at once.
+        # Send all responses at once.
         if self.replies:
             if len(self.replies) == 1:
                 self.transport.write(self.replies[0])
@@ -293,14 +293,14 @@ class Connection(asyncio.BufferedProtocol):
                 reader.end_of_structure()
                 partition = self.broker.partition(topic, index)
                 error, base = partition.append(batches) if partition else (UNKNOWN_TOPIC_OR_PARTITION, -1)
-                answer = PRODUCED.pack(index, error, base, -1, 0)
+                response = PRODUCED.pack(index, error, base, -1, 0)
                 if flexible:
-                    answer += b"\1\0\0"  # no record errors, no message, no tags
+                    response += b"\1\0\0"  # no record errors, no message, no tags
                 elif version == 8:
-                    answer += b"\0\0\0\0\xff\xff"
+                    response += b"\0\0\0\0\xff\xff"
                 elif version < 5:
-                    answer = answer[:-8]
-                reply.append(answer)
+                    response = response[:-8]
+                reply.append(response)
             reader.end_of_structure()
             if flexible:
                 reply.append(b"\0")
@@ -326,7 +326,7 @@ class Connection(asyncio.BufferedProtocol):
             reader.end_of_structure()
             asked.append((topic, partitions))
 
-        def answer() -> None:
+        def respond() -> None:
             self.waiting = None
             self.send_fetched(asked, bytes_max, version, correlation)
             self.answer_frames()
@@ -340,7 +340,7 @@ class Connection(asyncio.BufferedProtocol):
                     self.send_fetched(asked, bytes_max, version, correlation)
                     return
                 empty.append(partition)
-        self.waiting = WaitingFetch(empty, answer, wait_ms)
+        self.waiting = WaitingFetch(empty, respond, wait_ms)
 
     def send_fetched(
         self, asked: list[tuple[str, list[tuple[int, int, int]]]], bytes_max: int, version: int, correlation: bytes
@@ -452,7 +452,7 @@ class Connection(asyncio.BufferedProtocol):
         self.reply([correlation, b"\0\0\0\0\0\0", INT64.pack(self.broker.producers), b"\0\0"])
 
     def reply(self, pieces: list[bytes]) -> None:
-        """Queue an answer.  A small one is joined, and a large one stays in pieces."""
+        """Queue a response.  A small one is joined, and a large one stays in pieces."""
         size = sum(map(len, pieces))
         if size < JOINED_MAX:
             self.replies.append(b"".join([INT32.pack(size), *pieces]))

@@ -1,49 +1,37 @@
-"""`mini bench kafka`: ours beside Apache Kafka and beside a bare floor, in one run on one machine.
-
-A rate alone says little: machines drift by a fifth within the hour, and a JVM doubles its rate in its first minute.  So
-every row is measured on each server in turn, for several rounds, and the first round is thrown away.  What counts is
-the median and its ratio to the others in the same rounds.  Broker CPU comes from /proc/PID/stat.  It is reported too,
-because on two cores the broker, the load and the kernel compete for the processor.
+"""`mini bench kafka`: ours beside Apache Kafka and the floor.  servers.py starts them.
 
     one broker        batches of 250, 100, 10 and 1 records of 1 KB, 100-byte records; consumers; one request in flight
     three brokers     the same with replication factor 3, acks=all
     a crowd           one producer beside 1,000 partitions and 1,000 connections
     start, memory     from exec to the first Metadata that lists every broker; resident, idle
 
-Three measures keep the first or last server from having an advantage.  The order rotates with every round.  A topic's
-files are gone before the next server is measured.  And memory for the page cache is touched beforehand: on a virtual
-machine the host allocates a page at its first touch, which can cost more than the broker's work.
+Two things keep the first or last server from having an advantage.  A topic's files are gone before the next server is
+measured.  And memory for the page cache is touched beforehand: on a virtual machine the host allocates a page at its first
+touch, which can cost more than the broker's work.
 
-The load comes from driver.c, which builds a request once and sends it often.  Every answer is checked.  An error,
+The load comes from driver.c, which builds a request once and sends it often.  Every response is checked.  An error,
 or a wrong number of offsets, is reported as a fault instead of a figure.
-
-Next: servers.py starts the servers; tables.py prints the figures beside the aims.
 """
 
-import statistics
 import tempfile
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
+from typing import Any
 
 from lab.bench.kafka import driver
 from lab.bench.kafka.driver import Measured
-from lab.bench.kafka.servers import (
-    CONTESTANTS,
-    Contestant,
-    cpu_seconds,
-    resident_mb,
-    restart_seconds,
-    wait_gone,
-)
+from lab.bench.kafka.servers import CONTESTANTS, FLOOR, REAL, Contestant, resident_mb, restart_seconds, wait_gone
+from lab.bench.machine import facts, with_cpu
+from lab.bench.printer import Aim, Line, by_figure, compared, heading, judged, listed, medians, of_row, table
+from lab.bench.runner import Note, Samples, may_be_absent, turns
 from lab.processes.child import ChildError
 from lab.processes.kafka import Kafka
-from lab.processes.redis import PeerMissing
 
 MB = 1_000_000
 VOLUME = 1000 * MB  # written by all brokers together while a row is measured, at most
-REQUESTS_MAX = 100_000  # a second: more than any server answers
+REQUESTS_MAX = 100_000  # a second: more than any server handles
 FILL_BYTES = 300 * MB  # the size of the topic that consumers read
 GONE_DEADLINE_S = 10.0
 SETTLE_S = 1.0  # after a start, before memory is read
@@ -98,7 +86,7 @@ ROWS = (
 
 
 @dataclass
-class Figures:
+class Figures(Samples):
     """What one server did in one row, a number per round.  Which lists are filled depends on the kind of row."""
 
     rates: list[float] = field(default_factory=list)  # messages a second
@@ -107,11 +95,6 @@ class Figures:
     p99_ms: list[float] = field(default_factory=list)
     start_ms: list[float] = field(default_factory=list)
     memory_mb: list[float] = field(default_factory=list)  # of each broker
-
-    def median(self, name: str) -> float | None:
-        """Return the median of the list `name`, or None if nothing was measured."""
-        values = getattr(self, name)
-        return statistics.median(values) if values else None
 
 
 @dataclass
@@ -137,14 +120,9 @@ class Size:
 FULL = Size()
 QUICK = Size(rounds=1, seconds=1.0)
 
-Note = Callable[[str], None]
-
 
 def run(
-    size: Size,
-    rows: Iterable[Row] = ROWS,
-    contestants: Iterable[Contestant] = CONTESTANTS,
-    note: Note = lambda _: None,
+    size: Size, rows: Iterable[Row] = ROWS, contestants: Iterable[Contestant] = CONTESTANTS, note: Note = lambda _: None
 ) -> Results:
     """Measure everything.  Raises PeerMissing without a C compiler."""
     driver.binary()
@@ -164,47 +142,36 @@ def run(
 
 
 def measure_loads(
-    results: Results,
-    brokers: int,
-    stages: list[list[Row]],
-    contestants: list[Contestant],
-    size: Size,
-    note: Note,
+    results: Results, brokers: int, stages: list[list[Row]], contestants: list[Contestant], size: Size, note: Note
 ) -> None:
     """Measure each row on each server in turn, in all rounds, for one list of `stages` after the other."""
     with ExitStack() as running:
-        fleet: list[tuple[Contestant, Kafka]] = []
+        fleet = []
         for contestant in contestants:
-            with AbsenceNoted(results, contestant, brokers):
-                fleet.append((contestant, running.enter_context(contestant.start(brokers))))
+            with may_be_absent(f"{contestant.name}, {brokers_text(brokers)}", results.absent):
+                fleet.append((contestant.name, running.enter_context(contestant.start(brokers))))
         for rows in stages:
-            for turn in range(size.rounds + 1):
-                for row in rows:
-                    note(
-                        f"{brokers_text(brokers)}, {row.text}, {f'round {turn} of {size.rounds}' if turn else 'warm-up'}"
-                    )
-                    first = turn % len(fleet) if fleet else 0
-                    for contestant, kafka in (*fleet[first:], *fleet[:first]):
-                        kept = results.figures if turn else results.warm_up
-                        figures = kept.setdefault((row.key, contestant.name), Figures())
-                        try:
-                            MEASURE[row.kind](kafka, row, f"{row.key}-{turn}", size.seconds, figures)
-                        except (ChildError, Fault) as error:
-                            results.faults.append(f"{contestant.name}, {brokers_text(brokers)}, {row.text}: {error}")
+            titles = {f"{brokers_text(brokers)}, {row.text}": row for row in rows}
+            for number, row, (name, kafka) in turns(size.rounds, titles, fleet, note, warm_up=True):
+                figures = (results.figures if number else results.warm_up).setdefault((row.key, name), Figures())
+                try:
+                    MEASURE[row.kind](kafka, row, f"{row.key}-{number}", size.seconds, figures)
+                except (ChildError, Fault) as error:
+                    results.faults.append(f"{name}, {brokers_text(brokers)}, {row.text}: {error}")
 
 
 class Fault(Exception):
-    """The server answered, and the answers do not add up."""
+    """The responses of a server do not add up."""
 
 
 def produce(kafka: Kafka, row: Row, topic: str, seconds: float, figures: Figures) -> None:
+    """Produce to a new topic for `seconds`."""
     with a_topic(kafka, topic, row):
         if row.kind == "produce":
             touch_memory(int(min(VOLUME, seconds * REQUESTS_MAX * row.records * row.size)))
         measured, cpu_s = load(kafka, "produce", topic, *row.load, f"--seconds={seconds}")
         no_faults(measured)
-    figures.rates.append(measured.rate)
-    figures.cpu_ms.append(1000 * cpu_s / (measured.bytes / MB))
+    figures.add(rates=measured.rate, cpu_ms=1000 * cpu_s / (measured.bytes / MB))
     add_latency(figures, measured)
 
 
@@ -217,8 +184,7 @@ def consume(kafka: Kafka, row: Row, topic: str, seconds: float, figures: Figures
         measured, cpu_s = load(kafka, "fetch", topic, f"--connections={row.connections}", f"--seconds={seconds}")
         if measured.errors:
             raise Fault(f"errors by code: {measured.errors}")
-    figures.rates.append(measured.rate)
-    figures.cpu_ms.append(1000 * cpu_s / (measured.bytes / MB))
+    figures.add(rates=measured.rate, cpu_ms=1000 * cpu_s / (measured.bytes / MB))
 
 
 @contextmanager
@@ -268,9 +234,8 @@ MEASURE = {"produce": produce, "latency": produce, "consume": consume, "crowd": 
 
 def load(kafka: Kafka, what: str, topic: str, *arguments: str) -> tuple[Measured, float]:
     """Run the driver once.  Return its figures, and the CPU seconds that the brokers have spent."""
-    before_s = cpu_seconds(kafka)
-    measured = driver.measure(what, kafka.bootstrap, topic, *arguments)
-    spent_s = cpu_seconds(kafka) - before_s
+    brokers = [node.child for node in kafka.nodes]
+    measured, spent_s = with_cpu(brokers, lambda: driver.measure(what, kafka.bootstrap, topic, *arguments))
     if not measured.messages:
         raise Fault(f"not one message; errors by code: {measured.errors}")
     return measured, spent_s
@@ -285,35 +250,58 @@ def no_faults(measured: Measured) -> None:
 
 
 def add_latency(figures: Figures, measured: Measured) -> None:
-    figures.p50_ms.append(measured.latency_us["p50"] / 1000)
-    figures.p99_ms.append(measured.latency_us["p99"] / 1000)
+    figures.add(p50_ms=measured.latency_us["p50"] / 1000, p99_ms=measured.latency_us["p99"] / 1000)
 
 
 def measure_starts(results: Results, row: Row, contestants: list[Contestant], size: Size, note: Note) -> None:
     """Measure the restart of each server, without data and alone on the machine, and then its idle memory."""
     for contestant in contestants:
-        note(f"{brokers_text(row.brokers)}, {row.text}: {contestant.name}")
+        name = f"{contestant.name}, {brokers_text(row.brokers)}"
+        note(f"{name}, {row.text}")
         figures = results.figures.setdefault((row.key, contestant.name), Figures())
-        with AbsenceNoted(results, contestant, row.brokers), contestant.start(row.brokers) as kafka:
+        with may_be_absent(name, results.absent), contestant.start(row.brokers) as kafka:
             for _ in range(size.rounds):
                 figures.start_ms.append(1000 * restart_seconds(kafka))
                 time.sleep(SETTLE_S)
                 figures.memory_mb.append(resident_mb(kafka))
 
 
-class AbsenceNoted(suppress):
-    """A context that notes in the report if a server cannot be started, and lets the run go on."""
-
-    def __init__(self, results: Results, contestant: Contestant, brokers: int) -> None:
-        super().__init__(ChildError, PeerMissing)
-        self.results, self.key = results, f"{contestant.name}, {brokers_text(brokers)}"
-
-    def __exit__(self, kind, error, traceback):  # type: ignore[no-untyped-def]
-        caught = super().__exit__(kind, error, traceback)
-        if caught:
-            self.results.absent[self.key] = str(error)
-        return caught
-
-
 def brokers_text(brokers: int) -> str:
     return "one broker" if brokers == 1 else "three brokers"
+
+
+def aims(row: Row) -> tuple[Aim, ...]:
+    """Return the aims of a row."""
+    one = row.brokers == 1
+    faster, cheaper = Aim("rates", 1.5 if one else 1.3, True, REAL.name), Aim("cpu_ms", 0.5, False, REAL.name)
+    return {
+        "produce": (faster, cheaper, Aim("rates", 0.5, True, FLOOR.name)) if one else (faster,),
+        "consume": (Aim("rates", 0.9, True, REAL.name),),
+        "latency": (Aim("p50_ms", 0.2), Aim("p99_ms", 0.5)) if one else (Aim("p50_ms", 0.55),),
+        "crowd": (Aim("p99_ms", 10),),
+        "start": (Aim("start_ms", 500 if one else 2000), Aim("memory_mb", 60)),
+    }[row.kind]
+
+
+def lines(results: Results) -> list[str]:
+    """Return the whole report."""
+    method = f"Medians of {results.rounds} interleaved rounds after a warm-up, of at most {results.seconds:g} s a row."
+    out = heading(f"{method} Producers use acks=all.", results.absent, results.faults)
+    for brokers in (1, 3):
+        rates, others = {}, dict[str, Line]()
+        for row in (row for row in ROWS if row.brokers == brokers):
+            measured = of_row(results.figures, [each.name for each in CONTESTANTS], row.key)
+            if row.kind in ("produce", "consume"):
+                rates[row.text] = compared(measured, "rates", REAL.name, FLOOR.name)
+                rates[row.text] |= medians(measured, "cpu_ms", "ms/MB") | judged(measured, *aims(row))
+            else:
+                others |= by_figure(row.text, measured, ("p50_ms", "p99_ms", "start_ms", "memory_mb"), aims(row))
+        out += table(f"With {brokers_text(brokers)}: records a second, and the brokers' CPU time for a MB.", rates)
+        out += table(f"With {brokers_text(brokers)}: times, and the memory of each broker.", others)
+    return out
+
+
+def as_json(results: Results) -> dict[str, Any]:
+    """Return every figure of every round, to be saved as JSON."""
+    run = {"rounds": results.rounds, "seconds": results.seconds, "absent": results.absent, "faults": results.faults}
+    return facts() | run | {"rows": listed(results.figures), "warm_up": listed(results.warm_up)}

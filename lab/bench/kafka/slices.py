@@ -27,9 +27,8 @@ from socket import create_connection
 from types import CoroutineType
 from typing import Any
 
-import click
-
 from durable.real_disk import RealDisk
+from lab.bench.printer import Line, heading, table
 from minikafka.controller.controller import Controller
 from minikafka.controller.image import MetadataImage
 from minikafka.controller.quorum import controller_settings, encoded
@@ -118,6 +117,7 @@ class Stage:
         self.probe = probe
         self.folder = folder
         self.background = Background()
+        self.lines: dict[str, Line] = {}
 
     async def start(self, name: str) -> Node:
         given = {
@@ -148,15 +148,14 @@ class Stage:
         result = await asyncio.get_running_loop().create_task(work)
         seconds = time.perf_counter() - began
         await asyncio.sleep(0.3)
-        report(f"{title}, {seconds:.2f} s", self.probe.worst())
+        self.report(f"{title}, {seconds:.2f} s", self.probe.worst())
         return result
 
-
-def report(title: str, slices: list[Slice]) -> None:
-    click.echo(title)
-    for each in slices:
-        mark = "over" if each.milliseconds > BUDGET_MS else "    "
-        click.echo(f"  {each.milliseconds:8.1f} ms {mark}  {each.what}")
+    def report(self, title: str, slices: list[Slice]) -> None:
+        """Add the longest callbacks of one job to the table."""
+        for number, each in enumerate(slices, 1):
+            aim = "OVER" if each.milliseconds > BUDGET_MS else "ok"
+            self.lines[f"{title}, no. {number}"] = {"ms": each.milliseconds, "aim": aim, "callback": each.what}
 
 
 async def node_stages(stage: Stage) -> None:
@@ -220,18 +219,18 @@ def fill(node: Node) -> None:
 
 async def described(node: Node) -> None:
     """Ask for all topics, with a client in another thread."""
-    answered: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+    received: asyncio.Future[None] = asyncio.get_running_loop().create_future()
     loop, port = asyncio.get_running_loop(), node.port_of("PLAINTEXT")
 
     def ask() -> None:
         with create_connection(("127.0.0.1", port)) as connection:
             connection.sendall(request_frame(MetadataRequest(topics=None), 9, 1))
-            with connection.makefile("rb") as answers:
-                answers.read(int.from_bytes(answers.read(4), "big"))
-        loop.call_soon_threadsafe(answered.set_result, None)
+            with connection.makefile("rb") as stream:
+                stream.read(int.from_bytes(stream.read(4), "big"))
+        loop.call_soon_threadsafe(received.set_result, None)
 
     threading.Thread(target=ask).start()
-    await answered
+    await received
 
 
 async def image_stages(stage: Stage) -> None:
@@ -240,12 +239,11 @@ async def image_stages(stage: Stage) -> None:
     image = large_image(settings)
     gc.freeze()
     snapshot = encode_records(image.records())
-    click.echo(f"{IMAGE_PARTITIONS:,} partitions with {REPLICAS} replicas, a snapshot of {len(snapshot) / 1e6:.1f} MB")
 
     async def in_one_piece(work: Callable[[], Any]) -> None:
         work()
 
-    await stage.measure("snapshot written", encoded(image))
+    await stage.measure(f"snapshot of {len(snapshot) / 1e6:.1f} MB written", encoded(image))
     await stage.measure("snapshot read by a broker", read_snapshot(snapshot, 1, 1, Turns()))
     await stage.measure(
         "taken over by another controller", in_one_piece(lambda: Controller(image, settings, Random(1)))
@@ -285,8 +283,8 @@ def large_image(settings: Any) -> MetadataImage:
     return controller.image
 
 
-def run(wall: bool) -> None:
-    """Run all measurements and print their results."""
+def measure(wall: bool) -> list[str]:
+    """Run all jobs, and return the report."""
     logging.disable(logging.ERROR)
     gc.set_threshold(70_000, 20, 100)  # as minikafka/main.py
     probe = Probe(time.perf_counter if wall else time.thread_time)
@@ -294,3 +292,8 @@ def run(wall: bool) -> None:
         stage = Stage(probe, Path(folder))
         asyncio.run(node_stages(stage))
         asyncio.run(image_stages(stage))
+    method = (
+        f"One run, in {'elapsed time' if wall else 'CPU time'}. The aim is at most {BUDGET_MS:g} ms for a callback."
+    )
+    snapshot = f"The snapshot has {IMAGE_PARTITIONS:,} partitions with {REPLICAS} replicas."
+    return heading(method) + table(f"The {SHOWN} longest callbacks of each job. {snapshot}", stage.lines)

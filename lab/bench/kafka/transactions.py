@@ -1,25 +1,25 @@
 """`mini bench kafka-transactions`: transactions and compaction, ours beside Apache Kafka, one broker each.
 
-    transactions   100 records of 100 bytes to one partition, then a commit.  librdkafka speaks the first version of the
-                   protocol.  The bare client speaks the second, and repeats a refused request without a pause.
-    compaction     a topic of 1 KB records, half of them superseded, is switched to cleanup.policy=compact.  The time runs
-                   until the cleaner's checkpoint names the topic.  A small produce is timed before and meanwhile.
-
-The servers take turns in each round.  The first round warms them up, and the median of the others is printed.
+transactions   100 records of 100 bytes to one partition, then a commit.  librdkafka speaks the first version of the
+               protocol.  The bare client speaks the second, and repeats a refused request without a pause.
+compaction     a topic of 1 KB records, half of them superseded, is switched to cleanup.policy=compact.  The time runs
+               until the cleaner's checkpoint names the topic.  A small produce is timed before and meanwhile.
 """
 
 import asyncio
 import os
 import statistics
 import time
-from collections import defaultdict
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from itertools import count
 from random import Random
 from typing import Any
 
 from lab.bench.kafka.servers import OVERRIDES, mini_cluster, wait_gone
+from lab.bench.printer import MINI, compared, heading, table
+from lab.bench.runner import Note, collect
 from lab.faults.kafka import wire
 from lab.faults.kafka.real_clients import confluent, create_topic
 from lab.faults.kafka.transactions.clients import RETRIABLE, TRANSACTION
@@ -74,7 +74,7 @@ async def ask(connection: wire.Connection, request: Request) -> Any:
             if not error:
                 return result
             if error not in RETRIABLE:
-                raise RuntimeError(f"API {request.key} was answered with the error {error}")
+                raise RuntimeError(f"API {request.key} has returned the error {error}")
 
 
 def with_bare_client(kafka: Kafka, producers: int, seconds: float) -> float:
@@ -143,26 +143,22 @@ def compaction(kafka: Kafka, topic: str) -> dict[str, float]:
     return {"compacted records/s": rate, "produce p90 ms, idle": idle_ms, "produce p90 ms, while compacting": busy_ms}
 
 
-def run(rounds: int, seconds: float, note: Callable[[str], None]) -> list[str]:
-    """Measure, and return the lines of the table.  Raises PeerMissing, ChildError."""
-    figures: dict[str, dict[str, list[float]]] = defaultdict(lambda: defaultdict(list))
+def run(rounds: int, seconds: float, note: Note) -> list[str]:
+    """Measure, and return the report.  Raises PeerMissing, ChildError."""
+
+    def measure(kafka: Kafka, topics: Iterator[str]) -> dict[str, float]:
+        return {
+            f"transactions/s, {client}, {producers}": rate(kafka, producers, seconds)
+            for client, rate in (("librdkafka", with_librdkafka), ("bare client", with_bare_client))
+            for producers in (1, PARTITIONS)
+        } | compaction(kafka, next(topics))
+
+    rows = {"transactions and compaction": (f"compacted-{number}" for number in count())}
     with kafka_cluster(1, *SETTINGS, jvm=MEASURING) as real, mini_cluster(1, *SETTINGS) as ours:
-        servers = [("kafka", real), ("mini", ours)]
-        for _, kafka in servers:
+        for kafka in (real, ours):
             create_topic(kafka.bootstrap, TOPIC, PARTITIONS)
-        for number in range(rounds + 1):
-            for name, kafka in servers:
-                measured = {
-                    f"transactions/s, {client}, {producers}": measure(kafka, producers, seconds)
-                    for client, measure in (("librdkafka", with_librdkafka), ("bare client", with_bare_client))
-                    for producers in (1, PARTITIONS)
-                } | compaction(kafka, f"compacted-{number}")
-                note(f"round {number}, {name}: {'  '.join(f'{figure:.2f}' for figure in measured.values())}")
-                for title, figure in measured.items():
-                    figures[title][name].append(figure)
-            servers.reverse()
-    lines = [f"{'':34}{'kafka':>12}{'mini':>12}{'/kafka':>8}"]
-    for title, by_server in figures.items():
-        theirs, mine = (statistics.median(by_server[name][1:]) for name in ("kafka", "mini"))
-        lines.append(f"{title:34}{theirs:12,.2f}{mine:12,.2f}{mine / theirs:8.2f}")
-    return lines
+        [measured] = collect(rounds, rows, {"kafka": real, MINI: ours}, measure, note, warm_up=True).values()
+    return heading(f"Medians of {rounds} interleaved rounds after a warm-up, of {seconds:g} s a row.") + table(
+        f"One broker. A transaction has {RECORDS} records of {len(VALUE)} bytes; its row names the number of producers.",
+        {figure: compared(measured, figure, "kafka") for figure in vars(measured[MINI])},
+    )

@@ -36,13 +36,13 @@ static uint8_t *room(Buffer *buffer, size_t size) {
         buffer->data = realloc(buffer->data, buffer->capacity);
         if (!buffer->data) die("out of memory");
     }
-    uint8_t *place = buffer->data + buffer->size;
+    uint8_t *position = buffer->data + buffer->size;
     buffer->size += size;
-    return place;
+    return position;
 }
 
-static void store(uint8_t *place, uint64_t value, int width) {
-    for (int byte = 0; byte < width; byte++) place[byte] = (uint8_t)(value >> (8 * (width - 1 - byte)));
+static void store(uint8_t *position, uint64_t value, int width) {
+    for (int byte = 0; byte < width; byte++) position[byte] = (uint8_t)(value >> (8 * (width - 1 - byte)));
 }
 
 static void put8(Buffer *buffer, int64_t value) { store(room(buffer, 1), (uint64_t)value, 1); }
@@ -81,14 +81,14 @@ typedef struct {
 
 static const uint8_t *take(Cursor *cursor, size_t size) {
     if ((size_t)(cursor->end - cursor->at) < size) die("a response is shorter than it says");
-    const uint8_t *place = cursor->at;
+    const uint8_t *position = cursor->at;
     cursor->at += size;
-    return place;
+    return position;
 }
 
-static uint64_t load(const uint8_t *place, int width) {
+static uint64_t load(const uint8_t *position, int width) {
     uint64_t value = 0;
-    for (int byte = 0; byte < width; byte++) value = value << 8 | place[byte];
+    for (int byte = 0; byte < width; byte++) value = value << 8 | position[byte];
     return value;
 }
 
@@ -161,7 +161,7 @@ static uint32_t crc32c(const uint8_t *data, size_t size) {
             table[value] = remainder;
         }
     uint32_t sum = 0xFFFFFFFFu;
-    for (size_t place = 0; place < size; place++) sum = sum >> 8 ^ table[(sum ^ data[place]) & 255];
+    for (size_t position = 0; position < size; position++) sum = sum >> 8 ^ table[(sum ^ data[position]) & 255];
     return ~sum;
 }
 

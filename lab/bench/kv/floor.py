@@ -1,8 +1,8 @@
-"""The least that a replicated store in Python must do: `python -m lab.bench.kv.floor KIND INDEX FILE RESP PEER ...`.
+"""The floor: the smallest replicated store in Python: `python -m lab.bench.kv.floor KIND INDEX FILE RESP PEER ...`.
 
-The node that a client asks sends the request to three replicas and answers after two.  A SET is one append on each, and a
-GET is a look into a dict.  There are no versions, checksums, trees, forwarding, deadlines or failures, and every read from a
-client must be one whole command.
+The node that a client asks sends the request to three replicas and replies after two.  A SET is one append on each, and a
+GET is one lookup in a dict.  There are no versions, checksums, trees, forwarding, deadlines or failures, and every read
+from a client must be one whole command.
 
     plain       sends each message in a frame of its own
     batching    sends a peer one frame for each turn of the loop, as the real store does

@@ -47,7 +47,7 @@ class Connection(asyncio.Protocol):
 
 
 class Load:
-    """One measurement.  In `latencies`, a request that failed or got no answer is infinite."""
+    """One measurement.  In `latencies`, a request that failed or got no reply is infinite."""
 
     def __init__(self, ports: Sequence[int], connections: int) -> None:
         self._ports, self._count = ports, connections
@@ -67,7 +67,7 @@ class Load:
         await self._finish(patience_s=120)
 
     async def flat_out(self, seconds: float) -> None:
-        """Let every connection send its next request as soon as it has an answer."""
+        """Let every connection send its next request as soon as it has a reply."""
         await self._connect()
         self.busy_until = time.monotonic() + seconds
         while self.idle:
@@ -76,7 +76,7 @@ class Load:
         await self._finish(DRAIN_S)
 
     async def at_rate(self, rate: float, seconds: float) -> None:
-        """Send `rate` requests a second, whatever the answers.  A latency counts from when its request was due."""
+        """Send `rate` requests a second, whatever the replies.  A latency counts from when its request was due."""
         await self._connect()
         began, sent = time.monotonic(), 0
         while (elapsed := time.monotonic() - began) < seconds:

@@ -1,4 +1,4 @@
-"""`mini bench lb`: our balancer beside haproxy, nginx and a bare floor, in turn in one run.
+"""`mini bench lb`: our balancer beside haproxy, nginx and the floor.
 
 wrk keeps 64 connections busy, and one nginx plays four backends.  On a small machine those two take the processor that a
 proxy would like to have, so the figure is requests for each CPU-second of the proxy.  All proxies but the floor add
@@ -13,16 +13,16 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass
-from operator import truediv
 from pathlib import Path
-from statistics import median
 
 import uvloop
 
 from lab.bench.lb import crowd as lb_crowd
-from lab.bench.rabbit.rows import cpu_seconds
+from lab.bench.machine import with_cpu
+from lab.bench.printer import BY_ROUND, MINI, Line, compared, heading, paragraph, table
+from lab.bench.runner import Note, collect
 from lab.faults.lb.wire import read_body, read_head
-from lab.processes.child import ChildError, free_port, our_program
+from lab.processes.child import Child, ChildError, free_port, our_program
 from lab.processes.lb import (
     distinct_ports,
     haproxy_command,
@@ -32,8 +32,6 @@ from lab.processes.lb import (
     running,
     self_signed,
 )
-
-Note = Callable[[str], None]
 
 
 @dataclass(frozen=True)
@@ -47,18 +45,18 @@ class Row:
 
 
 ROWS = {
-    "small": Row("small answers"),
+    "small": Row("small responses"),
     "varied": Row("small, no two heads alike", "/varied"),
-    "tls": Row("small answers over TLS", tls=True),
-    "large": Row("answers of 100 KB", "/large"),
-    "tcp": Row("L4, small answers", mode="tcp"),
+    "tls": Row("small responses over TLS", tls=True),
+    "large": Row("responses of 100 KB", "/large"),
+    "tcp": Row("L4, small responses", mode="tcp"),
 }
 NAMES = (*ROWS, "slow", "crowd")
 ORIGIN = """server {{ {listen} root .; sendfile on;
     location /small {{ return 200 "hello, world\\n"; }}
     location /varied {{ add_header X-Asked $request_uri; return 200 "hello, world\\n"; }} }}"""
 VARYING = 'n = 0; request = function() n = n + 1; return wrk.format(nil, "/varied/" .. n) end'
-"""Ours caches parsed heads.  With this script for wrk the cache never hits, for requests or for answers."""
+"""Ours caches parsed heads.  With this script for wrk the cache never hits, for requests or for responses."""
 
 
 def _ours(folder: Path, row: Row, port: int, backends: Sequence[int], algorithm: str = "round_robin") -> list[str]:
@@ -114,7 +112,7 @@ def wrk(url: str, seconds: int, *options: str) -> int:
 async def latencies(port: int, connections: int, seconds: int) -> list[float]:
     """Keep `connections` busy, and return the seconds that each request took, sorted.  Raises ChildError.
 
-    wrk is of no use for this.  For each slow answer it adds samples of the requests that it might have sent meanwhile, so
+    wrk is of no use for this.  For each slow response it adds samples of the requests that it might have sent meanwhile, so
     its percentiles are those of time and not of requests.
     """
     found: list[float] = []
@@ -142,41 +140,40 @@ def run(wanted: Sequence[str], rounds: int, seconds: int, note: Note) -> Iterato
         self_signed(folder, "localhost")
         origin = ORIGIN.format(listen=" ".join(f"listen 127.0.0.1:{port};" for port in backends))
         with running("origin", nginx_command(folder, "origin", origin), folder, backends[-1]):
-            if rows := [ROWS[each] for each in wanted if each in ROWS]:
-                yield f"Thousands of requests for each CPU-second of the proxy; medians of {rounds} turns of {seconds} s."
-                yield _line("", *CONTESTANTS, "ours/haproxy", "ours/plain")
-                yield from (_compare(folder, row, backends, rounds, seconds, note) for row in rows)
+            yield from heading(
+                f"Medians of {rounds} interleaved rounds of {seconds} s, with 64 connections. {BY_ROUND}"
+            )
+            rows = [ROWS[each] for each in wanted if each in ROWS]
+            found = {row.title: _compare(folder, row, backends, rounds, seconds, note) for row in rows}
+            yield from table("Requests for each CPU-second of the proxy.", found)
             if "slow" in wanted:
                 yield from _with_a_slow_backend(folder, backends, seconds, note)
         if "crowd" in wanted:
             note("a crowd, an upload and a reload")
-            yield f"\n{lb_crowd.run(folder, idle=5000, upload_mb=1024)}"
+            yield from paragraph(str(lb_crowd.run(folder, idle=5000, upload_mb=1024)))
 
 
-def _compare(folder: Path, row: Row, backends: Sequence[int], rounds: int, seconds: int, note: Note) -> str:
-    """Return the line of one row.  A ratio is taken within each round, since the machine's speed drifts."""
-    rates: dict[str, list[float]] = {}
+def _compare(folder: Path, row: Row, backends: Sequence[int], rounds: int, seconds: int, note: Note) -> Line:
+    """Start the proxies for one row, measure them, and return the line of the table."""
     options = ("-s", str(folder / "varying.lua")) if row.path == "/varied" else ()
+
+    def measure(proxy: tuple[Child, int], row: Row) -> dict[str, float]:
+        url = f"http{'s' * row.tls}://127.0.0.1:{proxy[1]}{row.path}"
+        count, cpu_s = with_cpu([proxy[0]], lambda: wrk(url, seconds, *options))
+        return {"rates": count / max(cpu_s, 0.01)}
+
     with ExitStack() as stack:
         proxies = {}
         for name, command_of in CONTESTANTS.items():
             if command := command_of(folder, row, port := free_port(), backends):
-                proxies[name] = stack.enter_context(running(name, command, folder, port)), port
-        for turn in range(1, rounds + 1):
-            note(f"{row.title}, round {turn} of {rounds}")
-            for name, (proxy, port) in proxies.items():
-                before = cpu_seconds(proxy)
-                count = wrk(f"http{'s' * row.tls}://127.0.0.1:{port}{row.path}", seconds, *options)
-                rates.setdefault(name, []).append(count / max(cpu_seconds(proxy) - before, 0.01) / 1000)
-    figures = [f"{median(rates[name]):.1f}" if name in rates else "-" for name in CONTESTANTS]
-    ratios = [median(map(truediv, rates["ours"], rates[name])) for name in ("haproxy", "plain haproxy")]
-    return _line(row.title, *figures, *(f"{ratio:.2f}" for ratio in ratios))
+                proxies[name.replace("ours", MINI)] = stack.enter_context(running(name, command, folder, port)), port
+        measured = collect(rounds, {row.title: row}, proxies, measure, note)[row.title]
+    return compared(measured, "rates", "haproxy", "plain haproxy", by_round=True)
 
 
-def _with_a_slow_backend(folder: Path, backends: Sequence[int], seconds: int, note: Note) -> Iterator[str]:
-    yield "\nOne of four backends takes 300 ms; 32 connections."
-    yield _line("", "requests/s", "/round robin", "p99 ms")
-    slow, counts = free_port(), []
+def _with_a_slow_backend(folder: Path, backends: Sequence[int], seconds: int, note: Note) -> list[str]:
+    """Measure each algorithm once, and return the table."""
+    slow, counts, found = free_port(), [], dict[str, Line]()
     with running("slow", our_program("cli.main", "lb", "demo", str(slow), "--delay", "0.3"), folder, slow):
         for algorithm in ("round_robin", "least_connections", "least_response_time", "two_choices", "peak_ewma"):
             note(f"a slow backend, {algorithm}")
@@ -185,8 +182,5 @@ def _with_a_slow_backend(folder: Path, backends: Sequence[int], seconds: int, no
                 times = uvloop.run(latencies(port, 32, seconds))
             count, p99 = len(times), 1000 * times[len(times) * 99 // 100]
             counts.append(count)
-            yield _line(algorithm, f"{count / seconds:.0f}", f"{count / counts[0]:.1f}", f"{p99:.1f}")
-
-
-def _line(title: str, *cells: str) -> str:
-    return title.ljust(26) + "".join(cell.rjust(14) for cell in cells)
+            found[algorithm] = {"requests/s": count / seconds, "/ round_robin": count / counts[0], "p99 in ms": p99}
+    return table("One of four backends takes 300 ms. Each algorithm is measured once, with 32 connections.", found)

@@ -3,7 +3,7 @@
    A client library takes ten to fifty microseconds for a message, and on two cores what it takes the broker lacks.  Here
    each message is made once, as the three frames that travel, and is copied into the output as often as it is sent:
 
-       | Basic.Publish | content header | body: the time in its first 8 octets |
+       | Basic.Publish | content header | body: the time in its first 8 bytes |
 
    What comes back is read in full.  Deliveries are counted by their bodies, confirms by the tags that they settle.
 
@@ -122,7 +122,7 @@ static uint8_t *end_frame(uint8_t *start, uint8_t *end) {
     return put(end, 0xCE, 1);
 }
 
-/* ---- the beginning of a connection: one question, one answer ---- */
+/* ---- the beginning of a connection: one request, one reply ---- */
 
 static void send_all(int fd, const uint8_t *data, size_t size) {
     while (size) {
@@ -145,7 +145,7 @@ static void expect(int fd, int class_id, int method_id) {
     uint8_t head[7], payload[FRAME_MAX];
     receive_all(fd, head, 7);
     size_t size = get(head + 3, 4);
-    if (size + 1 > sizeof payload) die("a frame of %zu octets", size);
+    if (size + 1 > sizeof payload) die("a frame of %zu bytes", size);
     receive_all(fd, payload, size + 1);
     if (get(payload, 2) != (uint64_t)class_id || get(payload + 2, 2) != (uint64_t)method_id)
         die("%d.%d expected, %d.%d came: %.*s", class_id, method_id, (int)get(payload, 2), (int)get(payload + 2, 2),

@@ -1,6 +1,6 @@
 """The floor: the smallest AMQP broker in Python that still passes messages on, as a yardstick for ours.
 
-    Basic.Publish | content header | body    ->    Basic.Deliver | the same octets of header and body
+    Basic.Publish | content header | body    ->    Basic.Deliver | the same bytes of header and body
 
 It is one process on uvloop, with one channel per connection.  It has no errors, no limits, and no record of deliveries.
 The bytes of a publish method are the key under which its queues are cached, and the content is sent on unchanged.
@@ -90,8 +90,8 @@ class Floor:
         self.syncing = False
 
     def route(self, payload: bytes) -> tuple[bytes, list[Queue]]:
-        octets = Octets(payload[6:])
-        exchange, key = octets.value("s"), octets.value("s")
+        reader = Octets(payload[6:])
+        exchange, key = reader.value("s"), reader.value("s")
         found = [queue for name, pattern, queue in self.bindings if name == exchange and pattern.fullmatch(key)]
         queues = list(dict.fromkeys(found)) if exchange else [self.queues[key]]
         self.routes[payload] = payload[6:-1], queues
@@ -193,38 +193,38 @@ class Client(asyncio.Protocol):
 
     def other(self, payload: bytes, channel: int) -> None:
         """Handle every method except publish and ack."""
-        octets = Octets(payload)
-        name = NAMES[octets.number("H"), octets.number("H")]
-        # The usual answer is the method's "-ok" without arguments.  The handshake needs more.
-        floor, answer = self.floor, (f"{name}-ok",)
+        reader = Octets(payload)
+        name = NAMES[reader.number("H"), reader.number("H")]
+        # The usual reply is the method's "-ok" without arguments.  The handshake needs more.
+        floor, reply = self.floor, (f"{name}-ok",)
         if name == "connection.start-ok":
-            answer = ("connection.tune", 2047, 131072, 0)  # type: ignore[assignment]
+            reply = ("connection.tune", 2047, 131072, 0)  # type: ignore[assignment]
         elif name in ("connection.open", "channel.open"):
-            answer = (f"{name}-ok", "")  # type: ignore[assignment]
+            reply = (f"{name}-ok", "")  # type: ignore[assignment]
         # Queues and bindings.
         elif name == "queue.declare":
-            octets.number("H")
-            queue = octets.value("s")
-            answer = (f"{name}-ok", queue, len(floor.queues.setdefault(queue, Queue()).messages), 0)  # type: ignore[assignment]
+            reader.number("H")
+            queue = reader.value("s")
+            reply = (f"{name}-ok", queue, len(floor.queues.setdefault(queue, Queue()).messages), 0)  # type: ignore[assignment]
         elif name == "queue.delete":
-            octets.number("H")
-            floor.queues.pop(octets.value("s"), None)
+            reader.number("H")
+            floor.queues.pop(reader.value("s"), None)
             floor.bindings.clear()
             floor.routes.clear()
-            answer = (f"{name}-ok", 0)  # type: ignore[assignment]
+            reply = (f"{name}-ok", 0)  # type: ignore[assignment]
         elif name == "queue.bind":
-            octets.number("H")
-            queue, exchange, key = (octets.value("s") for _ in range(3))
+            reader.number("H")
+            queue, exchange, key = (reader.value("s") for _ in range(3))
             pattern = re.escape(key).replace(r"\*", r"[^.]*").replace(r"\.\#", r"(\..*)?") if key else ".*"
             floor.bindings.append((exchange, re.compile(pattern), floor.queues[queue]))
         # Consumers and confirms.
         elif name == "basic.qos":
-            octets.number("I")
-            self.prefetch = octets.number("H")
+            reader.number("I")
+            self.prefetch = reader.number("H")
         elif name == "basic.consume":
-            octets.number("H")
-            queue, tag = octets.value("s"), octets.value("s")
-            room = sys.maxsize if octets.number("B") & 2 or not self.prefetch else self.prefetch
+            reader.number("H")
+            queue, tag = reader.value("s"), reader.value("s")
+            room = sys.maxsize if reader.number("B") & 2 or not self.prefetch else self.prefetch
             consumer = Consumer(self, tag, floor.queues[queue], room)
             self.consumers.append(consumer)
             consumer.queue.consumers.append(consumer)
@@ -234,7 +234,7 @@ class Client(asyncio.Protocol):
             self.confirms = True
         elif name == "connection.tune-ok":
             return
-        self.transport.write(frame(1, channel, method(*answer)))
+        self.transport.write(frame(1, channel, method(*reply)))
 
 
 def content_end(data: bytes, at: int, size: int) -> int:
@@ -246,9 +246,9 @@ def content_end(data: bytes, at: int, size: int) -> int:
     while left > 0:
         if size - at < 8:
             return 0
-        octets = HEAD.unpack_from(data, at)[2]
-        left -= octets
-        at += octets + 8
+        frame_size = HEAD.unpack_from(data, at)[2]
+        left -= frame_size
+        at += frame_size + 8
     return at if at <= size else 0
 
 

@@ -12,12 +12,11 @@ from __future__ import annotations
 
 import json
 import socket
-import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Self
 
-from lab.bench.compiler import compiled
+from lab.bench.compiler import compiled, output_of
 from lab.faults.rabbit.wire import METHODS, NAMES, Octets, frame, method
 from lab.processes.child import ChildError
 
@@ -46,28 +45,21 @@ def binary() -> Path:
 
 def drive(port: int, *arguments: str, what: str = "flow") -> Measured:
     """Run the driver to its end.  Raises ChildError if the broker refused something or messages were lost."""
-    command = [str(binary()), what, f"--port={port}", *arguments]
-    try:
-        ended = subprocess.run(command, capture_output=True, text=True, timeout=DEADLINE_S)
-    except subprocess.TimeoutExpired:
-        raise ChildError(f"the driver timed out: {' '.join(command[1:])}") from None
-    if ended.returncode:
-        raise ChildError(f"{' '.join(command[1:])}: {ended.stderr.strip() or f'signal {-ended.returncode}'}")
-    return Measured(**json.loads(ended.stdout))
+    return Measured(**json.loads(output_of([binary(), what, f"--port={port}", *arguments], DEADLINE_S)))
 
 
 class Preparing:
-    """A connection with one channel that declares, binds and deletes.  Each method waits for its answer."""
+    """A connection with one channel that declares, binds and deletes.  Each method waits for its reply."""
 
     def __init__(self, port: int) -> None:
         self.socket = socket.create_connection(("127.0.0.1", port), timeout=60)
         self.stream = self.socket.makefile("rb")
         self.socket.sendall(b"AMQP\0\0\x09\x01")
         self._expect("connection.start")
-        self._ask("connection.start-ok", {}, "PLAIN", "\0guest\0guest", "en_US", channel=0, answer="connection.tune")
+        self._ask("connection.start-ok", {}, "PLAIN", "\0guest\0guest", "en_US", channel=0, reply="connection.tune")
         self.socket.sendall(frame(1, 0, method("connection.tune-ok", 2047, 131072, 0)))
-        self._ask("connection.open", "/", "", False, channel=0, answer="connection.open-ok")
-        self._ask("channel.open", "", answer="channel.open-ok")
+        self._ask("connection.open", "/", "", False, channel=0, reply="connection.open-ok")
+        self._ask("channel.open", "", reply="channel.open-ok")
 
     def __enter__(self) -> Self:
         return self
@@ -79,28 +71,28 @@ class Preparing:
     def queue(self, name: str, durable: bool = False, passive: bool = False) -> int:
         """Declare a queue.  Returns how many messages are ready in it."""
         flags = (passive, durable, False, False, False)
-        return int(self._ask("queue.declare", 0, name, *flags, {}, answer="queue.declare-ok")[1])
+        return int(self._ask("queue.declare", 0, name, *flags, {}, reply="queue.declare-ok")[1])
 
     def delete_queue(self, name: str) -> None:
-        self._ask("queue.delete", 0, name, False, False, False, answer="queue.delete-ok")
+        self._ask("queue.delete", 0, name, False, False, False, reply="queue.delete-ok")
 
     def exchange(self, name: str, kind: str) -> None:
         """Declare an exchange that is deleted with its last binding."""
         flags = (False, False, True, False, False)
-        self._ask("exchange.declare", 0, name, kind, *flags, {}, answer="exchange.declare-ok")
+        self._ask("exchange.declare", 0, name, kind, *flags, {}, reply="exchange.declare-ok")
 
     def bind(self, queue: str, exchange: str, key: str = "") -> None:
-        self._ask("queue.bind", 0, queue, exchange, key, False, {}, answer="queue.bind-ok")
+        self._ask("queue.bind", 0, queue, exchange, key, False, {}, reply="queue.bind-ok")
 
-    def _ask(self, name: str, *arguments: Any, answer: str, channel: int = 1) -> tuple[Any, ...]:
+    def _ask(self, name: str, *arguments: Any, reply: str, channel: int = 1) -> tuple[Any, ...]:
         self.socket.sendall(frame(1, channel, method(name, *arguments)))
-        return self._expect(answer)
+        return self._expect(reply)
 
     def _expect(self, name: str) -> tuple[Any, ...]:
         head = self.stream.read(7)
         payload = self.stream.read(int.from_bytes(head[3:], "big") + 1)[:-1]
-        octets = Octets(payload)
-        came = NAMES.get((octets.number("H"), octets.number("H")), "an unknown method") if payload else "the end"
+        reader = Octets(payload)
+        came = NAMES.get((reader.number("H"), reader.number("H")), "an unknown method") if payload else "the end"
         if came != name:
             raise ChildError(f"{name} was expected from the broker, and {came} came: {payload[4:]!r}")
-        return octets.values(METHODS[name][2])
+        return reader.values(METHODS[name][2])

@@ -1,9 +1,4 @@
-"""`mini bench rabbit`: ours beside RabbitMQ and beside a bare floor, in one run on one machine.
-
-A rate alone says little, since machines drift by a fifth within the hour.  So every row is measured on each broker in
-turn, for several rounds, and the first round is thrown away.  What counts is the median and its ratio to the others in
-the same rounds.  The broker's CPU time comes from /proc/PID/stat.  It is reported too, because on two cores the broker,
-the load and the kernel compete for the processor.
+"""`mini bench rabbit`: ours beside RabbitMQ and the floor.
 
     through      a message goes from a publisher to a waiting consumer: transient, persistent, to ten queues, by topic
     kept         persistent messages with 100 confirms outstanding, and no consumer
@@ -12,32 +7,31 @@ the load and the kernel compete for the processor.
 
 The load comes from driver.c, which builds a message once and sends it often.  It counts every delivery and every
 confirm, and a missing one is a fault in the report.
-
-Next: floor.py;  tables.py prints what was measured beside what was aimed at.
 """
 
 from __future__ import annotations
 
-import os
-import statistics
 import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field
 from pathlib import Path
-from typing import Protocol
+from typing import Any, Protocol
 
+from lab.bench.machine import facts, resident_mb, with_cpu
+from lab.bench.printer import MINI, Aim, Line, by_figure, compared, heading, judged, listed, medians, of_row, table
 from lab.bench.rabbit.load import Measured, Preparing, binary, drive
+from lab.bench.runner import Note, Samples, may_be_absent, turns
 from lab.processes.child import Child, ChildError, our_program
 from lab.processes.rabbit import Rabbit, mini_rabbit, rabbit_answers, rabbitmq_server
-from lab.processes.redis import Peer, PeerMissing, running
+from lab.processes.redis import Peer, running
 
-TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
 SETTLE_S = 1.0  # after a start, before memory is read
 POLL_S = 0.002
 RESTART_DEADLINE_S = 120.0
 FILL_DEADLINE_S = 30.0
 TOPICS = 200
+START_MS_MAX, MEMORY_MB_MAX = 500.0, 50.0  # the aims for an empty broker
 
 
 class Broker(Protocol):
@@ -67,9 +61,10 @@ def floor() -> AbstractContextManager[Peer]:
 
 
 REAL = Contestant("RabbitMQ", rabbitmq_server)
-OURS = Contestant("mini", mini_rabbit)
+OURS = Contestant(MINI, mini_rabbit)
 FLOOR = Contestant("floor", floor)
 CONTESTANTS = (REAL, OURS, FLOOR)
+NAMES = tuple(contestant.name for contestant in CONTESTANTS)
 
 
 @dataclass(frozen=True)
@@ -117,7 +112,7 @@ ROWS = (
         exchange="topic",
         aim=1.5,
     ),
-    Row("latency", "p50 at 2,000 messages a second", "latency", (*ONE_TO_ONE, "--rate=2000"), aim=1.0),
+    Row("latency", "latency at 2,000 messages a second", "latency", (*ONE_TO_ONE, "--rate=2000"), aim=1.0),
     Row("connect", "connections a second", "connect", ("--publishers=8",), aim=2.0),
     Row("start", "start, idle memory", "start"),
     Row("restart", "restart after a kill", "restart", (*KEPT[:2], "--window=5000"), durable=True),
@@ -125,7 +120,7 @@ ROWS = (
 
 
 @dataclass
-class Figures:
+class Figures(Samples):
     """What one broker did in one row, a number for each round.  Which lists are filled depends on the kind of row."""
 
     rates: list[float] = field(default_factory=list)  # messages or connections a second
@@ -134,11 +129,6 @@ class Figures:
     p99_ms: list[float] = field(default_factory=list)
     start_ms: list[float] = field(default_factory=list)
     memory_mb: list[float] = field(default_factory=list)
-
-    def median(self, name: str) -> float | None:
-        """Return the median of the list `name`, or None if nothing was measured."""
-        values = getattr(self, name)
-        return statistics.median(values) if values else None
 
 
 @dataclass(frozen=True)
@@ -166,14 +156,8 @@ class Results:
     faults: list[str] = field(default_factory=list)
 
 
-Note = Callable[[str], None]
-
-
 def run(
-    size: Size,
-    rows: Iterable[Row] = ROWS,
-    contestants: Iterable[Contestant] = CONTESTANTS,
-    note: Note = lambda _: None,
+    size: Size, rows: Iterable[Row] = ROWS, contestants: Iterable[Contestant] = CONTESTANTS, note: Note = lambda _: None
 ) -> Results:
     """Measure everything.  Raises PeerMissing without a C compiler."""
     binary()
@@ -189,23 +173,18 @@ def run(
 
 def measure_loads(results: Results, rows: list[Row], contestants: tuple[Contestant, ...], note: Note) -> None:
     """Measure each row on each broker in turn, in all rounds.  The other brokers stay up and wait."""
-    size = results.size
     with ExitStack() as stack:
-        fleet: list[tuple[Contestant, Broker]] = []
+        fleet = []
         for contestant in contestants:
-            with absence_noted(results, contestant):
-                fleet.append((contestant, stack.enter_context(contestant.start())))
-        for turn in range(size.rounds + 1):
-            for row in rows:
-                note(f"{row.text}, {f'round {turn} of {size.rounds}' if turn else 'warm-up'}")
-                first = turn % len(fleet) if fleet else 0
-                for contestant, broker in (*fleet[first:], *fleet[:first]):
-                    kept = results.figures if turn else results.warm_up
-                    figures = kept.setdefault((row.key, contestant.name), Figures())
-                    try:
-                        measure(broker, row, size, figures)
-                    except (ChildError, OSError) as error:
-                        results.faults.append(f"{contestant.name}, {row.text}: {error}")
+            with may_be_absent(contestant.name, results.absent):
+                fleet.append((contestant.name, stack.enter_context(contestant.start())))
+        titles = {row.text: row for row in rows}
+        for number, row, (name, broker) in turns(results.size.rounds, titles, fleet, note, warm_up=True):
+            figures = (results.figures if number else results.warm_up).setdefault((row.key, name), Figures())
+            try:
+                measure(broker, row, results.size, figures)
+            except (ChildError, OSError) as error:
+                results.faults.append(f"{name}, {row.text}: {error}")
 
 
 def measure(broker: Broker, row: Row, size: Size, figures: Figures) -> None:
@@ -215,17 +194,14 @@ def measure(broker: Broker, row: Row, size: Size, figures: Figures) -> None:
         if row.kind == "drained":
             fill(broker.port, size.drained, "--publishers=1", "--window=5000")
             arguments = ("--consumers=1", *row.load, f"--count={size.drained}", "--seconds=60")
-        before_s = cpu_seconds(broker.child)
-        measured = drive(broker.port, *arguments, what="connect" if row.kind == "connect" else "flow")
-        spent_s = cpu_seconds(broker.child) - before_s
+        what = "connect" if row.kind == "connect" else "flow"
+        measured, spent_s = with_cpu([broker.child], lambda: drive(broker.port, *arguments, what=what))
     if measured.refused:
         raise ChildError(f"{measured.refused} messages were refused")
     done = counted(row, measured)
-    figures.rates.append(done / measured.seconds)
-    figures.cpu_us.append(1e6 * spent_s / max(done, 1))
+    figures.add(rates=done / measured.seconds, cpu_us=1e6 * spent_s / max(done, 1))
     if row.kind == "latency":
-        figures.p50_ms.append(measured.p50_us / 1000)
-        figures.p99_ms.append(measured.p99_us / 1000)
+        figures.add(p50_ms=measured.p50_us / 1000, p99_ms=measured.p99_us / 1000)
 
 
 def counted(row: Row, measured: Measured) -> int:
@@ -267,27 +243,26 @@ def fill(port: int, count: int, *arguments: str) -> None:
 
 def measure_starts(results: Results, row: Row, contestants: tuple[Contestant, ...], note: Note) -> None:
     """Stop and start each broker alone on the machine, either empty or with a long queue."""
+    messages = results.size.restarted if row.kind == "restart" else 0
     for contestant in contestants:
         if row.kind == "restart" and contestant.name == FLOOR.name:
             continue  # it recovers nothing
         note(f"{row.text}: {contestant.name}")
         figures = results.figures.setdefault((row.key, contestant.name), Figures())
-        with absence_noted(results, contestant), contestant.start() as broker:
+        with may_be_absent(contestant.name, results.absent), contestant.start() as broker:
             if row.kind == "restart":
                 with Preparing(broker.port) as client:
                     client.queue("q0", durable=True)
-                fill(broker.port, results.size.restarted, *row.load)
+                fill(broker.port, messages, *row.load)
             for _ in range(1 if row.kind == "restart" else results.size.rounds):
                 broker.child.kill() if row.kind == "restart" else broker.child.stop(30.0)
-                figures.start_ms.append(
-                    1000 * start_seconds(broker, results.size.restarted if row.kind == "restart" else 0)
-                )
+                figures.start_ms.append(1000 * start_seconds(broker, messages))
                 time.sleep(SETTLE_S)
                 figures.memory_mb.append(resident_mb(broker.child))
 
 
 def start_seconds(broker: Broker, messages: int) -> float:
-    """Start the broker again.  Returns the time until it answers, and all messages are there."""
+    """Start the broker again.  Returns the time until it responds, and all messages are there."""
     since = time.perf_counter()
     broker.child.start()
     over = since + RESTART_DEADLINE_S
@@ -303,22 +278,31 @@ def start_seconds(broker: Broker, messages: int) -> float:
     return time.perf_counter() - since
 
 
-def cpu_seconds(child: Child) -> float:
-    """Return the user and system time of a process.  /proc/PID/stat has it in fields 14 and 15, in clock ticks."""
-    fields = Path(f"/proc/{child.pid}/stat").read_text().rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / TICKS_PER_SECOND
+def lines(results: Results) -> list[str]:
+    """Return the whole report."""
+    size, rates, others = results.size, {}, dict[str, Line]()
+    for row in ROWS:
+        measured = of_row(results.figures, NAMES, row.key)
+        if row.kind == "latency":
+            others |= by_figure(row.text, measured, ("p50_ms", "p99_ms"), [Aim("p50_ms", row.aim, against=REAL.name)])
+        elif row.kind == "start":
+            aims = Aim("start_ms", START_MS_MAX), Aim("memory_mb", MEMORY_MB_MAX)
+            others |= by_figure("an empty broker", measured, ("start_ms", "memory_mb"), aims)
+        elif row.kind == "restart":
+            aim = Aim("start_ms", START_MS_MAX + 3000 * size.restarted / 1_000_000)
+            others |= by_figure(f"{row.text}, {size.restarted:,} messages, once", measured, ["start_ms"], [aim])
+        else:
+            rates[row.text] = compared(measured, "rates", REAL.name) | medians(measured, "cpu_us", "µs")
+            rates[row.text] |= judged(measured, Aim("rates", row.aim, True, REAL.name))
+    method = f"Medians of {size.rounds} interleaved rounds after a warm-up, of {size.seconds:g} s a row."
+    return [
+        *heading(f"{method} A long queue has {size.drained:,} messages.", results.absent, results.faults),
+        *table("Messages a second, and the broker's CPU time for each.", rates),
+        *table("Times and memory.", others),
+    ]
 
 
-def resident_mb(child: Child) -> float:
-    """Return the resident memory of a process, in MB."""
-    lines = Path(f"/proc/{child.pid}/smaps_rollup").read_text().splitlines()[1:]
-    return next(int(line.split()[1]) for line in lines if line.startswith("Rss:")) / 1024
-
-
-@contextmanager
-def absence_noted(results: Results, contestant: Contestant) -> Iterator[None]:
-    """Note in the report if a broker cannot be started, and let the run go on."""
-    try:
-        yield
-    except (ChildError, PeerMissing) as error:
-        results.absent[contestant.name] = str(error)
+def as_json(results: Results) -> dict[str, Any]:
+    """Return every figure of every round, to be saved as JSON."""
+    run = {"size": asdict(results.size), "absent": results.absent, "faults": results.faults}
+    return facts() | run | {"figures": listed(results.figures), "warm-up": listed(results.warm_up)}

@@ -168,8 +168,8 @@ def main() -> None:
             if not made:
                 exec(job["setup"], names)
                 made["hit"] = names[ON_A_LOOP[job["job"]]]
-            answer = made["hit"](argument)
-            return await answer if inspect.isawaitable(answer) else answer
+            result = made["hit"](argument)
+            return await result if inspect.isawaitable(result) else result
 
         figures = JOBS[job["job"]](hit, job)
     else:

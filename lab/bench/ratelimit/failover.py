@@ -1,6 +1,6 @@
-"""Measures how many hits Redis forgets when a replica replaces its master: `python -m lab.bench.ratelimit.failover`.
+"""`mini bench failover`: how many hits Redis forgets when a replica replaces its master.
 
-Redis answers a caller before the replica has the write.  So the new master does not know the hits that were in flight,
+Redis replies to a caller before the replica has the write.  So the new master does not know the hits that were in flight,
 and can admit as many again.  The measurement uses two redis-servers, a relay between them, and 64 callers that count
 their admitted hits:
 
@@ -15,12 +15,12 @@ many in a period, and never more than twice the limit in all.
 """
 
 import asyncio
-import statistics
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
+from statistics import median
 
-import click
-
+from lab.bench.printer import Line, heading, table
+from lab.bench.runner import Note, collect
 from lab.processes.redis import Peer, redis_server
 from lab.processes.relays import Relay
 from ratelimit import Ask, Limit
@@ -121,27 +121,22 @@ async def until(condition: Callable[[], Awaitable[bool]]) -> None:
             await asyncio.sleep(0.02)
 
 
-async def measured(failure: Failure, trials: int) -> tuple[list[int], float]:
-    lost, rates = [], []
-    for _ in range(trials):
-        with redis_server("--repl-diskless-sync-delay", "0") as master, redis_server() as replica:
-            async with Relay(master.port) as relay:
-                forgotten, rate = await failover(failure, master, replica, relay)
-                lost.append(forgotten)
-                rates.append(rate)
-    return lost, statistics.median(rates)
+async def trial(failure: Failure) -> dict[str, float]:
+    """Start two servers and cause one failover.  Return the hits that were lost, and the hits a second before."""
+    with redis_server("--repl-diskless-sync-delay", "0") as master, redis_server() as replica:
+        async with Relay(master.port) as relay:
+            lost, rate = await failover(failure, master, replica, relay)
+    return {"lost": lost, "rates": rate}
 
 
-@click.command()
-@click.option("--trials", default=5, show_default=True, type=click.IntRange(min=1), help="Of each failure.")
-def main(trials: int) -> None:
-    """Measure what a failed-over Redis forgets."""
-    click.echo(f"{'failure':32}{'hits/s':>10}{'lost: median':>14}{'most':>10}{'as traffic':>12}")
-    for failure in FAILURES:
-        lost, rate = asyncio.run(measured(failure, trials))
-        median = statistics.median(lost)
-        click.echo(f"{failure.name:32}{rate:>10,.0f}{median:>14,.0f}{max(lost):>10,}{median / rate * 1000:>9,.0f} ms")
-
-
-if __name__ == "__main__":
-    main()
+def run(trials: int, note: Note) -> list[str]:
+    """Measure, and return the report.  Raises PeerMissing, ChildError."""
+    rows = {failure.name: failure for failure in FAILURES}
+    measured = collect(trials, rows, {"redis": trial}, lambda once, failure: asyncio.run(once(failure)), note)
+    found: dict[str, Line] = {}
+    for name in rows:
+        lost, rates = measured[name]["redis"].of("lost"), measured[name]["redis"].of("rates")
+        found[name] = {"hits/s": median(rates), "lost, median": round(median(lost)), "lost, most": max(lost)}
+        found[name]["median as ms of traffic"] = round(1000 * median(lost) / median(rates))
+    method = f"{trials} interleaved rounds, each failure with two new redis-servers and {CALLERS} callers."
+    return heading(method) + table("Hits that the old master admitted and the new one does not know.", found)

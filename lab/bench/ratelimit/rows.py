@@ -2,16 +2,16 @@
 
 The contestants are ours, `limits`, `throttled-py` and `pyrate-limiter`, whose versions are printed.  They are measured
 in one process, over Redis, and around an ASGI application.  Each measurement is a fresh child (child.py), so
-that none inherits another's memory or garbage.  The contestants take turns for several rounds, and the median counts.
+that none inherits another's memory or garbage.
 
     one key        the state is in the CPU's cache: what the code itself costs
     many keys      a million keys in random order: what the memory costs too, and bytes a key
     over Redis     one at a time, 64 callers at once, and batches of 64; on redis-server and on ours
-    attack         ten million keys nobody has seen, in a table that may hold a hundred thousand
+    attack         ten million keys that are all new, in a table that may hold a hundred thousand
     middleware     microseconds that our ASGI middleware adds to an empty application
+    idempotency    the same for the idempotency middleware, with a store in the process
 
-Each contestant is a few lines of Python that define `hit(key)`, as its library's documentation recommends.  Next:
-tables.py prints the figures beside the aims.
+Each contestant is a few lines of Python that define `hit(key)`, as its library's documentation recommends.
 """
 
 import json
@@ -22,8 +22,12 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, field
 from importlib import metadata, util
+from itertools import product
 from typing import Any
 
+from lab.bench.machine import facts
+from lab.bench.printer import MINI, Aim, Line, compared, heading, judged, medians, paragraph, table
+from lab.bench.runner import Note, Samples, may_be_absent, turns
 from lab.processes import redis as peers
 
 ONE_KEY_LIMIT = (1000, 1)
@@ -31,6 +35,12 @@ ONE_KEY_LIMIT = (1000, 1)
 MANY_KEYS_LIMIT = (10, 3600)
 """With this limit no hit is denied, and no key expires during the measurement."""
 CHILD_DEADLINE_S = 600
+ALGORITHMS = ("gcra", "token_bucket", "leaking_bucket", "fixed_window", "sliding_window_log", "sliding_window_counter")
+IN_REDIS = ("gcra", "fixed_window", "sliding_window_counter", "sliding_window_log")
+OTHERS = ("limits", "throttled-py", "pyrate-limiter")
+BYTES_MAX, BYTES_MAX_ELSE = {"gcra": 210, "fixed_window": 210, "sliding_window_log": None}, 260
+"""The aims for the memory of a key."""
+MIDDLEWARE_MAX_US = 15.0
 
 
 @dataclass(frozen=True)
@@ -83,10 +93,7 @@ def hit(key): return limiter.try_acquire(key, blocking=False)
 """
 
 IN_PROCESS = (
-    *map(
-        ours,
-        ("gcra", "token_bucket", "leaking_bucket", "fixed_window", "sliding_window_log", "sliding_window_counter"),
-    ),
+    *map(ours, ALGORITHMS),
     of_limits("fixed_window", "FixedWindowRateLimiter"),
     of_limits("sliding_window_log", "MovingWindowRateLimiter"),
     of_limits("sliding_window_counter", "SlidingWindowCounterRateLimiter"),
@@ -105,20 +112,14 @@ IN_PROCESS = (
 ONE_KEY_ONLY = ("pyrate-limiter",)
 """The libraries whose users must write the code for one bucket per key themselves."""
 
-OUR_LINK = """
+OUR_STORE = """
 from ratelimit import Ask, Limit
 from ratelimit.stores.redis_link import RedisLink
 from ratelimit.stores.redis import RedisStore
 store, limit = RedisStore(RedisLink(REDIS)), Limit(LIMIT, 1000, algorithm={algorithm!r})
-async def hit(key): return (await store.hit([Ask(limit, key)]))[0]
 """
-OUR_BATCHES = """
-from ratelimit import Ask, Limit
-from ratelimit.stores.redis_link import RedisLink
-from ratelimit.stores.redis import RedisStore
-store, limit = RedisStore(RedisLink(REDIS)), Limit(LIMIT, 1000, algorithm={algorithm!r})
-async def hit_each(keys): return await store.hit_each([[Ask(limit, key)] for key in keys])
-"""
+OUR_LINK = OUR_STORE + "async def hit(key): return (await store.hit([Ask(limit, key)]))[0]"
+OUR_BATCHES = OUR_STORE + "async def hit_each(keys): return await store.hit_each([[Ask(limit, key)] for key in keys])"
 OUR_SYNC = """
 from ratelimit import Limit, Limiter
 from ratelimit.stores.redis import SyncRedisStore
@@ -150,19 +151,12 @@ OVER_REDIS_SYNC = (
     Contestant("throttled-py", "fixed_window", THROTTLED_SYNC.format(using="fixed_window"), "throttled"),
 )
 OVER_REDIS_ASYNC = (
-    *(
-        Contestant("mini", name, OUR_LINK.format(algorithm=name))
-        for name in ("gcra", "fixed_window", "sliding_window_counter", "sliding_window_log")
-    ),
+    *(Contestant(MINI, name, OUR_LINK.format(algorithm=name)) for name in IN_REDIS),
     Contestant("limits", "fixed_window", LIMITS_ASYNC.format(strategy="FixedWindowRateLimiter"), "limits"),
     Contestant("limits", "sliding_window_log", LIMITS_ASYNC.format(strategy="MovingWindowRateLimiter"), "limits"),
     Contestant("throttled-py", "gcra", THROTTLED_ASYNC.format(using="gcra"), "throttled"),
 )
-
-IN_BATCHES = tuple(
-    Contestant("mini", name, OUR_BATCHES.format(algorithm=name))
-    for name in ("gcra", "fixed_window", "sliding_window_counter", "sliding_window_log")
-)
+IN_BATCHES = tuple(Contestant(MINI, name, OUR_BATCHES.format(algorithm=name)) for name in IN_REDIS)
 
 ATTACKED = """
 from ratelimit import Limit, Limiter, MemoryStore
@@ -174,15 +168,26 @@ async def app(scope, receive, send):
     await send({"type": "http.response.start", "status": 200, "headers": []})
     await send({"type": "http.response.body", "body": b"ok"})
 """
-LIMITED_APP = (
-    BARE_APP
-    + """
+LIMITED_APP = f"""{BARE_APP}
 from ratelimit.asgi import RateLimitMiddleware
 from ratelimit.stores.memory import MemoryStore
 from ratelimit.config.rules_file import read_rules
 rules = read_rules('[[rules]]\\nname = "each"\\nwho = "ip"\\nlimit = "1000000 per second"\\n')
 app = RateLimitMiddleware(app, rules, MemoryStore())
 """
+IDEMPOTENT_APP = """
+import itertools, time
+from ratelimit.idempotency import IdempotencyMiddleware, MemoryStore, anyone
+guarded, numbers = IdempotencyMiddleware(app, MemoryStore(lambda: int(time.time() * 1000)), anyone), itertools.{numbers}
+def app(scope, receive, send):
+    scope.update(method={method!r}, headers=[*scope["headers"], (b"idempotency-key", b'"%d"' % next(numbers))])
+    return guarded(scope, receive, send)
+"""
+IDEMPOTENT = (
+    Contestant("bare", "", BARE_APP),
+    Contestant(MINI, "a first request", BARE_APP + IDEMPOTENT_APP.format(method="POST", numbers="count()")),
+    Contestant(MINI, "a replay", BARE_APP + IDEMPOTENT_APP.format(method="POST", numbers="repeat(1)")),
+    Contestant(MINI, "a GET", BARE_APP + IDEMPOTENT_APP.format(method="GET", numbers="repeat(1)")),
 )
 
 
@@ -233,7 +238,7 @@ def measure(job: str, contestant: Contestant, **numbers: Any) -> dict[str, float
     return figures
 
 
-def run(size: Size, note: Callable[[str], None], wanted: Sequence[str] = ()) -> Results:
+def run(size: Size, note: Note, wanted: Sequence[str] = ()) -> Results:
     """Measure all sections, or those whose names begin with one of `wanted`."""
     results = Results(size)
     for package in ("limits", "throttled-py", "pyrate-limiter", "redis", "hiredis"):
@@ -246,28 +251,25 @@ def run(size: Size, note: Callable[[str], None], wanted: Sequence[str] = ()) -> 
             "redis-server": started(peers.redis_server, held, results),
             "miniredis": started(peers.mini_redis, held, results),
         }
-        for number in range(size.rounds):
-            for section, contestant, job in jobs(size, servers):
-                if wanted and not section.startswith(tuple(wanted)):
-                    continue
-                note(f"round {number + 1} of {size.rounds}: {section}, {contestant.library} {contestant.algorithm}")
-                try:
-                    figures = measure(**job, contestant=contestant)
-                except RuntimeError as error:
-                    results.absent[f"{section}: {contestant.library} {contestant.algorithm}"] = str(error)
-                    continue
-                keep(results, section, contestant, figures)
+        rows = {
+            f"{section}: {contestant.library} {contestant.algorithm} ({job['job']})": (section, contestant, job)
+            for section, contestant, job in jobs(size, servers)
+            if not wanted or section.startswith(tuple(wanted))
+        }
+        for _, title, _ in turns(size.rounds, {title: title for title in rows}, ["a new child"], note):
+            section, contestant, job = rows[title]
+            try:
+                keep(results, section, contestant, measure(**job, contestant=contestant))
+            except RuntimeError as error:
+                results.absent[title] = str(error)
     return results
 
 
 def started(server: Callable[..., Any], held: ExitStack, results: Results) -> str | None:
     """Start a server that runs until `held` ends, and return its URL.  If it is missing, note that and return None."""
-    try:
-        peer = held.enter_context(server("--appendonly", "no"))
-    except peers.PeerMissing as error:
-        results.absent[server.__name__] = str(error)
-        return None
-    return f"redis://127.0.0.1:{peer.port}"
+    with may_be_absent(server.__name__, results.absent):
+        return f"redis://127.0.0.1:{held.enter_context(server('--appendonly', 'no')).port}"
+    return None
 
 
 def jobs(size: Size, servers: dict[str, str | None]) -> Iterator[tuple[str, Contestant, dict[str, Any]]]:
@@ -280,26 +282,23 @@ def jobs(size: Size, servers: dict[str, str | None]) -> Iterator[tuple[str, Cont
     for name, address in servers.items():
         if address is None:
             continue
-        for contestant in OVER_REDIS_SYNC:
-            if contestant.there:
-                yield (
-                    f"{name}, one at a time",
-                    contestant,
-                    {"job": "in_turn", "redis": address, "hits": size.redis_hits},
-                )
-        for contestant in OVER_REDIS_ASYNC:
-            if contestant.there:
-                told = {"job": "callers", "redis": address, "hits": size.redis_hits}
-                yield f"{name}, one at a time", contestant, {**told, "callers": 1}
-                yield f"{name}, 64 callers", contestant, {**told, "callers": 64}
+        told = {"redis": address, "hits": size.redis_hits}
+        for contestant in (each for each in OVER_REDIS_SYNC if each.there):
+            yield f"{name}, one at a time", contestant, {"job": "in_turn", **told}
+        for contestant in (each for each in OVER_REDIS_ASYNC if each.there):
+            yield f"{name}, one at a time", contestant, {"job": "callers", "callers": 1, **told}
+            yield f"{name}, 64 callers", contestant, {"job": "callers", "callers": 64, **told}
         for contestant in IN_BATCHES:
-            yield f"{name}, batches of 64", contestant, {"job": "batches", "redis": address, "hits": size.redis_hits}
+            yield f"{name}, batches of 64", contestant, {"job": "batches", **told}
     yield "attack", Contestant("mini", "gcra", ATTACKED), {"job": "attack", "keys": size.attackers}
     yield "middleware", Contestant("bare", "", BARE_APP), {"job": "requests", "hits": size.requests}
     yield "middleware", Contestant("mini", "gcra", LIMITED_APP), {"job": "requests", "hits": size.requests}
+    for contestant in IDEMPOTENT:
+        yield "idempotency", contestant, {"job": "requests", "hits": size.requests}
 
 
 def keep(results: Results, section: str, contestant: Contestant, figures: dict[str, float]) -> None:
+    """Add the figures of one child to `results`."""
     key = (section, contestant.library, contestant.algorithm)
     if section == "attack":
         results.attack.update(figures)
@@ -307,3 +306,79 @@ def keep(results: Results, section: str, contestant: Contestant, figures: dict[s
         results.rates.setdefault(key, []).append(figures["rate"])
     if "bytes_a_key" in figures:
         results.bytes_a_key.setdefault(key[1:], []).append(figures["bytes_a_key"])
+
+
+def lines(results: Results) -> list[str]:
+    """Return the whole report."""
+    versions = ", ".join(f"{name} {version}" for name, version in results.versions.items())
+    out = heading(f"Medians of {results.size.rounds} interleaved rounds. Libraries: {versions}.", results.absent)
+    out += in_process(results, "one key", 2.0) + in_process(results, "many keys", 2.5)
+    out += over_redis(results, "redis-server") + over_redis(results, "miniredis")
+    return out + attack(results) + middleware(results)
+
+
+def in_process(results: Results, section: str, aim: float) -> list[str]:
+    """Return the table of one section.  `aim` is a multiple of the fastest other library that has the algorithm."""
+    found, many = {}, section == "many keys"
+    for algorithm in ALGORITHMS:
+        measured = {name: Samples(rates=results.rates.get((section, name, algorithm), [])) for name in (MINI, *OTHERS)}
+        fastest = max((measured[name] for name in OTHERS), key=lambda each: each.median("rates") or 0)
+        most = BYTES_MAX.get(algorithm, BYTES_MAX_ELSE)
+        aims = [Aim("rates", aim, True, "fastest"), *([Aim("memory_bytes", most)] if most else [])]
+        for name, samples in measured.items():
+            if many and (counts := results.bytes_a_key.get((name, algorithm))):
+                samples.add(memory_bytes=min(counts))
+        both = measured | {"fastest": fastest}
+        found[algorithm] = compared(both, "rates", "fastest") | {"fastest": None}
+        found[algorithm] |= medians(measured, "memory_bytes", "bytes") | judged(both, *aims)
+    keys = f"{results.size.keys:,} keys; and the least bytes a key of any round" if many else "one key"
+    return table(f"Decisions a second in one process, with {keys}.", found)
+
+
+def over_redis(results: Results, server: str) -> list[str]:
+    """Return the table of one server: one hit at a time, 64 callers at once, and batches of 64."""
+    aims = {"one at a time": 1, "64 callers": 6, "batches of 64": 6}
+    rows = dict.fromkeys(key[1:] for key in results.rates if key[0].startswith(server))
+    alone = [results.rate(f"{server}, one at a time", *row) or 0 for row in rows if row[0] in OTHERS]
+    found, fastest = {" ".join(row): Line() for row in rows}, max(alone, default=0)
+    for row, (kind, aim) in product(rows, aims.items()):
+        rate = results.rate(f"{server}, {kind}", *row)
+        ratio = rate / fastest if rate and fastest and row[0] == MINI else None
+        verdict = ratio and f"{ratio:.2f}; >={aim} {'ok' if ratio >= aim else 'SHORT'}"
+        found[" ".join(row)] |= {kind: rate, f"{kind}, ratio": verdict}
+    return table(f"Decisions a second over {server}. Each ratio is to the fastest other library one at a time.", found)
+
+
+def attack(results: Results) -> list[str]:
+    """Return what the last round of the attack has shown."""
+    if not (found := results.attack):
+        return []
+    return paragraph(
+        f"An attack with {found['keys']:,.0f} new keys on a table of 100,000: {found['rate']:,.0f} decisions a second, and "
+        f"{found['grown_bytes'] / 1e6:.1f} MB more memory. Of every thousandth decision, the slowest took "
+        f"{found['slowest_us']:.0f} µs. Of {found['debtors']:.0f} callers that had used up their limit, "
+        f"{found['debtors_still_denied']:.0f} are still denied. These are the figures of the last round."
+    )
+
+
+def middleware(results: Results) -> list[str]:
+    """Return the table of the time that the two ASGI middlewares add to a request."""
+    found = dict[str, Line]()
+    for section, name, case in results.rates:
+        rate, bare = results.rate(section, name, case), results.rate(section, "bare", "")
+        if name == MINI and rate and bare:
+            added, aims = 1e6 / rate - 1e6 / bare, [Aim("added_us", MIDDLEWARE_MAX_US)] * (section == "middleware")
+            found[f"{section}, {case}"] = {"bare application": 1e6 / bare, "added": added}
+            found[f"{section}, {case}"] |= judged({MINI: Samples(added_us=[added])}, *aims)
+    return table("Microseconds for an ASGI request. A round has five runs, and the fastest counts.", found)
+
+
+def as_json(results: Results) -> dict[str, Any]:
+    """Return every figure of every round, to be saved as JSON."""
+    return facts() | {
+        "versions": results.versions,
+        "rates": {" / ".join(key): rates for key, rates in results.rates.items()},
+        "bytes_a_key": {" / ".join(key): counts for key, counts in results.bytes_a_key.items()},
+        "attack": results.attack,
+        "absent": results.absent,
+    }

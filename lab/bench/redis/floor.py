@@ -1,4 +1,4 @@
-r"""The floor: the smallest RESP server in Python that still answers correctly, as a yardstick for ours.
+r"""The floor: the smallest RESP server in Python that still replies correctly, as a yardstick for ours.
 
 It has one dict, one uvloop protocol and eighteen commands, but no expiry, AOF or limits.  Parsing decides its speed.
 Reading token by token with `find` costs about 2.8 µs a request, so here a whole read is split once at CRLF:
@@ -131,9 +131,9 @@ def as_table(tokens: list[bytes]) -> list[tuple[bytes, ...]] | None:
     if left_over or rows < TABLE_ROWS_MIN or width == 1 or tokens[0:-1:width].count(head) != rows:
         return None
     columns = []
-    for place in range(2, width, 2):
-        column = tokens[place::width]
-        if not fits(tokens[place - 1 : -1 : width], column):
+    for index in range(2, width, 2):
+        column = tokens[index::width]
+        if not fits(tokens[index - 1 : -1 : width], column):
             return None
         columns.append(column)
     return list(zip(*columns, strict=True))

@@ -1,41 +1,39 @@
-"""`mini bench redis`: ours beside redis-server, fakeredis and the floor, in one run on one machine.
+"""`mini bench redis`: ours beside redis-server, fakeredis and the floor.
 
-Rates move by a fifth from hour to hour on a shared machine.  So every test is measured on each server in turn, for
-several rounds.  What counts is the median and its ratio to redis-server in the same rounds.  CPU per request comes from
-/proc/PID/stat of the server.  It is reported too, because the load generator can be the limit: unpipelined,
-redis-benchmark and a server share two cores and both wait.
-
-    persistence off    -P 1 and -P 16    all four servers
-    AOF everysec       -P 1 and -P 16    redis-server and ours
-    bulk load          redis-cli --pipe, a million SETs, then private memory (smaps_rollup)
-    streams            -P 1, redis-server and ours; and the memory of a million entries, then of as many pending ones
-
-Next: tables.py prints what was measured beside what was aimed at.
+A run has three parts: the rates with and without a pipeline and the append-only file, a bulk load of a million keys, and
+the memory of a stream with a million entries.
 """
 
 import os
 import socket
 import statistics
 import subprocess
+import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterable
-from contextlib import AbstractContextManager, ExitStack, suppress
+from contextlib import AbstractContextManager, ExitStack
 from dataclasses import dataclass, field
+from itertools import product
 from pathlib import Path
+from typing import Any
 
+from lab.bench.compiler import output_of
+from lab.bench.machine import facts, memory_mb, resident_mb, with_cpu
+from lab.bench.printer import MINI, Aim, compared, heading, judged, medians, of_row, table
 from lab.bench.redis import streams as redis_streams
+from lab.bench.runner import Note, Samples, may_be_absent, turns
 from lab.faults.redis.wire import Command, encode
 from lab.processes import redis as peers
 from lab.processes.child import ChildError
-from lab.processes.redis import Peer, PeerMissing
+from lab.processes.redis import Peer
 
 CLIENTS = 50
 OFF = ("--appendonly", "no")
 EVERYSEC = ("--appendonly", "yes", "--appendfsync", "everysec")
 ALLKEYS_LRU = ("--maxmemory-policy", "allkeys-lru")
-TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
 BENCHMARK_DEADLINE_S = 300
+LOAD_RATE_MIN, PRIVATE_MB_MAX = 250_000, 400  # the aims for loading a million keys
 
 
 @dataclass(frozen=True)
@@ -58,7 +56,7 @@ class Contestant:
 
 
 REAL = Contestant("redis-server", peers.redis_server, streams=True)
-OURS = Contestant("mini", peers.mini_redis, streams=True)
+OURS = Contestant(MINI, peers.mini_redis, streams=True)
 FLOOR = Contestant("floor", peers.floor_server, takes_directives=False)
 FAKE = Contestant("fakeredis", peers.fakeredis_server, share=0.05, pipelines=False, takes_directives=False)
 
@@ -94,13 +92,7 @@ TESTS = (
     Test("HSET"),
     Test("ZADD"),
     Test("MSET", share=0.3, pipelined_only=True),
-    Test(
-        "LRANGE_100",
-        share=0.2,
-        pipelined_only=True,
-        command=("LRANGE", "mylist", "0", "99"),
-        before=(HUNDRED,),
-    ),
+    Test("LRANGE_100", share=0.2, pipelined_only=True, command=("LRANGE", "mylist", "0", "99"), before=(HUNDRED,)),
 )
 
 XADD = Test("XADD", command=("XADD", "events", "*", "sensor", "1234", "value", "19.8"))
@@ -110,7 +102,7 @@ STREAM_TESTS = (XADD, XRANGE, CONSUME)
 
 
 @dataclass
-class Figures:
+class Figures(Samples):
     """What one server did in one test, a number per round."""
 
     rates: list[float] = field(default_factory=list)  # requests per second
@@ -126,7 +118,7 @@ class Figures:
 
 
 @dataclass
-class Load:
+class Load(Samples):
     """What loading a million keys cost."""
 
     rates: list[float] = field(default_factory=list)  # SETs per second through redis-cli --pipe
@@ -164,7 +156,7 @@ QUICK = Size(rounds=3, requests=20_000, load_rounds=1)
 FULL = Size()
 
 
-def run(size: Size, note: Callable[[str], None] = lambda _: None) -> Results:
+def run(size: Size, note: Note = lambda _: None) -> Results:
     """Measure everything.  Raises PeerMissing when redis-benchmark is not installed."""
     peers.tool("redis-benchmark"), peers.tool("redis-cli")
     results = Results(size.rounds, size.keys)
@@ -181,33 +173,22 @@ def measure_rates(
     directives: tuple[str, ...],
     contestants: tuple[Contestant, ...],
     size: Size,
-    note: Callable[[str], None],
+    note: Note,
 ) -> None:
     """Measure every test at both depths on each server in turn, in all rounds.  The other servers stay up and wait."""
+    rows = [(1, test) for test in TESTS + STREAM_TESTS if not test.pipelined_only] + [(16, test) for test in TESTS]
+    titles = {f"persistence {persistence}, -P {depth}, {test.name}": (depth, test) for depth, test in rows}
     with ExitStack() as running:
-        fleet: list[tuple[Contestant, Peer]] = []
+        fleet = []
         for contestant in contestants:
-            try:
+            with may_be_absent(contestant.name, results.absent):
                 fleet.append((contestant, running.enter_context(contestant.started(directives))))
-            except (ChildError, PeerMissing) as error:
-                results.absent[contestant.name] = str(error)
-        for turn in range(1, size.rounds + 1):
-            for depth in (1, 16):
-                note(f"persistence {persistence}, -P {depth}, round {turn} of {size.rounds}")
-                for test in TESTS + STREAM_TESTS if depth == 1 else TESTS:
-                    if depth == 1 and test.pipelined_only:
-                        continue
-                    for contestant, peer in fleet:
-                        if (depth > 1 and not contestant.pipelines) or (
-                            test in STREAM_TESTS and not contestant.streams
-                        ):
-                            continue
-                        requests = int(size.requests * (5 if depth > 1 else 1) * test.share * contestant.share)
-                        rate, cpu_us = measure(peer, test, depth, max(requests, CLIENTS * depth))
-                        key = (persistence, depth, test.name, contestant.name)
-                        figures = results.figures.setdefault(key, Figures())
-                        figures.rates.append(rate)
-                        figures.cpu_us.append(cpu_us)
+        for _, (depth, test), (contestant, peer) in turns(size.rounds, titles, fleet, note):
+            if (depth == 1 or contestant.pipelines) and (test not in STREAM_TESTS or contestant.streams):
+                requests = int(size.requests * (5 if depth > 1 else 1) * test.share * contestant.share)
+                rate, cpu_us = measure(peer, test, depth, max(requests, CLIENTS * depth))
+                key = (persistence, depth, test.name, contestant.name)
+                results.figures.setdefault(key, Figures()).add(rates=rate, cpu_us=cpu_us)
 
 
 def measure(peer: Peer, test: Test, depth: int, requests: int) -> tuple[float, float]:
@@ -215,25 +196,23 @@ def measure(peer: Peer, test: Test, depth: int, requests: int) -> tuple[float, f
     say(peer.port, *([] if test.keeps_data else [(b"FLUSHALL",)]), *test.before)
     if test is CONSUME:
         redis_streams.fill(peer.port, requests // 2)
-        before_us = cpu_us(peer)
-        return redis_streams.consume(peer.port, CLIENTS, requests // 2), (cpu_us(peer) - before_us) / requests
-    options = ["-p", str(peer.port), "-c", str(CLIENTS), "-n", str(requests), "-P", str(depth), "--csv"]
-    before_us = cpu_us(peer)
-    finished = subprocess.run(
-        [peers.tool("redis-benchmark"), *options, *test.arguments],
-        capture_output=True,
-        text=True,
-        timeout=BENCHMARK_DEADLINE_S,
-    )
-    spent_us = cpu_us(peer) - before_us
-    lines = [line for line in finished.stdout.splitlines() if line.startswith('"')]
-    if finished.returncode or len(lines) < 2:
-        raise ChildError(f"redis-benchmark failed at {test.name}: {finished.stderr or finished.stdout}")
-    return float(lines[-1].split('","')[1]), spent_us / requests
+        rate, cpu_s = with_cpu([peer.child], lambda: redis_streams.consume(peer.port, CLIENTS, requests // 2))
+    else:
+        options = ["-c", str(CLIENTS), "-n", str(requests), "-P", str(depth), *test.arguments]
+        rate, cpu_s = with_cpu([peer.child], lambda: redis_benchmark(peer.port, *options))
+    return rate, 1e6 * cpu_s / requests
+
+
+def redis_benchmark(port: int, *options: str, deadline_s: float | None = BENCHMARK_DEADLINE_S) -> float:
+    """Run one test of redis-benchmark, and return its requests a second.  Raises ChildError, PeerMissing."""
+    output = output_of([peers.tool("redis-benchmark"), "-p", str(port), "--csv", *options], deadline_s)
+    if len(lines := [line for line in output.splitlines() if line.startswith('"')]) < 2:
+        raise ChildError(f"redis-benchmark {' '.join(options)} has printed no result: {output}")
+    return float(lines[-1].split('","')[1])
 
 
 def say(port: int, *commands: Command) -> None:
-    """Send commands and wait until each has been answered, whatever the answer."""
+    """Send commands and wait until each has a reply, whatever that says."""
     with socket.create_connection(("127.0.0.1", port), timeout=60) as connection:
         replies = connection.makefile("rb")
         for command in commands:
@@ -241,64 +220,40 @@ def say(port: int, *commands: Command) -> None:
             replies.readline()
 
 
-def cpu_us(peer: Peer) -> float:
-    """Return the server's user and system time in µs.  /proc/PID/stat has it in fields 14 and 15, in clock ticks."""
-    fields = Path(f"/proc/{peer.child.pid}/stat").read_text().rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) * 1_000_000 / TICKS_PER_SECOND
-
-
-def measure_loads(
-    results: Results, contestants: tuple[Contestant, ...], size: Size, note: Callable[[str], None]
-) -> None:
+def measure_loads(results: Results, contestants: tuple[Contestant, ...], size: Size, note: Note) -> None:
     """Measure the rate of a million SETs through `redis-cli --pipe` into an empty server, and their memory."""
     with tempfile.NamedTemporaryFile(prefix="mini-sets-") as requests:
         write_sets(requests.name, size.keys)
-        for turn in range(1, size.load_rounds + 1):
-            note(f"bulk load of {size.keys:,} SETs, round {turn} of {size.load_rounds}")
-            for contestant in contestants:
-                with suppress(ChildError, PeerMissing):  # measure_rates has already noted the absence
-                    load_once(
-                        results.loads.setdefault(contestant.name, Load()),
-                        contestant,
-                        requests.name,
-                        size.keys,
-                    )
+        rows = {f"bulk load of {size.keys:,} SETs": requests.name}
+        for _, path, contestant in turns(size.load_rounds, rows, contestants, note):
+            with may_be_absent(contestant.name, results.absent):
+                load_once(results.loads.setdefault(contestant.name, Load()), contestant, path, size.keys)
     results.loads = {name: load for name, load in results.loads.items() if load.rates}
 
 
 def load_once(load: Load, contestant: Contestant, requests: str, keys: int) -> None:
+    """Pipe the file `requests` into a new server, and add the figures to `load`."""
     with contestant.started((*OFF, *ALLKEYS_LRU)) as peer, Path(requests).open("rb") as source:
-        since = time.perf_counter()
-        finished = subprocess.run(
-            [peers.tool("redis-cli"), "-p", str(peer.port), "--pipe"],
-            stdin=source,
-            capture_output=True,
-            text=True,
-            timeout=BENCHMARK_DEADLINE_S,
-        )
+        command, since = [peers.tool("redis-cli"), "-p", str(peer.port), "--pipe"], time.perf_counter()
+        finished = subprocess.run(command, stdin=source, capture_output=True, text=True, timeout=BENCHMARK_DEADLINE_S)
         seconds = time.perf_counter() - since
         if f"errors: 0, replies: {keys}" not in finished.stdout:
             raise AssertionError(f"redis-cli --pipe into {contestant.name}: {finished.stdout}{finished.stderr}")
-        private_kb, resident_kb = memory_kb(peer)
-        load.rates.append(keys / seconds)
-        load.private_mb.append(private_kb / 1024)
-        load.resident_mb.append(resident_kb / 1024)
+        load.add(rates=keys / seconds, private_mb=memory_mb(peer.child, "Private"), resident_mb=resident_mb(peer.child))
 
 
-def measure_stream_memory(
-    results: Results, contestants: tuple[Contestant, ...], size: Size, note: Callable[[str], None]
-) -> None:
+def measure_stream_memory(results: Results, contestants: tuple[Contestant, ...], size: Size, note: Note) -> None:
     """Measure how much the private memory of a new server grows for one long stream, and then for its pending entries."""
     note(f"a stream of {size.keys:,} entries")
     for contestant in contestants:
         if contestant.name not in results.absent:
             with contestant.started(OFF) as peer:
-                empty_kb, _ = memory_kb(peer)
+                empty = memory_mb(peer.child, "Private")
                 redis_streams.fill(peer.port, size.keys)
-                filled_kb, _ = memory_kb(peer)
+                filled = memory_mb(peer.child, "Private")
                 redis_streams.make_pending(peer.port, size.keys)
-                pending_kb, _ = memory_kb(peer)
-            results.stream_mb[contestant.name] = (filled_kb - empty_kb) / 1024, (pending_kb - filled_kb) / 1024
+                pending = memory_mb(peer.child, "Private")
+            results.stream_mb[contestant.name] = filled - empty, pending - filled
 
 
 def write_sets(path: str, keys: int) -> None:
@@ -309,8 +264,68 @@ def write_sets(path: str, keys: int) -> None:
             file.writelines(encode((b"SET", b"key:%012d" % number, b"value:%d" % number)) for number in numbers)
 
 
-def memory_kb(peer: Peer) -> tuple[int, int]:
-    """Return the private and the resident memory of the server, from /proc/PID/smaps_rollup."""
-    lines = Path(f"/proc/{peer.child.pid}/smaps_rollup").read_text().splitlines()[1:]
-    sizes = {name: int(rest.split()[0]) for name, _, rest in (line.partition(":") for line in lines)}
-    return sizes["Private_Clean"] + sizes["Private_Dirty"], sizes["Rss"]
+def aim(depth: int, test: str) -> tuple[str, float]:
+    """Return the server that a test is compared with, and the share of its rate that ours should reach."""
+    return REAL.name, 0.6 if any(test == each.name for each in STREAM_TESTS) else 0.95 if depth == 1 else 0.35
+
+
+def lines(results: Results) -> list[str]:
+    """Return the whole report."""
+    method = f"Medians of {results.rounds} interleaved rounds of redis-benchmark with {CLIENTS} clients."
+    out = heading(f"{method} With -P 1, redis-benchmark itself can be the limit.", results.absent)
+    for persistence, depth in product(("off", "everysec"), (1, 16)):
+        out += rates(results, persistence, depth)
+    return out + loads(results) + stream_memory(results)
+
+
+def rates(results: Results, persistence: str, depth: int) -> list[str]:
+    """Return the table of all tests with one kind of persistence and one depth of the pipeline."""
+    found = {}
+    for test in TESTS + STREAM_TESTS:
+        measured = of_row(results.figures, (REAL.name, MINI, FLOOR.name, FAKE.name), persistence, depth, test.name)
+        other, share = aim(depth, test.name)
+        found[test.name] = compared(measured, "rates", REAL.name, FLOOR.name) | medians(measured, "cpu_us", "µs")
+        found[test.name] |= judged(measured, Aim("rates", share, True, other))
+    return table(f"-P {depth}, persistence {persistence}: requests a second, and the CPU time for each.", found)
+
+
+def loads(results: Results) -> list[str]:
+    """Return the table of the bulk load."""
+    aims = {"rates": [Aim("rates", LOAD_RATE_MIN, True)], "private_mb": [Aim("private_mb", PRIVATE_MB_MAX)]}
+    titles = {"rates": "SETs a second", "private_mb": "private memory, MB", "resident_mb": "resident memory, MB"}
+    found = {
+        title: compared(results.loads, figure, REAL.name) | judged(results.loads, *aims.get(figure, ()))
+        for figure, title in titles.items()
+    }
+    return table(f"{results.keys_loaded:,} SETs by `redis-cli --pipe` into an empty server with allkeys-lru.", found)
+
+
+def stream_memory(results: Results) -> list[str]:
+    """Return the table of a stream's memory."""
+    found = {}
+    for index, title in enumerate(("for the entries", "more when all are pending")):
+        measured = {name: Samples(memory_mb=[sizes[index]]) for name, sizes in results.stream_mb.items()}
+        found[title] = compared(measured, "memory_mb", REAL.name)
+        found[title] |= judged(measured, Aim("memory_mb", 2, against=REAL.name))
+    return table(f"MB of private memory for a stream of {results.keys_loaded:,} entries, measured once.", found)
+
+
+def interpreter() -> str:
+    """Return the version and the path of the Python that runs our server."""
+    return f"Python {facts()['python']} ({os.path.realpath(sys.executable)})"
+
+
+def as_json(results: Results) -> dict[str, Any]:
+    """Return every figure of every round, to be saved as JSON."""
+    rates = [
+        dict(zip(("persistence", "pipeline", "test", "server"), key, strict=True))
+        | {"requests_per_s": each.rates, "cpu_us_per_request": each.cpu_us}
+        for key, each in results.figures.items()
+    ]
+    loads = {
+        name: {"keys": results.keys_loaded, "sets_per_s": each.rates}
+        | {"private_mb": each.private_mb, "resident_mb": each.resident_mb}
+        for name, each in results.loads.items()
+    }
+    run = {"rounds": results.rounds, "interpreter": interpreter(), "absent": results.absent}
+    return facts() | run | {"stream_mb": results.stream_mb, "rates": rates, "loads": loads}

@@ -1,14 +1,12 @@
 """What the stream rows of `mini bench redis` need beside redis-benchmark: a stream with entries, and consumers for it."""
 
-import subprocess
 from collections.abc import Iterable
 from itertools import islice
 from pathlib import Path
 
-from lab.bench.compiler import compiled
+from lab.bench.compiler import compiled, output_of
 from lab.faults.redis.wire import Command, encode
 from lab.processes import redis as peers
-from lab.processes.child import ChildError
 
 DEADLINE_S = 300
 PIPED_MAX = 20_000  # redis-cli reads replies late, and those that wait would count as memory of the stream
@@ -17,7 +15,7 @@ BATCH = 100  # entries that one request makes pending
 
 def pipe(port: int, commands: Iterable[Command]) -> None:
     """Send commands through `redis-cli --pipe`.  Raises ChildError if one of them fails."""
-    _output([peers.tool("redis-cli"), "-p", str(port), "--pipe"], b"".join(map(encode, commands)))
+    output_of([peers.tool("redis-cli"), "-p", str(port), "--pipe"], DEADLINE_S, b"".join(map(encode, commands)))
 
 
 def fill(port: int, entries: int) -> None:
@@ -34,17 +32,12 @@ def fill(port: int, entries: int) -> None:
 def make_pending(port: int, entries: int) -> None:
     """Deliver entries to a consumer that never acknowledges them."""
     read = (b"XREADGROUP", b"GROUP", b"workers", b"idler", b"COUNT", b"%d" % BATCH, b"STREAMS", b"events", b">")
-    _output([peers.tool("redis-cli"), "-p", str(port), "-r", str(entries // BATCH), *map(bytes.decode, read)])
+    output_of(
+        [peers.tool("redis-cli"), "-p", str(port), "-r", str(entries // BATCH), *map(bytes.decode, read)], DEADLINE_S
+    )
 
 
 def consume(port: int, connections: int, entries: int) -> float:
     """Read and acknowledge entries one by one, with consumers.c.  Returns the requests per second."""
     program = compiled(Path(__file__).with_name("consumers.c"))
-    return float(_output([str(program), str(port), str(connections), str(entries)]))
-
-
-def _output(command: list[str], given: bytes = b"") -> bytes:
-    finished = subprocess.run(command, input=given, capture_output=True, timeout=DEADLINE_S)
-    if finished.returncode:
-        raise ChildError(f"{command[0]} failed: {finished.stderr[-500:].decode(errors='replace')}")
-    return finished.stdout
+    return float(output_of([program, str(port), str(connections), str(entries)], DEADLINE_S))

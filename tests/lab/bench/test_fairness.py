@@ -1,11 +1,12 @@
 """`mini bench fairness` runs, and reports figures that make sense.  How good they are is not tested."""
 
 from lab.bench import fairness
+from tests.lab.bench.test_printer import cells
 
 
 def test_a_broker_gets_a_line_for_the_flood_and_one_for_each_consumer():
-    _, flood, _, *consumers = fairness.run(["minirabbit"], 0.2)
-    median, p90, longest = map(float, flood.split()[1:])
+    found = cells(fairness.run(["minirabbit"], 1, 0.2, print))
+    median, p90, longest = map(float, found.pop("minirabbit"))
     assert 0 <= median <= p90 <= longest
-    assert [line[:32].strip() for line in consumers] == ["minirabbit, prefetch 100", "minirabbit, no acks"]
-    assert all(int(line.split()[-3].replace(",", "")) > 0 for line in consumers)
+    assert list(found) == ["minirabbit, prefetch 100", "minirabbit, no acks"]
+    assert all(float(published) > 0 for published, _, _ in found.values())

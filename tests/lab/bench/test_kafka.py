@@ -7,7 +7,6 @@ from click.testing import CliRunner
 
 from cli.main import main
 from lab.bench.kafka import rows as kafka
-from lab.bench.kafka import tables as kafka_tables
 from lab.bench.kafka.driver import Measured
 from lab.bench.kafka.rows import ROWS, Figures, Results, Size
 from lab.bench.kafka.servers import FLOOR, OURS, REAL, Contestant
@@ -48,11 +47,11 @@ def test_acknowledged_messages_without_an_offset_of_their_own_are_a_fault():
 
 
 def judged(row, figure, **medians):
-    """Return a row of the table.  Each server gets its figure, one lower outlier and one higher outlier."""
+    """Return the line of a row.  Each server gets its figure, one lower outlier and one higher outlier."""
     results = Results(3, 1.0)
     for name, value in medians.items():
         results.figures[row, name] = Figures(**{figure: [value * 9, value, value / 9]})
-    return next(line for line in kafka_tables.lines(results) if line.startswith("  " + BY_KEY[row].text))
+    return " ".join(kafka.lines(results)[-1].strip("| ").split())
 
 
 def test_rates_are_judged_by_kafka_and_by_the_floor():
@@ -80,26 +79,14 @@ def test_rates_are_judged_by_kafka_and_by_the_floor():
 )
 def test_what_has_a_bound_of_its_own_is_judged_by_it(row, figure, most):
     results = Results(1, 1.0, {(row, "mini"): Figures(**{figure: [most]})})
-    assert kafka_tables.lines(results)[-1].endswith(" ok")
+    assert kafka.lines(results)[-1].endswith(" ok |")
     results = Results(1, 1.0, {(row, "mini"): Figures(**{figure: [most * 1.01]})})
-    assert kafka_tables.lines(results)[-1].endswith(" OVER")
+    assert kafka.lines(results)[-1].endswith(" OVER |")
 
 
 def test_cpu_is_judged_by_kafka():
     assert judged("small", "cpu_ms", mini=1.0, kafka=2.0).endswith("CPU <=0.5 of kafka ok")
     assert judged("small", "cpu_ms", mini=1.1, kafka=2.0).endswith("CPU <=0.5 of kafka OVER")
-
-
-def test_ratios_stand_in_the_table_and_gaps_are_dashes():
-    assert judged("10", "rates", mini=160_000.0, kafka=80_000.0).split()[5:11] == ["80.0", "160", "-", "2.00", "-", "-"]
-
-
-def test_faults_and_absences_are_printed():
-    results = Results(1, 1.0, absent={"kafka, one broker": "no java"}, faults=["mini, one broker, x: y"])
-    assert kafka_tables.lines(results)[1:] == [
-        "kafka, one broker did not take part: no java",
-        "FAULT: mini, one broker, x: y",
-    ]
 
 
 def test_the_command_measures_the_rows_and_servers_it_is_told_to(tmp_path, monkeypatch):

@@ -7,7 +7,6 @@ from click.testing import CliRunner
 
 from cli.main import main
 from lab.bench.rabbit import rows as rabbit
-from lab.bench.rabbit import tables as rabbit_tables
 from lab.bench.rabbit.load import Preparing, drive
 from lab.bench.rabbit.rows import FLOOR, OURS, ROWS, Contestant, Figures, Results, Size
 from lab.processes import redis as peers
@@ -65,17 +64,17 @@ def judged(row, figure, **medians):
     results = Results(TINY)
     for name, value in medians.items():
         results.figures[row, name] = Figures(**{figure: [value * 9, value, value / 9]})
-    return next(line for line in rabbit_tables.lines(results) if line.startswith(f"| {BY_KEY[row].text} "))
+    return " ".join(rabbit.lines(results)[-1].split())
 
 
 def test_a_rate_is_judged_by_that_of_rabbitmq():
-    assert "| 1,000 | 2,500 | – | 2.50 | 2.5 ok |" in judged("kept-100", "rates", RabbitMQ=1000.0, mini=2500.0)
-    assert "| 1,000 | 2,400 | – | 2.40 | 2.5 SHORT |" in judged("kept-100", "rates", RabbitMQ=1000.0, mini=2400.0)
+    assert "| 2.50 | rate >=2.5 of RabbitMQ ok |" in judged("kept-100", "rates", RabbitMQ=1000.0, mini=2500.0)
+    assert "| 2.40 | rate >=2.5 of RabbitMQ SHORT |" in judged("kept-100", "rates", RabbitMQ=1000.0, mini=2400.0)
 
 
 def test_a_latency_is_judged_by_that_of_rabbitmq():
-    assert judged("latency", "p50_ms", RabbitMQ=0.2, mini=0.1).endswith("| 0.2 ms at most ok |")
-    assert judged("latency", "p50_ms", RabbitMQ=0.1, mini=0.2).endswith("| 0.1 ms at most OVER |")
+    assert judged("latency", "p50_ms", RabbitMQ=0.2, mini=0.1).endswith("| p50 <=1 of RabbitMQ ok |")
+    assert judged("latency", "p50_ms", RabbitMQ=0.1, mini=0.2).endswith("| p50 <=1 of RabbitMQ OVER |")
 
 
 def test_the_command_prints_a_table_and_keeps_every_figure(tmp_path):

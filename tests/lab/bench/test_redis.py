@@ -6,7 +6,6 @@ from click.testing import CliRunner
 
 from cli.main import main
 from lab.bench.redis import rows as redis
-from lab.bench.redis import tables as redis_tables
 from lab.bench.redis.rows import FLOOR, OURS, REAL, Figures, Load, Results, Size
 
 TINY = Size(rounds=1, requests=500, keys=2000, load_rounds=1)
@@ -54,11 +53,11 @@ def judged(test, depth, ours, real, floor):
     results = Results(1, 10)
     for contestant, rate in ((OURS, ours), (REAL, real), (FLOOR, floor)):
         results.figures["off", depth, test, contestant.name] = Figures([rate, rate * 9, rate / 9], [1.0])
-    return next(line for line in redis_tables.lines(results) if line.startswith(test))
+    return next(line for line in redis.lines(results) if line.startswith(f"| {test}"))
 
 
 def test_medians_ratios_and_aims_stand_in_the_table():
-    assert "100.0" in judged("GET", 1, 90_000, 100_000, 100_000)
+    assert "100,000" in judged("GET", 1, 90_000, 100_000, 100_000)
     assert "0.95 of redis-server ok" in judged("GET", 1, 95_000, 100_000, 50_000)
     assert "0.95 of redis-server SHORT" in judged("GET", 1, 94_000, 100_000, 50_000)
     assert "0.35 of redis-server ok" in judged("SET", 16, 35_000, 100_000, 900_000)
@@ -67,12 +66,13 @@ def test_medians_ratios_and_aims_stand_in_the_table():
 
 def test_the_memory_of_a_stream_is_judged_against_the_real_server():
     results = Results(1, 10, stream_mb={"redis-server": (20, 100), "mini": (40, 201)})
-    assert redis_tables.lines(results)[-1].endswith("201 MB more when all are pending   twice redis-server OVER")
+    assert redis.lines(results)[-1].endswith("2.01 | memory <=2 of redis-server OVER |")
 
 
 def test_memory_and_load_are_judged_too():
     results = Results(1, 10, loads={"mini": Load([240_000.0], [401.0], [500.0])})
-    assert redis_tables.lines(results)[-1].endswith("250k/s SHORT, 400 MB OVER")
+    rate, private, _ = redis.lines(results)[-3:]
+    assert rate.endswith("rate >=250000 SHORT |") and private.endswith("private <=400 MB OVER |")
 
 
 def test_the_command_prints_the_tables_and_keeps_every_figure(tmp_path, monkeypatch):

@@ -47,7 +47,7 @@ def test_the_benchmark_prints_all_its_rows():
     result = CliRunner().invoke(
         main, ["bench", "kv", "--rounds=1", "--seconds=0.1", "--keys=1"], catch_exceptions=False
     )
-    assert [result.stdout.count(words) for words in ("miniredis", "floor", "p99.9", "starts in")] == [2, 4, 1, 1]
+    assert [result.stdout.count(words) for words in ("miniredis", "floor", "p99.9", "starts in")] == [3, 4, 1, 1]
 
 
 @pytest.mark.parametrize(("lesson", "tour"), [("hashing", "hashring"), ("quorums", "kvstore"), ("siblings", "kvstore")])
