@@ -1,26 +1,162 @@
-"""`mini simulate`: one command for each folder in lab/faults/."""
+"""`mini simulate`: one command for each folder in lab/faults/.  The table of the commands is at the end."""
 
-from typing import Any
+import sys
+from collections.abc import Callable, Coroutine
+from functools import partial
+from pathlib import Path
+from typing import Any, TypeVar
 
 import click
+from click.core import ParameterSource
 
-from cli.words import Group
-from lab.faults.idempotency.simulated import idempotency
-from lab.faults.kafka.simulated import kafka
-from lab.faults.kv.simulated import kv
-from lab.faults.lb.simulated import lb
-from lab.faults.rabbit.simulated import rabbit
-from lab.faults.raft.simulated import raft
-from lab.faults.ratelimit.simulated import ratelimit
-from lab.faults.redis import simulated as simulate_redis
-from lab.faults.redis.simulated import redis
+from cli.words import Group, suggestion
+from lab.faults import campaign
+from lab.faults.idempotency import simulated as simulated_idempotency
+from lab.faults.kafka import simulated as simulated_kafka
+from lab.faults.kv import simulated as simulated_kv
+from lab.faults.lb import simulated as simulated_lb
+from lab.faults.planted import bugs_of
+from lab.faults.rabbit import simulated as simulated_rabbit
+from lab.faults.raft import simulated as simulated_raft
+from lab.faults.ratelimit import simulated as simulated_ratelimit
+from lab.faults.redis import simulated as simulated_redis
+
+F = TypeVar("F", bound=Callable[..., Any])
+Judge = Callable[..., Coroutine[Any, Any, object]]
 
 
-@click.group(cls=Group, commands=[redis, raft, kafka, rabbit, kv, lb, ratelimit, idempotency])
+@click.group(cls=Group)
 def simulate() -> None:
     """Run a server in the simulator, with virtual time, crashes and power failures."""
 
 
+def seed_options(default: int) -> Callable[[F], F]:
+    """Return a decorator that adds the options for seeds.  `default` is the number of seeds."""
+    options = [
+        click.option(
+            "--seeds", default=default, show_default=True, type=click.IntRange(min=1), help="The number of seeds."
+        ),
+        click.option("--first-seed", default=1, show_default=True, help="The first seed."),
+        click.option("--replay", type=int, metavar="SEED", help="Run one seed here, and print its trace."),
+        click.option(
+            "--workers", type=click.IntRange(min=1), help="The number of processes.  [default: one for each core]"
+        ),
+        click.option("--twice", is_flag=True, help="Run each seed two times and compare: is it deterministic?"),
+        click.option(
+            "--resume",
+            type=click.Path(dir_okay=False, path_type=Path),
+            metavar="FILE",
+            help="Record results in FILE, and skip the seeds that have passed at this commit.",
+        ),
+    ]
+
+    def decorate(function: F) -> F:
+        for option in reversed(options):
+            function = option(function)
+        return function
+
+    return decorate
+
+
+BUG_OPTIONS = (
+    click.Option(
+        ["--bug"],
+        metavar="NAME",
+        help="Plant this bug, and run seeds until one catches it; with --seeds, count how many do.  "
+        "The exit code is 0 if it was caught.",
+    ),
+    click.Option(["--list-bugs"], is_flag=True, help="List the bugs that can be planted."),
+)
+
+
+def command(server: str, judge: Judge, until: float, *own: click.Option, help: str, seeds: int = 200) -> click.Command:
+    """Add the command for one server to `mini simulate`, and return it.
+
+    judge   runs one seed, and gets the values of the options `own` as keyword arguments
+    until   the virtual second at which a seed fails for taking too long
+    """
+
+    @seed_options(seeds)
+    def run(bug: str | None = None, list_bugs: bool = False, **options: Any) -> None:
+        chosen = {option.name: options.pop(option.name) for option in own if option.name}
+        if list_bugs:
+            return print_bugs(server)
+        if bug is not None:
+            if mixed := [name for name in chosen if is_given(name)]:
+                raise click.UsageError(f"--{mixed[0]} cannot be used with --bug, since a bug has its own settings.")
+            sys.exit(run_bug(server, bug, until, options))
+        words = [f"--{name}" if value is True else f"--{name} {value}" for name, value in chosen.items() if value]
+        sys.exit(campaign.run(" ".join([server, *words]), partial(judge, **chosen), until=until, **options))
+
+    created = simulate.command(server, help=help)(run)
+    created.params += [*own, *BUG_OPTIONS]
+    return created
+
+
+def is_given(option: str) -> bool:
+    """Return whether the user has typed this option."""
+    return click.get_current_context().get_parameter_source(option) is not ParameterSource.DEFAULT
+
+
+def print_bugs(server: str) -> None:
+    """Print the name and the mistake of each bug of a server."""
+    bugs = bugs_of(server)
+    width = max(map(len, bugs))
+    for name, bug in bugs.items():
+        click.echo(f"{name:{width}}  {bug.mistake}")
+
+
+def run_bug(server: str, name: str, until: float, options: dict[str, Any]) -> int:
+    """Run seeds with the bug `name`, and return the exit code.  The bug chooses what the user has not typed."""
+    bugs = bugs_of(server)
+    if name not in bugs:
+        advice = f"{suggestion(name, bugs)} `mini simulate {server} --list-bugs` lists all."
+        raise click.BadParameter(f"{name!r} is unknown.{advice}", param_hint="--bug")
+    options |= {option: None for option in ("seeds", "first_seed") if not is_given(option)}
+    return campaign.run_bug(server, bugs[name], until=until, **options)
+
+
+APPENDFSYNC = click.Option(
+    ["--appendfsync"], type=click.Choice(["always", "everysec"]), default="always", show_default=True
+)
+STRESS = click.Option(
+    ["--stress"],
+    type=click.Choice(simulated_redis.STRESSES),
+    help="Use this for every seed.  By default each draws one.",
+)
+TRANSACTIONS = click.Option(
+    ["--transactions"], is_flag=True, help="Run transactional workers and the log cleaner in every seed."
+)
+
+# fmt: off
+redis = command(
+    "redis", simulated_redis.judge_miniredis, simulated_redis.UNTIL_S, APPENDFSYNC, STRESS,
+    help="Crashes, power failures, pauses and cuts, and everything read back after each.")
+raft = command(
+    "raft", simulated_raft.judge_raft, simulated_raft.UNTIL_S, seeds=500,
+    help="Crashes, power failures, pauses, cuts, slow disks, drifting clocks, and membership changes during all of it.")
+kafka = command(
+    "kafka", simulated_kafka.judge_kafka, simulated_kafka.UNTIL_S, TRANSACTIONS,
+    help="Crashes, power failures, pauses, cuts, slow disks, drifting clocks, rolling restarts, data folders that are "
+    "missing or put back; and every log read back.")
+rabbit = command(
+    "rabbit", simulated_rabbit.judge_rabbit, simulated_rabbit.UNTIL_S,
+    help="Crashes, power failures, clean stops, pauses, cuts and failing disks; every queue read to its end.")
+kv = command(
+    "kv", simulated_kv.judge_kv, simulated_kv.UNTIL_S,
+    help="Five nodes that crash, lose disks, are cut apart, join and leave, while clients fight over keys.")
+lb = command(
+    "lb", simulated_lb.judge_lb, simulated_lb.UNTIL_S,
+    help="Backends that slow down, die, freeze, flap and misbehave, behind every algorithm.")
+ratelimit = command(
+    "ratelimit", simulated_ratelimit.judge_ratelimit, simulated_ratelimit.UNTIL_S, APPENDFSYNC,
+    help="Limiters and their store crash, freeze and lose each other.  They must never admit more than is allowed.")
+idempotency = command(
+    "idempotency", simulated_idempotency.judge_idempotency, simulated_idempotency.UNTIL_S,
+    help="Requests sent again and again to workers that die: each is executed once.")
+# fmt: on
+
+
 def __getattr__(name: str) -> Any:
-    """Return a name of the Redis testbed, which programs may import from this module too."""
-    return getattr(simulate_redis, name)
+    """Return a name of the Redis simulation, which programs may import from this module too."""
+    return getattr(simulated_redis, name)

@@ -6,7 +6,7 @@
 
 The nodes are the real raft.node.Node.  Only their surroundings are simple: disks never wait, and the network takes a
 few milliseconds or drops what crosses a cut.  Everything follows from the seed, so the output can be compared line by
-line.  cli/learn.py has the scenes.
+line.  raft_scenes.py has the scenes.
 """
 
 from collections.abc import Callable, Iterator

@@ -39,7 +39,7 @@ MOVED = {
     "cli.simulate_lb": "lab.faults.lb.simulated",
     "cli.simulate_rabbit": "lab.faults.rabbit.simulated",
     "cli.simulate_raft": "lab.faults.raft.simulated",
-    "cli.simulate_ratelimit": "lab.faults.ratelimit.simulated",
+    "cli.simulate_ratelimit": "mini_infra.former.simulated_limiters",
     "cli.simulated_kafka": "lab.faults.kafka.simulated_cluster",
     "cli.simulated_kv": "lab.faults.kv.simulated_cluster",
     "cli.simulated_rabbit": "lab.faults.rabbit.host",
@@ -247,15 +247,24 @@ MOVED = {
     "testbeds.simulate_lb": "lab.faults.lb.simulated",
     "testbeds.simulate_rabbit": "lab.faults.rabbit.simulated",
     "testbeds.simulate_raft": "lab.faults.raft.simulated",
-    "testbeds.simulate_ratelimit": "lab.faults.ratelimit.simulated",
+    "testbeds.simulate_ratelimit": "mini_infra.former.simulated_limiters",
     "testbeds.simulate_redis": "lab.faults.redis.simulated",
 }
 """The present name of each former module."""
 
 SPLIT: dict[str, tuple[str, ...]] = {
+    "cli.campaign": ("cli.simulate",),
     "cli.kafka_groups": ("minikafka.client.reset_offsets",),
     "cli.kafka_slices": ("lab.bench.kafka.slices",),
     "cli.ratelimit_failover": ("lab.bench.ratelimit.failover",),
+    "cli.ratelimit_plot": ("mini_infra.learn.limiters.terminal",),
+    "cli.simulate_idempotency": ("lab.faults.simulated", "cli.simulate"),
+    "cli.simulate_kafka": ("lab.faults.kafka.simulated_cluster", "cli.simulate"),
+    "cli.simulate_kv": ("cli.simulate",),
+    "cli.simulate_lb": ("cli.simulate",),
+    "cli.simulate_rabbit": ("lab.faults.simulated", "cli.simulate"),
+    "cli.simulate_raft": ("cli.simulate",),
+    "cli.simulate_ratelimit": ("lab.faults.ratelimit.simulated", "cli.simulate"),
     "lab.benchmarks.kafka": ("mini_infra.former.bench_kafka",),
     "lab.benchmarks.kafka_servers": ("mini_infra.former.bench_kafka", "lab.bench.machine"),
     "lab.benchmarks.kafka_tables": ("lab.bench.kafka.rows", "lab.bench.printer"),
@@ -273,6 +282,15 @@ SPLIT: dict[str, tuple[str, ...]] = {
     "lab.servers": tuple(f"lab.processes.{name}" for name in ("demo", "kafka", "lb", "rabbit", "ratelimit", "redis")),
     "ratelimit.redis_link": ("ratelimit.stores.redis_connection",),
     "ratelimit.rules_file": ("ratelimit.config.rules_schema",),
+    "testbeds.campaign": ("cli.simulate",),
+    "testbeds.simulate_idempotency": ("lab.faults.simulated", "cli.simulate"),
+    "testbeds.simulate_kafka": ("lab.faults.kafka.simulated_cluster", "cli.simulate"),
+    "testbeds.simulate_kv": ("cli.simulate",),
+    "testbeds.simulate_lb": ("cli.simulate",),
+    "testbeds.simulate_rabbit": ("lab.faults.simulated", "cli.simulate"),
+    "testbeds.simulate_raft": ("cli.simulate",),
+    "testbeds.simulate_ratelimit": ("lab.faults.ratelimit.simulated", "cli.simulate"),
+    "testbeds.simulate_redis": ("cli.simulate",),
 }
 """For a former module that was also split: the further modules that have some of its names."""
 

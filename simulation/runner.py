@@ -25,6 +25,7 @@ from simulation.world import Scenario, World
 UNTIL_S = 600.0
 PROGRESS_S = 0.5
 QUEUED_PER_WORKER = 2
+TRACE_HEADING = "the last lines of the trace (time, callbacks, event):"
 
 
 class NotDeterministic(Exception):
@@ -79,9 +80,7 @@ def _failure(world: World, scenario: Scenario[object], until: float) -> str | No
         world.run(scenario, until=until)
     except Exception as error:
         last = "\n".join(f"    {line}" for line in world.trace.lines)
-        return (
-            f"{''.join(traceback.format_exception(error))}the last lines of the trace (time, callbacks, event):\n{last}"
-        )
+        return f"{''.join(traceback.format_exception(error))}{TRACE_HEADING}\n{last}"
     return None
 
 

@@ -148,7 +148,7 @@ class World:
         try:
             await software(host)
         except Exception as error:
-            if process.alive:  # a dead process may raise when `_bury` closes its coroutine
+            if process.alive:  # a dead process may raise when `_close_quietly` closes its coroutine
                 message = "the process ended with an exception"
                 self.loop.errors.append(HostError(host.name, self.loop.now, message, error))
             self._leave(host, process, 1)
@@ -285,7 +285,7 @@ class World:
             host.process.alive = False
             host.disk.crash()
         for task in pending:
-            _bury(task)
+            _close_quietly(task)
         self.loop.close()
 
     def _ask(self, task: SimulatedTask[Any]) -> None:
@@ -299,7 +299,7 @@ class World:
         return any(isinstance(error.exception, kind) and host in (None, error.host) for kind, host in self._expected)
 
 
-def _bury(task: SimulatedTask[Any]) -> None:
+def _close_quietly(task: SimulatedTask[Any]) -> None:
     """Close a coroutine whose process is gone, quietly: its `finally` blocks find a loop that does nothing."""
     task._log_destroy_pending = False  # type: ignore[attr-defined]
     for _ in range(CLOSE_ATTEMPTS):

@@ -1,4 +1,4 @@
-"""The options that all `mini simulate` commands share, and the file from which a long run is resumed.
+"""A run of many seeds for `mini simulate`, with or without a planted bug, and the file from which it is resumed.
 
     mini simulate raft --seeds 2000 --resume raft.seeds
 
@@ -10,52 +10,22 @@ Results hold for one version of the code, so the file starts again if the versio
 so an interrupted run keeps its results.
 """
 
-import logging
+import io
 import subprocess
 import sys
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
+from functools import partial
 from importlib.metadata import version
 from pathlib import Path
-from typing import Any, TypeVar
+from textwrap import indent, shorten
 
-import click
-
+from lab.faults.planted import Bug, error_of, judge_planted, search_from
 from simulation import runner
 from simulation.runner import SeedResult
 from simulation.world import Scenario
 
-F = TypeVar("F", bound=Callable[..., Any])
 ROOT = Path(__file__).parents[2]
-
-logging.lastResort = logging.NullHandler()  # the logs of simulated servers are not printed, in worker processes either
-
-
-def seed_options(default: int) -> Callable[[F], F]:
-    """Return a decorator that adds the options for seeds.  `default` is the number of seeds."""
-    options = [
-        click.option(
-            "--seeds", default=default, show_default=True, type=click.IntRange(min=1), help="The number of seeds."
-        ),
-        click.option("--first-seed", default=1, show_default=True, help="The first seed."),
-        click.option("--replay", type=int, metavar="SEED", help="Run one seed here, and print its trace."),
-        click.option(
-            "--workers", type=click.IntRange(min=1), help="The number of processes.  [default: one for each core]"
-        ),
-        click.option("--twice", is_flag=True, help="Run each seed two times and compare: is it deterministic?"),
-        click.option(
-            "--resume",
-            type=click.Path(dir_okay=False, path_type=Path),
-            metavar="FILE",
-            help="Record results in FILE, and skip the seeds that have passed at this commit.",
-        ),
-    ]
-
-    def decorate(function: F) -> F:
-        for option in reversed(options):
-            function = option(function)
-        return function
-
-    return decorate
+ERROR_LINES, ERROR_WIDTH = 8, 400  # how much of a checker's error is shown for a planted bug
 
 
 def run(
@@ -88,6 +58,78 @@ def run(
         on_result=campaign.record if campaign else None,
     )
     return 1 if summary.failures or summary.interrupted else 0
+
+
+def run_bug(
+    server: str,
+    bug: Bug,
+    *,
+    until: float,
+    seeds: int | None,
+    first_seed: int | None,
+    replay: int | None,
+    workers: int | None,
+    twice: bool,
+    resume: Path | None,
+) -> int:
+    """Show a planted bug, run seeds with it, and say how it was caught.  Return 0 if it was caught, and otherwise 1.
+
+    seeds       how many seeds to run; if None, further seeds are run only until one has caught the bug
+    first_seed  if None, it is the seed that is known to catch the bug
+    """
+    name = f"{server} --bug {bug.name}"
+    print(
+        f"The bug: {bug.mistake}", *("\n" + indent("\n".join(each.shown()), "    ") for each in bug.changes), sep="\n"
+    )
+    print(flush=True)
+    if replay is not None:
+        return _conclude(name, bug, [runner.replay(bug.judge, replay, until=until)])
+    campaign = Campaign(resume, name, commit()) if resume else None
+    results: list[SeedResult] = []
+
+    def record(result: SeedResult) -> None:
+        results.append(result)
+        outcome = "catches it" if bug.caught_in(result.failure) else "fails otherwise" if result.failure else "passes"
+        print(f"seed {result.seed} {outcome}", file=sys.stderr, flush=True)
+        if campaign is not None:
+            campaign.record(result)
+
+    # A search runs its first seed alone, since that one usually catches the bug.
+    first = bug.seed if first_seed is None else first_seed
+    for batch in [range(first, first + seeds)] if seeds else search_from(first):
+        summary = runner.run_seeds(
+            partial(judge_planted, server=server, name=bug.name),
+            campaign.remaining(batch) if campaign else batch,
+            replay_command=str,
+            until=until,
+            workers=workers,
+            failures_max=len(batch),
+            twice=twice,
+            output=io.StringIO(),  # a traceback for each seed would hide the conclusion
+            on_result=record,
+        )
+        if summary.interrupted or any(bug.caught_in(result.failure) for result in results):
+            break
+    return _conclude(name, bug, results)
+
+
+def _conclude(name: str, bug: Bug, results: list[SeedResult]) -> int:
+    """Print whether these seeds have caught the bug, and the first error.  Return the exit code."""
+    failed = sorted((result for result in results if result.failure), key=lambda result: result.seed)
+    caught = [result for result in failed if bug.caught_in(result.failure)]
+    if caught:
+        print(f"\nCaught by {len(caught)} of {len(results)} seeds.  The checker says about seed {caught[0].seed}:")
+    else:
+        print(
+            f"\nNot caught by any of {len(results)} seeds.  A bug does harm only if the faults come at the right time."
+        )
+        if failed:
+            print(f"Seed {failed[0].seed} has failed, but not with the error that this bug is known for:")
+    for result in (caught or failed)[:1]:
+        lines = error_of(result.failure or "").splitlines()
+        print("", *(f"    {shorten(line, ERROR_WIDTH)}" for line in lines[:ERROR_LINES]), "", sep="\n")
+        print(f"replay it: mini simulate {name} --replay {result.seed}")
+    return 0 if caught else 1
 
 
 def commit() -> str:

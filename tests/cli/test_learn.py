@@ -11,8 +11,9 @@ import click
 import pytest
 from click.testing import CliRunner
 
-from cli.learn import learn, perform
+from cli.learn import learn
 from mini_infra.learn.kafka import perform as perform_failover
+from mini_infra.learn.raft_scenes import perform
 
 TRACE = Path(__file__).parent.parent / "traces" / "learn_raft.txt"
 

@@ -5,20 +5,18 @@ from asyncio import sleep
 from functools import partial
 from inspect import Signature, signature
 from posixpath import dirname
-from types import SimpleNamespace
-from unittest.mock import patch
 
 import pytest
 
 from kvstore.keys import partition_of
 from lab.faults.kv.scenario import NODES
 from lab.faults.kv.simulated_cluster import SimulatedCluster
+from lab.faults.planted import Change
 from lab.faults.redis.wire import Client
 from mini_infra.learn.kv import BUCKET
 from simulation.disk import DiskOptions
 from simulation.network import NetworkOptions
 from simulation.world import World
-from tests.lab.faults.mutation import mutated
 
 NO_TREES, NO_HINTS = "--anti-entropy-interval 0", "--hint-interval 0"
 
@@ -105,6 +103,8 @@ def simulated(*options, nodes=5):
 
 def fails_with_bug(test, owner, function, right, wrong):
     """Plant a bug, and check that an assertion of the simulated test `test` notices it."""
-    bug = SimpleNamespace(owner=owner, function=function, right=right, wrong=wrong)
-    with patch.object(owner, function, mutated(bug)), pytest.raises((AssertionError, pytest.fail.Exception)):
+    with (
+        Change(getattr(owner, function), right, wrong).applied(),
+        pytest.raises((AssertionError, pytest.fail.Exception)),
+    ):
         test()

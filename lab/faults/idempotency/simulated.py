@@ -8,67 +8,42 @@ A seed draws whether workers take over from each other, whether the shop is fenc
 than the shop needs), the faults, and how the network and the disks behave.
 """
 
-import asyncio
 import logging
-import sys
 from dataclasses import replace
 from functools import partial
 from random import Random
 from typing import Any
 
-import click
-
-from lab.faults import campaign
-from lab.faults.campaign import seed_options
 from lab.faults.idempotency import scenario
-from lab.faults.idempotency.scenario import Deed, Streams
+from lab.faults.idempotency.scenario import Deed
 from lab.faults.idempotency.shop import Ledger, Shop, serve
 from lab.faults.redis.host import miniredis
+from lab.faults.simulated import STORE, Workers
 from ratelimit.idempotency import IdempotencyMiddleware, Policy, RedisStore, header
 from ratelimit.stores.redis_link import RedisLink
 from simulation.world import Host, Software, World
 
-STORE, PORT, STORE_PORT, CLIENTS = "store", 80, 6379, "world"
+PORT, STORE_PORT = 80, 6379
 UNTIL_S = 1800.0
 logging.getLogger("ratelimit.idempotency").addHandler(logging.NullHandler())  # stores are lost all the time here
 
 
-class SimulatedStage:
+class SimulatedStage(Workers):
     """Implements `lab.faults.idempotency.scenario.Stage` on simulated hosts."""
 
+    port, prefix = PORT, "worker-"
+
     def __init__(self, world: World, software: dict[int | None, Software], ledger: Ledger) -> None:
-        self._world, self._software, self._ledger = world, software, ledger
+        super().__init__(world, software)
+        self._ledger = ledger
 
     @property
     def ledger(self) -> list[Deed]:
         return self._ledger.deeds
 
-    async def connect(self, worker: int) -> Streams:
-        return await asyncio.open_connection(name_of(worker), PORT)
-
-    async def start(self, worker: int | None) -> None:
-        self._world.start(name_of(worker), self._software[worker])
-
-    async def kill(self, worker: int | None) -> None:
-        self._world.kill(name_of(worker))
-
-    async def power_failure(self, worker: int | None) -> None:
-        self._world.power_loss(name_of(worker))
-
-    async def pause(self, worker: int | None) -> None:
-        self._world.pause(name_of(worker))
-
-    async def resume(self, worker: int | None) -> None:
-        self._world.resume(name_of(worker))
-
-    async def cut(self, worker: int) -> None:
-        self._world.network.partition([name_of(worker)], [STORE])
-
-    async def heal(self) -> None:
-        self._world.network.heal()
-
 
 def name_of(worker: int | None) -> str:
+    """Return the host name of a worker, or of the store for None."""
     return STORE if worker is None else f"worker-{worker}"
 
 
@@ -142,10 +117,3 @@ async def judge_idempotency(world: World, **pushed: Any) -> object:
 
     plan = replace(drawn_plan(world.random("plan")), **pushed)
     return await idempotency_run(world, partial(miniredis, appendfsync="always"), plan)
-
-
-@click.command()
-@seed_options(200)
-def idempotency(**seeds: Any) -> None:
-    """Requests sent again and again to workers that die: each is executed once."""
-    sys.exit(campaign.run("idempotency", judge_idempotency, until=UNTIL_S, **seeds))

@@ -9,26 +9,15 @@ timeouts are so short that a run with several elections fits into a few seconds.
 data folders instead: folders/simulated.py.  Another one in four runs transactions and the log cleaner: transactions/.
 """
 
-import asyncio
-import sys
 from dataclasses import replace
 from random import Random
-from typing import Any
 
-import click
-
-from lab.faults import campaign
-from lab.faults.campaign import seed_options
 from lab.faults.kafka import scenario
 from lab.faults.kafka.clients import Pace
 from lab.faults.kafka.folders.simulated import judge_folders
 from lab.faults.kafka.groups.clients import Ways
 from lab.faults.kafka.nemesis import FAULTS, FLUSHED_FAULTS, Weather
-from lab.faults.kafka.simulated_cluster import CLIENTS as CLIENTS
-from lab.faults.kafka.simulated_cluster import CONTROLLERS as CONTROLLERS
-from lab.faults.kafka.simulated_cluster import DATA as DATA
-from lab.faults.kafka.simulated_cluster import NODES, Shape, SimulatedCluster, name_of, watch
-from lab.faults.kafka.simulated_cluster import WATCH_S as WATCH_S
+from lab.faults.kafka.simulated_cluster import NODES, Shape, SimulatedCluster, watched
 from lab.faults.kafka.transactions.simulated import judge_transactions
 from simulation.world import World
 
@@ -85,29 +74,16 @@ async def kafka_run(world: World, plan: scenario.Plan, shape: Shape) -> scenario
     world.note(f"plan {plan}")
     cluster = SimulatedCluster(world, shape)
     for node in NODES:
-        world.host(name_of(node)).disk.options.stall_s = STALL_S
+        cluster.host(node).disk.options.stall_s = STALL_S
         cluster.start(node)
-    running = asyncio.create_task(scenario.run(cluster, plan, world.random("scenario")))
-    watching = asyncio.create_task(watch(cluster))
-    ends: list[asyncio.Task[Any]] = [watching, running]
-    try:
-        await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
-        if watching.done():
-            watching.result()
-        report = await running
-    finally:
-        for task in ends:
-            task.cancel()
-        await asyncio.gather(*ends, return_exceptions=True)
-    world.note(f"report {report}")
-    return report
+    return await watched(cluster, scenario.run(cluster, plan, world.random("scenario")))
 
 
-async def judge_kafka(world: World) -> object:
-    """Run the scenario and the plan that the seed of `world` draws."""
+async def judge_kafka(world: World, transactions: bool = False) -> object:
+    """Run the scenario and the plan that the seed of `world` draws.  With `transactions`, only the plan is drawn."""
     course, min_isr = world.random("course").random(), drawn_min_isr(world)
-    if course >= 1 - WITH_TRANSACTIONS:
-        return await judge_transactions(world, min_isr=min_isr)
+    if transactions or course >= 1 - WITH_TRANSACTIONS:
+        return await judge_only_transactions(world)
     if course < AT_THE_FOLDERS:
         return await judge_folders(world)
     flushed = world.random("profile").random() < 0.5
@@ -118,16 +94,5 @@ async def judge_kafka(world: World) -> object:
 
 
 async def judge_only_transactions(world: World) -> object:
-    """Run a seed with transactions.  It is defined here so that workers import campaign.py, which mutes the logs."""
+    """Run a seed with transactional workers and the log cleaner."""
     return await judge_transactions(world, min_isr=drawn_min_isr(world))
-
-
-@click.command()
-@seed_options(200)
-@click.option("--transactions", is_flag=True, help="Run transactional workers and the log cleaner in every seed.")
-def kafka(transactions: bool = False, **seeds: Any) -> None:
-    """Crashes, power failures, pauses, cuts, slow disks, drifting clocks, rolling restarts, data folders that are missing or
-    put back; and every log read back."""
-    if transactions:
-        sys.exit(campaign.run("kafka --transactions", judge_only_transactions, until=UNTIL_S, **seeds))
-    sys.exit(campaign.run("kafka", judge_kafka, until=UNTIL_S, **seeds))

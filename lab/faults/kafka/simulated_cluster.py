@@ -4,24 +4,26 @@
     cluster = SimulatedCluster(world, shape)        start, kill, cut, ... by the number of a node
     await watch(cluster)                            looks into all nodes while they run: invariants.py
 
-Next: simulated.py adds random faults, lessons/kafka_stage.py plays one failover, and folders/simulated.py changes data
+Next: simulated.py adds random faults, learn/kafka.py plays one failover, and folders/simulated.py changes data
 folders.
 """
 
 import asyncio
 import signal
 import sys
-from functools import partial
+from collections.abc import Coroutine
 from random import Random
-from typing import Any
+from typing import Any, TypeVar
 
 from lab.faults.kafka.invariants import Invariants
-from lab.faults.kafka.wire import Streams
+from lab.faults.simulated import Nodes, stop_request
 from minikafka.node import Node
 from minikafka.settings.options import OPTIONS
 from serving.background import Background
 from serving.readers import read_arguments
 from simulation.world import Host, World
+
+T = TypeVar("T")
 
 CLIENTS, CONTROLLERS = 9092, 9093
 NODES = (1, 2, 3)
@@ -70,31 +72,23 @@ class Shape:
         return OPTIONS.load(read_arguments(words).given)
 
 
-class SimulatedCluster:
+class SimulatedCluster(Nodes):
     """Implements `lab.faults.kafka.scenario.Cluster` on simulated hosts."""
 
+    port = CLIENTS
+
     def __init__(self, world: World, shape: Shape) -> None:
-        self.world, self.shape = world, shape
+        super().__init__(world)
+        self.shape = shape
         self.running_nodes: dict[int, Node] = {}  # the newest Node of each host, even if it is dead
 
     def nodes(self) -> list[int]:
         return list(NODES)
 
-    async def connect(self, node: int) -> Streams:
-        return await asyncio.open_connection(name_of(node), CLIENTS)
-
-    def start(self, node: int) -> None:
-        self.world.start(name_of(node), partial(self.software, node))
-
     async def software(self, number: int, host: Host) -> None:
         """Run one node.  Nothing in it knows that it is simulated."""
         loop = asyncio.get_running_loop()
-        ending: asyncio.Future[int] = loop.create_future()
-
-        def request_stop(exit_code: int = 0) -> None:
-            if not ending.done():
-                ending.set_result(exit_code)
-
+        request_stop, ending = stop_request()
         loop.add_signal_handler(signal.SIGTERM, request_stop)
         background = Background(lambda error: request_stop(1))
         node = Node(self.shape.of(number), clock=host.clock, random=host.random, disk=host.disk, background=background)
@@ -111,42 +105,11 @@ class SimulatedCluster:
             await node.stop()
         sys.exit(exit_code)
 
-    def kill(self, node: int) -> None:
-        self.world.kill(name_of(node))
-
     def strike(self, node: int, steps: int) -> None:
-        disk = self.world.host(name_of(node)).disk
-        if steps:
-            disk.strike_before(steps, lambda: self.power_loss(node), DATA)
-        else:
-            disk.strike_no_more()
-
-    def power_loss(self, node: int) -> None:
-        self.world.power_loss(name_of(node))
+        self._strike(node, steps, self.power_loss, DATA)
 
     def terminate(self, node: int) -> None:
         self.world.signal(name_of(node), signal.SIGTERM)
-
-    def running(self, node: int) -> bool:
-        return self.world.host(name_of(node)).running
-
-    def pause(self, node: int) -> None:
-        self.world.pause(name_of(node))
-
-    def resume(self, node: int) -> None:
-        self.world.resume(name_of(node))
-
-    def cut(self, source: int, target: int) -> None:
-        self.world.network.cut(name_of(source), name_of(target))
-
-    def heal(self) -> None:
-        self.world.network.heal()
-
-    def slow_disk(self, node: int, factor: float) -> None:
-        self.world.slow_disk(name_of(node), factor)
-
-    def clock_rate(self, node: int, rate: float) -> None:
-        self.world.clock_rate(name_of(node), rate)
 
     def live(self) -> dict[int, Node]:
         return {number: node for number, node in self.running_nodes.items() if self.running(number)}
@@ -188,7 +151,7 @@ class SimulatedCluster:
     def logs(self, topic: str, partition: int) -> dict[int, bytes]:
         found = {}
         for node in NODES:
-            disk = self.world.host(name_of(node)).disk
+            disk = self.host(node).disk
             folder = f"{DATA}/{topic}-{partition}"
             if not disk.exists(folder):
                 continue  # the partition has no replica there
@@ -211,3 +174,20 @@ async def watch(cluster: SimulatedCluster, every_s: float = WATCH_S) -> None:
     while True:
         invariants.look(cluster.live())
         await asyncio.sleep(every_s)
+
+
+async def watched(cluster: SimulatedCluster, scenario: Coroutine[Any, Any, T]) -> T:
+    """Run `scenario` while the invariants are checked, and return its report.  Raises Violated, InvariantViolated."""
+    running, watching = asyncio.create_task(scenario), asyncio.create_task(watch(cluster))
+    ends: list[asyncio.Task[Any]] = [watching, running]
+    try:
+        await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
+        if watching.done():
+            watching.result()
+        report = await running
+    finally:
+        for task in ends:
+            task.cancel()
+        await asyncio.gather(*ends, return_exceptions=True)
+    cluster.world.note(f"report {report}")
+    return report

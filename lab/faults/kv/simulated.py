@@ -4,14 +4,9 @@ The seed draws the faults, the load, the quorums and the settings.  Besides the 
 looks at every record that a node appends.
 """
 
-import sys
 from dataclasses import replace
 from random import Random
-from typing import Any
 
-import click
-
-from lab.faults import campaign
 from lab.faults.frame import Violated
 from lab.faults.kv.checker import ACKNOWLEDGED, SLOPPY, STRICT, WEAK
 from lab.faults.kv.invariants import Watcher
@@ -61,10 +56,3 @@ async def kv_run(world: World, plan: Plan) -> None:
 async def judge_kv(world: World) -> None:
     """Play the plan that the seed of `world` draws."""
     await kv_run(world, drawn_plan(world.random("plan")))
-
-
-@click.command()
-@campaign.seed_options(200)
-def kv(**seeds: Any) -> None:
-    """Five nodes that crash, lose disks, are cut apart, join and leave, while clients fight over keys."""
-    sys.exit(campaign.run("kv", judge_kv, until=UNTIL_S, **seeds))

@@ -12,6 +12,7 @@ from kvstore.options import OPTIONS
 from kvstore.server import Server
 from kvstore.stats import stats_of
 from lab.faults.redis.wire import Client
+from lab.faults.simulated import Stage
 from serving.readers import read_arguments
 from simulation.disk import SimulatedDisk
 from simulation.world import Host, World
@@ -22,8 +23,10 @@ RESP_PORT, PEER_PORT = 7001, 7101
 DAY_MS = 86_400_000
 
 
-class SimulatedCluster:
+class SimulatedCluster(Stage):
     """A node on each host of `names`, and on every host that is started later.  `on_start` gets each new Node."""
+
+    port = RESP_PORT
 
     def __init__(
         self,
@@ -32,13 +35,14 @@ class SimulatedCluster:
         options: Sequence[str] = (),
         on_start: Callable[[Node], None] = lambda node: None,
     ) -> None:
-        self.world, self.seeds, self.options, self._on_start = world, list(names), options, on_start
+        super().__init__(world)
+        self.seeds, self.options, self._on_start = list(names), options, on_start
         self._random = world.random("stage")
         self.nodes: dict[str, Node] = {}  # the newest Node of each host, even if it is dead
         self.exit_codes: dict[str, int] = {}
         self._serving: set[str] = set()
 
-        # By default a node is called like its host, its folder's place is the host's name, and it has `seeds`.
+        # By default a node is called like its host, its folder's location (`places`) is the host's name, and it has `seeds`.
         self.member_names: dict[str, str] = {}
         self.places: dict[str, str] = {}
         self.own_seeds: dict[str, list[str]] = {}
@@ -47,20 +51,12 @@ class SimulatedCluster:
 
     async def _serve(self, host: Host) -> None:
         name, ended = host.name, asyncio.Queue[int]()
-        places = [
-            "--name",
-            self.member_names.get(name, name),
-            "--http",
-            "",
-            "--resp",
-            f"{name}:{RESP_PORT}",
-            "--peer",
-            f"{name}:{PEER_PORT}",
-        ]
+        addresses = ["--http", "", "--resp", f"{name}:{RESP_PORT}", "--peer", f"{name}:{PEER_PORT}"]
+        identity = ["--name", self.member_names.get(name, name), *addresses]
         joins = ["--join", ",".join(f"{seed}:{PEER_PORT}" for seed in self.own_seeds.get(name, self.seeds))]
-        settings = OPTIONS.load(read_arguments([*places, *joins, "--dir", "data", *self.options]).given)
-        place = self.places.get(name, name)
-        server = Server(settings, host.disk, host.clock, host.random, ended.put_nowait, lambda folder: place)
+        settings = OPTIONS.load(read_arguments([*identity, *joins, "--dir", "data", *self.options]).given)
+        location = self.places.get(name, name)
+        server = Server(settings, host.disk, host.clock, host.random, ended.put_nowait, lambda folder: location)
         starting = asyncio.create_task(server.start())
         await asyncio.sleep(0)  # the folder is loaded now, and no other node has been heard yet
         if not starting.done():
@@ -113,7 +109,7 @@ class SimulatedCluster:
                     world.spawn(other, self._remove(other, name))
                     await asyncio.sleep(2)
             case _:
-                getattr(world, action)(name)
+                self.apply(action, name)
 
     def _is_known_as_gone(self, name: str) -> bool:
         return bool(self._serving) and all(name in dict(self.nodes[other].view.ring.gone) for other in self._serving)
@@ -143,7 +139,7 @@ class SimulatedCluster:
 
     async def call(self, name: str, *command: bytes | str | int) -> Any:
         """Return the reply of one node to one command.  Raises ReplyError."""
-        client = Client(await asyncio.open_connection(*self.address_of(name)))
+        client = Client(await self.open_connection(name))
         try:
             return await client.call(*command)
         finally:

@@ -6,21 +6,18 @@ invariants.py looks into the balancer at each of its choices.
 
 import asyncio
 import logging
-import sys
 from collections.abc import Mapping
 from dataclasses import replace
 from random import Random
 from typing import Any, NoReturn
 
-import click
-
-from lab.faults import campaign
 from lab.faults.frame import Violated
 from lab.faults.lb import backend as lb_backend
 from lab.faults.lb import scenario
 from lab.faults.lb.checker import PRIMARIES, STANDBY
 from lab.faults.lb.clients import HABITS
 from lab.faults.lb.invariants import Watcher
+from lab.faults.simulated import Stage
 from lb.admin.status import status_of
 from lb.balancing import ALGORITHMS
 from lb.config.configuration import Files
@@ -45,13 +42,13 @@ def _no_file(*names: object) -> NoReturn:
     raise FileNotFoundError(f"the simulated balancer has no files: {names}")
 
 
-class SimulatedStage:
+class SimulatedStage(Stage):
     """The balancer on the host "lb", and each backend on a host of its name."""
 
     http, tcp = ("lb", 80), ("lb", 81)
 
     def __init__(self, world: World, plan: scenario.Plan) -> None:
-        self._world = world
+        super().__init__(world)
         self._reports: list[str] = []
         self.addresses: Mapping[str, str] = {name: f"{name}:8000" for name in (*PRIMARIES, STANDBY)}
         self._content = scenario.lb_toml(self, plan, plan.algorithms[0])
@@ -73,11 +70,11 @@ class SimulatedStage:
             chosen, now = pool.backends[self.addresses[backend]], self._server.shared.now()
             pool.set_mode(chosen, "draining" if action == "drain" else "enabled", now)
         else:
-            getattr(self._world, action)(backend)
+            self.apply(action, backend)
 
     async def reload(self, content: str) -> None:
         self._content = content
-        if trouble := await self._world.spawn("lb", self._server.reloaded()):
+        if trouble := await self.world.spawn("lb", self._server.reloaded()):
             raise Violated(f"a good configuration was refused: {trouble}")
 
     async def status(self) -> dict[str, Any]:
@@ -104,13 +101,13 @@ async def lb_run(world: World, plan: scenario.Plan) -> None:
     """Play one seed.  Raises Violated if the balancer has broken a promise."""
     world.note(f"plan {plan}")
     # The network stays quick, since the checker accepts a timeout only where the nemesis has caused one.  Leftover bytes
-    # come with the end of their answer: if they came after the next request, no proxy could tell them from its answer.
-    weather = world.network.options
+    # come with the end of their response: after the next request, no proxy could tell them from its response.
+    drawn = world.network.options
     world.network.options = replace(
-        weather,
+        drawn,
         loss=0.0,
-        latency_mean_s=min(weather.latency_mean_s, 0.002),
-        window_bytes=max(weather.window_bytes, 32_000),
+        latency_mean_s=min(drawn.latency_mean_s, 0.002),
+        window_bytes=max(drawn.window_bytes, 32_000),
     )
     if "leftover" in plan.faults:
         world.network.options = replace(world.network.options, split=0.0, window_bytes=2_000_000)
@@ -124,10 +121,3 @@ async def lb_run(world: World, plan: scenario.Plan) -> None:
 async def judge_lb(world: World) -> None:
     """Play the plan that the seed of `world` draws."""
     await lb_run(world, drawn_plan(world.random("plan")))
-
-
-@click.command()
-@campaign.seed_options(200)
-def lb(**seeds: Any) -> None:
-    """Backends that slow down, die, freeze, flap and misbehave, behind every algorithm."""
-    sys.exit(campaign.run("lb", judge_lb, until=UNTIL_S, **seeds))

@@ -4,6 +4,7 @@ import asyncio
 import signal
 import sys
 
+from lab.faults.simulated import stop_request
 from minirabbit.resources.alarms import Alarms
 from minirabbit.server import Server
 from minirabbit.settings.options import OPTIONS
@@ -41,14 +42,8 @@ async def minirabbit(host: Host) -> None:
     log = server.broker.store
     assert isinstance(log, MessageLog)
     log.segment_bytes, log.look_every_s = choose(SEGMENT_BYTES), choose(LOOK_EVERY_S)
-    stopping: asyncio.Future[int] = asyncio.get_running_loop().create_future()
-
-    def request_stop(exit_code: int = 0) -> None:
-        if not stopping.done():
-            stopping.set_result(exit_code)
-
-    server.request_stop = request_stop
-    asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, request_stop)
+    server.request_stop, stopping = stop_request()
+    asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, server.request_stop)
     await server.start()
     exit_code = await stopping
     await server.stop()

@@ -9,126 +9,49 @@ system calls of one turn, where no virtual time passes: for instance, between tw
 
 import asyncio
 import signal
-import sys
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable
 from contextlib import suppress
 from random import Random
-from typing import Any
 
-import click
-
-from lab.faults import campaign
-from lab.faults.campaign import seed_options
 from lab.faults.frame import Violated
 from lab.faults.rabbit import scenario
 from lab.faults.rabbit.clients import Pace, routes_of
 from lab.faults.rabbit.host import PORT, minirabbit
-from lab.faults.rabbit.wire import Streams
-from simulation.world import Host, World
+from lab.faults.simulated import LAST_BREATH_S, STRIKE_WITHIN_S, SingleServer
+from simulation.world import Software, World
 
-HOST, CLIENTS = "rabbit", "world"
+HOST = "rabbit"
 UNTIL_S = 900.0
-STRIKES = ((0, ""), (0, ""), (8, ""), (4, "definitions"), (8, "messages"))
-"""When a crash strikes: within so many disk changes (0 means at once), counting only paths that contain the text."""
-STRIKE_WITHIN_S = 0.3
+STRIKES = ((0, ""), (0, ""), (8, ""), (4, "definitions"), (8, "messages"))  # see SingleServer
 SLOW_DISK_CHANCE, SLOWNESS = 0.3, 30.0
-LAST_BREATH_S = 5.0  # longer than a server takes to exit, and than the slowest fsync
-
-Software = Callable[[Host], Coroutine[Any, Any, object]]
 
 
-class SimulatedServer:
+class SimulatedServer(SingleServer):
     """Implements `lab.faults.rabbit.scenario.Server` on a simulated host."""
 
-    def __init__(self, world: World, software: Software) -> None:
-        self._world, self._software = world, software
-        self._random = world.random("strikes")
-
-    async def connect(self) -> Streams:
-        return await asyncio.open_connection(HOST, PORT)
-
-    async def start(self) -> None:
-        self._world.start(HOST, self._software)
-
-    async def kill(self) -> None:
-        await self._strike(self._world.kill)
-
-    async def power_failure(self) -> None:
-        await self._strike(self._world.power_loss)
+    name, port, strikes = HOST, PORT, STRIKES
 
     async def stop(self) -> None:
         """Send SIGTERM, and wait until the server has ended."""
-        self._still_there()
-        self._world.signal(HOST, signal.SIGTERM)
+        self._check_running()
+        self.world.signal(HOST, signal.SIGTERM)
         with suppress(TimeoutError):
             async with asyncio.timeout(LAST_BREATH_S):
-                while self._world.host(HOST).running:  # noqa: ASYNC110  an exit sets no event
-                    await asyncio.sleep(0.01)
-        host = self._world.host(HOST)
+                await self._until_exited()
+        host = self.host(HOST)
         if host.running or host.exit_code:
             raise Violated(f"the server did not stop cleanly after SIGTERM: exit code {host.exit_code}")
 
-    async def _strike(self, deed: Callable[[str], None]) -> None:
-        """Strike now, or a little later between two system calls, or while an fsync takes long."""
-        self._still_there()
-        if self._random.random() < SLOW_DISK_CHANCE:
-            self._world.slow_disk(HOST, SLOWNESS)
-            await asyncio.sleep(self._random.uniform(0, STRIKE_WITHIN_S))
-            self._still_there()
-            deed(HOST)
-            self._world.slow_disk(HOST, 1.0)
-            return
-        changes, where = self._random.choice(STRIKES)
-        if changes:
-            struck = asyncio.Event()
-
-            def strike() -> None:
-                deed(HOST)
-                struck.set()
-
-            self._world.host(HOST).disk.strike_before(self._random.randint(1, changes), strike, where)
-            with suppress(TimeoutError):
-                async with asyncio.timeout(STRIKE_WITHIN_S):
-                    await struck.wait()
-                    return
-            self._still_there()
-        deed(HOST)
-
-    def _still_there(self) -> None:
-        host = self._world.host(HOST)
-        if not host.running:
-            raise Violated(f"the server ended by itself, exit code {host.exit_code}")
-
-    async def break_disk(self, fault: str) -> None:
-        disk = self._world.host(HOST).disk
-        self._world.note(f"the disk fails: {fault}")
-        if fault == "disk_full":
-            disk.options.capacity = disk.used() + self._random.randrange(500)
-        elif fault == "append_error":
-            disk.options.append_error = self._random.choice((0.3, 1.0))
-        else:
-            disk.options.fsync_error = self._random.choice((0.3, 1.0))
-
-    async def mend_disk(self) -> bool:
-        host = self._world.host(HOST)
-        self._world.note("the disk is well again")
-        options = host.disk.options
-        options.capacity, options.append_error, options.fsync_error = None, 0.0, 0.0
-        await asyncio.sleep(LAST_BREATH_S)
-        return not host.running
-
-    async def pause(self) -> None:
-        self._world.pause(HOST)
-
-    async def resume(self) -> None:
-        self._world.resume(HOST)
-
-    async def cut(self) -> None:
-        self._world.network.partition([HOST], [CLIENTS])
-        self._world.network.reset(HOST)
-
-    async def heal(self) -> None:
-        self._world.network.heal()
+    async def _strike(self, crash: Callable[[str], None]) -> None:
+        """Crash as every single server does, or sometimes while an fsync takes long."""
+        if self._random.random() >= SLOW_DISK_CHANCE:
+            return await super()._strike(crash)
+        self._check_running()
+        self.world.slow_disk(HOST, SLOWNESS)
+        await asyncio.sleep(self._random.uniform(0, STRIKE_WITHIN_S))
+        self._check_running()
+        crash(HOST)
+        self.world.slow_disk(HOST, 1.0)
 
 
 def drawn_plan(random: Random) -> scenario.Plan:
@@ -172,10 +95,3 @@ async def rabbit_run(world: World, software: Software, plan: scenario.Plan) -> s
 async def judge_rabbit(world: World) -> object:
     """Run the plan that the seed of `world` draws."""
     return await rabbit_run(world, minirabbit, drawn_plan(world.random("plan")))
-
-
-@click.command()
-@seed_options(200)
-def rabbit(**seeds: Any) -> None:
-    """Crashes, power failures, clean stops, pauses, cuts and failing disks; every queue read to its end."""
-    sys.exit(campaign.run("rabbit", judge_rabbit, until=UNTIL_S, **seeds))

@@ -12,18 +12,13 @@ snapshots, chunks and segments, which are so small that Raft's rare cases occur 
 import asyncio
 import sys
 from collections.abc import Callable
-from functools import partial
 from random import Random
 from typing import Any
 
-import click
-
 from durable.journal import CorruptJournal
-from lab.faults import campaign
-from lab.faults.campaign import seed_options
 from lab.faults.raft import scenario
 from lab.faults.raft.invariants import Report, WatchedHost
-from lab.faults.raft.scenario import Streams
+from lab.faults.simulated import Nodes
 from raft.example_server import Client, ReplicatedTable
 from raft.host import Host as RaftHost
 from raft.invariants import InvariantViolated
@@ -38,11 +33,14 @@ GROUP = 0
 IDS = range(1, 30)  # all node ids that a cluster may ever use
 
 
-class SimulatedCluster:
+class SimulatedCluster(Nodes):
     """Implements `lab.faults.raft.scenario.Cluster` on simulated hosts."""
 
+    port = CLIENTS
+
     def __init__(self, world: World, nodes: int, shape: "Shape") -> None:
-        self.world, self.shape = world, shape
+        super().__init__(world)
+        self.shape = shape
         self.members = list(range(1, nodes + 1))
         self.founders = Membership.of(*self.members)
         self.broken: asyncio.Future[InvariantViolated] = asyncio.get_running_loop().create_future()
@@ -50,12 +48,6 @@ class SimulatedCluster:
         self.hosts: dict[int, RaftHost] = {}  # the newest of each node, even if it is dead
         self.disks_failed: set[int] = set()  # the nodes that have exited because of a disk error
         self._used = nodes
-
-    async def connect(self, node: int) -> Streams:
-        return await asyncio.open_connection(name_of(node), CLIENTS)
-
-    def start(self, node: int) -> None:
-        self.world.start(name_of(node), partial(self.software, node))
 
     async def software(self, node: int, host: Host) -> None:
         """Run one node.  Nothing in it knows that it is simulated."""
@@ -89,42 +81,11 @@ class SimulatedCluster:
         if not self.broken.done():
             self.broken.set_result(violated)
 
-    def kill(self, node: int) -> None:
-        self.world.kill(name_of(node))
-
     def strike(self, node: int, steps: int) -> None:
-        disk = self.world.host(name_of(node)).disk
-        if steps:
-            disk.strike_before(steps, lambda: self.kill(node), "journal")
-        else:
-            disk.strike_no_more()
-
-    def power_loss(self, node: int) -> None:
-        self.world.power_loss(name_of(node))
-
-    def running(self, node: int) -> bool:
-        return self.world.host(name_of(node)).running
-
-    def pause(self, node: int) -> None:
-        self.world.pause(name_of(node))
-
-    def resume(self, node: int) -> None:
-        self.world.resume(name_of(node))
-
-    def cut(self, source: int, target: int) -> None:
-        self.world.network.cut(name_of(source), name_of(target))
-
-    def heal(self) -> None:
-        self.world.network.heal()
-
-    def slow_disk(self, node: int, factor: float) -> None:
-        self.world.slow_disk(name_of(node), factor)
+        self._strike(node, steps, self.kill, "journal")
 
     def break_disk(self, node: int, broken: bool) -> None:
-        self.world.host(name_of(node)).disk.options.fsync_error = 1.0 if broken else 0.0
-
-    def clock_rate(self, node: int, rate: float) -> None:
-        self.world.clock_rate(name_of(node), rate)
+        self.host(node).disk.options.fsync_error = 1.0 if broken else 0.0
 
     def leader(self) -> int | None:
         leaders = [
@@ -223,10 +184,3 @@ async def raft_run(world: World, plan: scenario.Plan, shape: Shape | None = None
 async def judge_raft(world: World) -> object:
     """Run the plan that the seed of `world` draws."""
     return await raft_run(world, drawn_plan(world.random("plan")))
-
-
-@click.command()
-@seed_options(500)
-def raft(**seeds: Any) -> None:
-    """Crashes, power failures, pauses, cuts, slow disks, drifting clocks, and membership changes during all of it."""
-    sys.exit(campaign.run("raft", judge_raft, until=UNTIL_S, **seeds))

@@ -12,21 +12,17 @@ behave, and how far clocks drift.  Limiters use the store's clock, so it does no
 
 import asyncio
 import logging
-import sys
+from collections import defaultdict
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from random import Random
-from typing import Any, Literal, cast
+from typing import Literal, cast
 
-import click
-
-from lab.faults import campaign
-from lab.faults.campaign import seed_options
 from lab.faults.ratelimit import scenario
-from lab.faults.ratelimit.scenario import Streams
 from lab.faults.redis.host import miniredis
+from lab.faults.simulated import STORE, Workers
 from ratelimit import Ask, Decision, Limit
 from ratelimit.config.reload import RulesFile
 from ratelimit.matching.rules import Asked, Request, RuleSet
@@ -36,7 +32,7 @@ from ratelimit.stores.redis import RedisStore
 from ratelimit.stores.redis_link import RedisLink
 from simulation.world import Host, Software, World
 
-STORE, PORT, STORE_PORT = "store", 80, 6379
+PORT, STORE_PORT = 80, 6379
 UNTIL_S, RESTART_S = 1800.0, 0.1
 logging.getLogger("ratelimit").addHandler(logging.NullHandler())  # stores are lost all the time here
 
@@ -61,41 +57,21 @@ def written(limit: scenario.Limit) -> str:
     return f'{{ limit = "{limit.rate} per {round(limit.per_s * 1000)} ms", algorithm = "{limit.algorithm}"{burst} }}'
 
 
-class SimulatedStage:
+class SimulatedStage(Workers):
     """Implements `lab.faults.ratelimit.scenario.Stage` on simulated hosts."""
 
+    port, prefix = PORT, "limiter-"
+
     def __init__(self, world: World, store: Software, limiter: Software, rules: Rules) -> None:
-        self._world, self._store, self._limiter, self._rules = world, store, limiter, rules
-
-    async def connect(self, limiter: int) -> Streams:
-        return await asyncio.open_connection(name_of(limiter), PORT)
-
-    async def start(self, limiter: int | None) -> None:
-        self._world.start(name_of(limiter), self._store if limiter is None else self._limiter)
-
-    async def kill(self, limiter: int | None) -> None:
-        self._world.kill(name_of(limiter))
-
-    async def power_failure(self) -> None:
-        self._world.power_loss(STORE)
+        super().__init__(world, defaultdict(lambda: limiter, {None: store}))
+        self._rules = rules
 
     async def write_rules(self, kind: str) -> None:
         self._rules.write(kind)
 
-    async def pause(self, limiter: int | None) -> None:
-        self._world.pause(name_of(limiter))
-
-    async def resume(self, limiter: int | None) -> None:
-        self._world.resume(name_of(limiter))
-
-    async def cut(self, limiter: int) -> None:
-        self._world.network.partition([name_of(limiter)], [STORE])
-
-    async def heal(self) -> None:
-        self._world.network.heal()
-
 
 def name_of(limiter: int | None) -> str:
+    """Return the host name of a limiter, or of the store for None."""
     return STORE if limiter is None else f"limiter-{limiter}"
 
 
@@ -129,7 +105,7 @@ async def limiter(host: Host, plan: scenario.Plan, rules: Rules) -> None:
     file = RulesFile("rules.toml", now_ms=host.clock.now_ms, read=lambda _: rules.text, sign=lambda _: rules.version)
     now = asyncio.get_running_loop().time
 
-    async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with suppress(OSError, EOFError):
             while True:
                 _, key, count = (await reader.readuntil(b"\n")).decode().split()
@@ -143,7 +119,7 @@ async def limiter(host: Host, plan: scenario.Plan, rules: Rules) -> None:
                     writer.write(f"{allowed:d} {by} {host.lives} {now() - asked:.6f}\n".encode())
         writer.close()
 
-    async with await asyncio.start_server(answer, None, PORT) as server:
+    async with await asyncio.start_server(serve, None, PORT) as server:
         await server.serve_forever()
 
 
@@ -223,12 +199,3 @@ async def judge_ratelimit(world: World, appendfsync: str = "always") -> object:
 
     plan = drawn_plan(world.random("plan"), appendfsync)
     return await ratelimit_run(world, partial(miniredis, appendfsync=appendfsync), plan)
-
-
-@click.command()
-@seed_options(200)
-@click.option("--appendfsync", type=click.Choice(["always", "everysec"]), default="always", show_default=True)
-def ratelimit(appendfsync: str, **seeds: Any) -> None:
-    """Limiters and their store crash, freeze and lose each other.  They must never admit more than is allowed."""
-    judge = partial(judge_ratelimit, appendfsync=appendfsync)
-    sys.exit(campaign.run(f"ratelimit --appendfsync {appendfsync}", judge, until=UNTIL_S, **seeds))

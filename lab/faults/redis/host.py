@@ -3,7 +3,7 @@
 In the simulator, computing takes no time.  So no script would ever run too long, and no client would arrive while the
 data is loading.  Servers often have bugs in both situations, so this module causes them from outside:
 
-    loading       rests for a moment every few commands, and clients are answered -LOADING
+    loading       rests for a moment every few commands, and clients get the reply -LOADING
     scripts       are now and then declared busy between two of their commands; the requests that other clients have in
                   flight arrive at that moment, and are served as `serving/rescue.py` serves real sockets
 """
@@ -17,6 +17,7 @@ from random import Random
 from typing import Any, cast
 
 from lab.faults.redis.scenario import Plan
+from lab.faults.simulated import stop_request
 from miniredis.errors import RedisError
 from miniredis.persistence.snapshotter import StepSnapshotter
 from miniredis.process.host import NoHost, ShutdownWish
@@ -40,15 +41,15 @@ def streaming_plan(plan: Plan, random: Random) -> Plan:
 
 
 class Interruption:
-    """An action that the testbed schedules for the middle of the next script."""
+    """An action that the stage schedules for the middle of the next script.  `deed` holds it until then."""
 
     def __init__(self) -> None:
         self.deed: Callable[[], None] | None = None
 
     def happen(self) -> None:
-        deed, self.deed = self.deed, None
-        if deed is not None:
-            deed()
+        action, self.deed = self.deed, None
+        if action is not None:
+            action()
 
 
 class SimulatedRescue:
@@ -99,13 +100,7 @@ async def miniredis(
         server.persistence.slice_steps = 1
         server.persistence.rest = partial(asyncio.sleep, REST_S)
         make_scripts_busy(server, Random(host.random.getrandbits(64)), interruption)
-    stopping: asyncio.Future[int] = asyncio.get_running_loop().create_future()
-
-    def request_stop(exit_code: int = 0) -> None:
-        if not stopping.done():
-            stopping.set_result(exit_code)
-
-    server.request_stop = request_stop
+    server.request_stop, stopping = stop_request()
     await server.start()
     exit_code = await stopping
     await server.stop()

@@ -7,143 +7,61 @@ The simulator, the scenario and the server do not know each other.  This module 
 """
 
 import asyncio
-import sys
-from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from random import Random
-from typing import Any
 
-import click
-
-from lab.faults import campaign
-from lab.faults.campaign import seed_options
-from lab.faults.frame import Violated
 from lab.faults.redis import scenario
 from lab.faults.redis.errands import LEASES
 from lab.faults.redis.host import PORT, Interruption, miniredis, streaming_plan
-from lab.faults.redis.wire import Streams, encode
-from simulation.world import Host, World
+from lab.faults.redis.wire import encode
+from lab.faults.simulated import CLIENTS as CLIENTS
+from lab.faults.simulated import LAST_BREATH_S, STRIKE_WITHIN_S, SingleServer
+from simulation.world import Software, World
 
-HOST, CLIENTS = "redis", "world"
+HOST = "redis"
 UNTIL_S = 900.0
-STRIKES = (
-    (0, ""),
-    (0, ""),
-    (8, ""),
-    (4, "manifest"),
-    (8, "appendonlydir"),
-)  # a crash strikes within so many disk changes (0 means at once), counting only paths that contain the text
-STRIKE_WITHIN_S = 0.3
+STRIKES = ((0, ""), (0, ""), (8, ""), (4, "manifest"), (8, "appendonlydir"))  # see SingleServer
 STRESSES = ("crashes", "scripts", "memory", "streams")
 """What a seed puts a server under: crashes alone; scripts that take too long, and SHUTDOWN as well; too little memory;
 and the faults of "scripts" while clients use streams, consumer groups and functions."""
 MEMORY = (4_000, 8_000, 12_000, 30_000, 0)  # bytes; each start draws one, so the limit may shrink or grow
-LAST_BREATH_S = 5.0  # longer than a server takes to exit, and than the slowest fsync
-
-Software = Callable[[Host], Coroutine[Any, Any, object]]
 
 
-class SimulatedServer:
+class SimulatedServer(SingleServer):
     """Implements `lab.faults.redis.scenario.Server` on a simulated host."""
 
+    name, port, strikes = HOST, PORT, STRIKES
+
     def __init__(self, world: World, software: Software, interruption: Interruption) -> None:
-        self._world, self._software, self._interruption = world, software, interruption
-        self._random = world.random("strikes")
-
-    async def connect(self) -> Streams:
-        return await asyncio.open_connection(HOST, PORT)
-
-    async def start(self) -> None:
-        self._world.start(HOST, self._software)
-
-    async def kill(self) -> None:
-        await self._strike(self._world.kill)
-
-    async def power_failure(self) -> None:
-        await self._strike(self._world.power_loss)
+        super().__init__(world, software)
+        self._interruption = interruption
 
     async def shut_down(self) -> None:
         """Send SHUTDOWN NOSAVE, in the middle of a script if one runs soon.  Kill the server if it does not exit."""
-        self._still_there()
-        said = asyncio.Event()
+        self._check_running()
+        sent = asyncio.Event()
         with suppress(OSError, TimeoutError):
             async with asyncio.timeout(LAST_BREATH_S):
                 reader, writer = await self.connect()
 
-                def say() -> None:
+                def send() -> None:
                     writer.write(encode((b"SHUTDOWN", b"NOSAVE")))
-                    said.set()
+                    sent.set()
 
-                self._interruption.deed = say
+                self._interruption.deed = send
                 with suppress(TimeoutError):
                     async with asyncio.timeout(STRIKE_WITHIN_S):
-                        await said.wait()
+                        await sent.wait()
                 self._interruption.deed = None
-                if not said.is_set():
-                    say()
+                if not sent.is_set():
+                    send()
                 await reader.read()
-                while self._world.host(HOST).running:  # noqa: ASYNC110  an exit sets no event
-                    await asyncio.sleep(0.01)
+                await self._until_exited()
         self._interruption.deed = None
-        if self._world.host(HOST).running:
-            self._world.kill(HOST)
-
-    async def _strike(self, deed: Callable[[str], None]) -> None:
-        """Strike now, or soon between two system calls.  A timer cannot split a rewrite's steps, which take no time."""
-        self._still_there()
-        operation, where = self._random.choice(STRIKES)
-        if operation:
-            struck = asyncio.Event()
-
-            def strike() -> None:
-                deed(HOST)
-                struck.set()
-
-            self._world.host(HOST).disk.strike_before(self._random.randint(1, operation), strike, where)
-            with suppress(TimeoutError):
-                async with asyncio.timeout(STRIKE_WITHIN_S):
-                    await struck.wait()
-                    return
-            self._still_there()
-        deed(HOST)
-
-    def _still_there(self) -> None:
-        host = self._world.host(HOST)
-        if not host.running:
-            raise Violated(f"the server ended by itself, exit code {host.exit_code}")
-
-    async def break_disk(self, fault: str) -> None:
-        disk = self._world.host(HOST).disk
-        self._world.note(f"the disk fails: {fault}")
-        if fault == "disk_full":
-            disk.options.capacity = disk.used() + self._random.randrange(500)
-        elif fault == "append_error":
-            disk.options.append_error = self._random.choice((0.3, 1.0))
-        else:
-            disk.options.fsync_error = self._random.choice((0.3, 1.0))
-
-    async def mend_disk(self) -> bool:
-        host = self._world.host(HOST)
-        self._world.note("the disk is well again")
-        options = host.disk.options
-        options.capacity, options.append_error, options.fsync_error = None, 0.0, 0.0
-        await asyncio.sleep(LAST_BREATH_S)
-        return not host.running
-
-    async def pause(self) -> None:
-        self._world.pause(HOST)
-
-    async def resume(self) -> None:
-        self._world.resume(HOST)
-
-    async def cut(self) -> None:
-        self._world.network.partition([HOST], [CLIENTS])
-        self._world.network.reset(HOST)
-
-    async def heal(self) -> None:
-        self._world.network.heal()
+        if self.running(HOST):
+            self.world.kill(HOST)
 
 
 def drawn_plan(random: Random, appendfsync: str) -> scenario.Plan:
@@ -204,14 +122,3 @@ async def judge_miniredis(world: World, appendfsync: str, stress: str | None = N
     elif stress == "streams":
         plan = streaming_plan(plan, random)
     return await redis_run(world, software, plan, interruption)
-
-
-@click.command()
-@seed_options(200)
-@click.option("--appendfsync", type=click.Choice(["always", "everysec"]), default="always", show_default=True)
-@click.option("--stress", type=click.Choice(STRESSES), help="Use this for every seed.  By default each draws one.")
-def redis(appendfsync: str, stress: str | None, **seeds: Any) -> None:
-    """Crashes, power failures, pauses and cuts, and everything read back after each."""
-    judge = partial(judge_miniredis, appendfsync=appendfsync, stress=stress)
-    name = f"redis --appendfsync {appendfsync}" + (f" --stress {stress}" if stress else "")
-    sys.exit(campaign.run(name, judge, until=UNTIL_S, **seeds))

@@ -3,14 +3,13 @@
 The scenario is scenario.py.  This module carries out its steps on simulated disks.
 """
 
-import asyncio
 from posixpath import join
 from random import Random
 from typing import Any
 
 from lab.faults.kafka.folders import scenario
 from lab.faults.kafka.folders.scenario import Files
-from lab.faults.kafka.simulated_cluster import NODES, Shape, SimulatedCluster, name_of, watch
+from lab.faults.kafka.simulated_cluster import NODES, Shape, SimulatedCluster, watched
 from minikafka.log.folder_names import is_deleted
 from simulation.disk import SimulatedDisk
 from simulation.world import World
@@ -51,7 +50,7 @@ class HandledCluster(SimulatedCluster):
         self.left_out = shape.left_out
 
     def disk(self, node: int) -> SimulatedDisk:
-        return self.world.host(name_of(node)).disk
+        return self.host(node).disk
 
     def logs(self, topic: str, partition: int) -> dict[int, bytes]:
         """Return for each broker the concatenated segments of partition 0."""
@@ -126,20 +125,7 @@ async def folders_run(
     cluster = HandledCluster(world, FolderShape(random))
     for node in NODES:
         cluster.start(node)
-    running = asyncio.create_task(scenario.Operator(cluster, random, incidents).run(count))
-    watching = asyncio.create_task(watch(cluster))
-    ends: list[asyncio.Task[Any]] = [watching, running]
-    try:
-        await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
-        if watching.done():
-            watching.result()
-        report = await running
-    finally:
-        for task in ends:
-            task.cancel()
-        await asyncio.gather(*ends, return_exceptions=True)
-    world.note(f"report {report}")
-    return report
+    return await watched(cluster, scenario.Operator(cluster, random, incidents).run(count))
 
 
 async def judge_folders(world: World) -> object:

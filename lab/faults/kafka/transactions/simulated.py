@@ -11,7 +11,7 @@ from collections.abc import Callable
 from lab.faults.kafka.clients import Pace
 from lab.faults.kafka.invariants import InvariantViolated
 from lab.faults.kafka.nemesis import FAULTS, FLUSHED_FAULTS, Weather
-from lab.faults.kafka.simulated_cluster import NODES, Shape, SimulatedCluster, name_of, watch
+from lab.faults.kafka.simulated_cluster import NODES, Shape, SimulatedCluster, watch
 from lab.faults.kafka.transactions.scenario import DELETE_RETENTION_MS, Run
 from minikafka.records.batch import read_records, walk
 from minikafka.transactions.state import PREPARED, record_of
@@ -24,14 +24,14 @@ class CleanedCluster(SimulatedCluster):
     """Implements `lab.faults.kafka.transactions.scenario.Cluster` on simulated hosts."""
 
     def wall_ms(self) -> int:
-        return min(self.world.host(name_of(node)).clock.now_ms() for node in NODES)
+        return min(self.host(node).clock.now_ms() for node in NODES)
 
     def jump_clocks(self, ahead_ms: int) -> None:
         for node in NODES:
-            self.world.host(name_of(node)).clock.offset_ms += ahead_ms
+            self.host(node).clock.offset_ms += ahead_ms
 
     def strike_swap(self, node: int, steps: int, strike: Callable[[], None]) -> None:
-        host = self.world.host(name_of(node))
+        host = self.host(node)
         host.disk.strike_before(steps, strike, host.random.choice((".swap", ".deleted")))
 
 
@@ -83,7 +83,7 @@ async def judge_transactions(world: World, faults: tuple[str, ...] = (), min_isr
     # Run the scenario.  The invariants of replication are watched here too.
     cluster = CleanedCluster(world, shape)
     for node in NODES:
-        disk = world.host(name_of(node)).disk.options
+        disk = cluster.host(node).disk.options
         disk.fsync_s, disk.stall_s = (0.0005, 0.005), (0.05, 0.3)  # a transaction waits for a dozen fsyncs in a row
         cluster.start(node)
     try:

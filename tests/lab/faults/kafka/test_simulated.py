@@ -1,17 +1,15 @@
-"""Seeds of `mini simulate kafka`: our brokers pass them, and with a mistake planted in them they do not."""
+"""Seeds of `mini simulate kafka`: our brokers pass them."""
 
 import io
 import os
 import subprocess
 import sys
-from functools import partial
 
 import pytest
 
+from lab.faults.kafka.cut_off_leader import judge_course
 from lab.faults.kafka.simulated import UNTIL_S, judge_kafka
 from simulation.runner import run_seed, run_seeds
-from tests.lab.faults.kafka.cut_off_leader import judge_course
-from tests.lab.faults.kafka.planted_bugs import BUGS, judge_planted
 
 SEEDS = range(1, int(os.environ.get("SEEDS", 16)) + 1)
 
@@ -47,15 +45,3 @@ def test_the_course_does_not_hang_on_the_order_of_hashes():
 @pytest.mark.parametrize("seed", range(1, 5))
 def test_a_leader_that_lost_a_record_takes_it_as_news(seed):
     assert run_seed(judge_course, seed, until=UNTIL_S).failure is None
-
-
-@pytest.mark.parametrize("name", BUGS)
-def test_a_planted_mistake_is_caught(name):
-    bug = BUGS[name]
-    failures = []
-    for seed in bug.seeds:
-        failure = run_seed(partial(judge_planted, name=name), seed, until=UNTIL_S).failure
-        failures += [] if failure is None else [failure]
-        if failure is not None and bug.told in failure:
-            return
-    pytest.fail(f"seeds {bug.seeds} did not tell of {bug.told!r}: {failures[:3]}")

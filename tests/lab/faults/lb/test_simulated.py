@@ -1,25 +1,11 @@
-"""Seeds of `mini simulate lb`: the balancer passes them, and with a bug planted in it does not."""
-
-from functools import partial
+"""Seeds of `mini simulate lb`: the balancer passes them."""
 
 import pytest
 
 from lab.faults.lb.simulated import UNTIL_S, judge_lb
 from simulation.runner import run_seed
-from tests.lab.faults.lb.planted_bugs import BUGS, judge_planted
 
 
 @pytest.mark.parametrize("seed", range(1, 37))
 def test_the_balancer_keeps_its_promises(seed):
     assert run_seed(judge_lb, seed, until=UNTIL_S, twice=seed <= 3).failure is None
-
-
-@pytest.mark.parametrize("name", BUGS)
-def test_a_planted_bug_is_caught_in_a_seed_that_passes_without_it(name):
-    for seed in range(1, 13):
-        failure = run_seed(partial(judge_planted, name=name), seed, until=UNTIL_S).failure
-        if failure is not None and BUGS[name][3] in failure:
-            honest = run_seed(partial(judge_planted, name=name, planted=False), seed, until=UNTIL_S)
-            assert honest.failure is None, honest.failure
-            return
-    pytest.fail(f"no seed told of {BUGS[name][3]!r}; the last one: {failure}")

@@ -1,16 +1,12 @@
-"""Seeds of `mini simulate rabbit`: our server passes them, and with a bug planted in it does not."""
+"""Seeds of `mini simulate rabbit`: our server passes them."""
 
 import io
 import os
 import subprocess
 import sys
-from functools import partial
-
-import pytest
 
 from lab.faults.rabbit.simulated import UNTIL_S, judge_rabbit
 from simulation.runner import run_seed, run_seeds
-from tests.lab.faults.rabbit.planted_bugs import BUGS, judge_planted
 
 SEEDS = range(1, int(os.environ.get("SEEDS", 24)) + 1)
 
@@ -41,15 +37,3 @@ def test_the_course_does_not_hang_on_the_order_of_hashes():
         last_lines.add(replayed.stdout.splitlines()[-1])
     assert len(last_lines) == 1
     assert last_lines.pop().startswith("seed 5 is fine; trace hash ")
-
-
-@pytest.mark.parametrize("name", BUGS)
-def test_a_planted_bug_is_caught(name):
-    bug = BUGS[name]
-    failures = []
-    for seed in range(1, bug.seeds + 1):
-        failure = run_seed(partial(judge_planted, name=name), seed, until=UNTIL_S).failure
-        failures += [] if failure is None else [failure]
-        if failure is not None and bug.told in failure:
-            return
-    pytest.fail(f"{bug.seeds} seeds did not tell of {bug.told!r}: {failures[:3]}")

@@ -1,16 +1,14 @@
-"""Seeds of `mini simulate raft`: our nodes pass them, and with a mistake planted around them they do not."""
+"""Seeds of `mini simulate raft`: our nodes pass them."""
 
 import io
 import os
 import subprocess
 import sys
-from functools import partial
 
 import pytest
 
 from lab.faults.raft.simulated import UNTIL_S, judge_raft
 from simulation.runner import run_seed, run_seeds
-from tests.lab.faults.raft.planted_bugs import BUGS, judge_planted
 
 FAILED = (10626,)
 """Seeds that once failed: a snapshot whose file was durable and whose record in the journal was not."""
@@ -48,15 +46,3 @@ def test_the_course_does_not_hang_on_the_order_of_hashes():
         last_lines.add(replayed.stdout.splitlines()[-1])
     assert len(last_lines) == 1
     assert last_lines.pop().startswith("seed 5 is fine; trace hash ")
-
-
-@pytest.mark.parametrize("name", BUGS)
-def test_a_planted_mistake_is_caught(name):
-    bug = BUGS[name]
-    failures = []
-    for seed in bug.seeds:
-        failure = run_seed(partial(judge_planted, name=name), seed, until=UNTIL_S).failure
-        failures += [] if failure is None else [failure]
-        if failure is not None and bug.told in failure:
-            return
-    pytest.fail(f"seeds {bug.seeds} did not tell of {bug.told!r}: {failures[:3]}")

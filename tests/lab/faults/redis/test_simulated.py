@@ -1,4 +1,4 @@
-"""Seeds of `mini simulate redis`: our server passes them, and with a bug planted in it does not."""
+"""Seeds of `mini simulate redis`: our server passes them."""
 
 import io
 import os
@@ -11,7 +11,6 @@ import pytest
 from lab.faults.redis.simulated import UNTIL_S, judge_miniredis
 from simulation.runner import run_seed, run_seeds
 from tests.lab.faults.failed_seeds import FAILED
-from tests.lab.faults.redis.planted_bugs import BUGS, judge_planted
 
 
 @pytest.mark.parametrize(
@@ -47,23 +46,6 @@ def test_the_course_does_not_hang_on_the_order_of_hashes(appendfsync):
         last_lines.add(replayed.stdout.splitlines()[-1])
     assert len(last_lines) == 1
     assert last_lines.pop().startswith("seed 5 is fine; trace hash ")
-
-
-@pytest.mark.parametrize("name", BUGS)
-def test_a_planted_bug_is_caught(name):
-    bug = BUGS[name]
-    failures = []
-    for seed in range(1, bug.seeds + 1):
-        failure = run_seed(partial(judge_planted, name=name, appendfsync=bug.appendfsync), seed, until=UNTIL_S).failure
-        failures += [] if failure is None else [failure]
-        if failure is not None and bug.told in failure:
-            return
-    pytest.fail(f"{bug.seeds} seeds did not tell of {bug.told!r}: {failures[:3]}")
-
-
-def test_planted_bugs_are_sought_in_seeds_that_the_honest_server_passes():
-    for bug in BUGS.values():
-        assert bug.seeds <= (60 if bug.stress == "crashes" else 40)
 
 
 @pytest.mark.parametrize(("seed", "appendfsync"), FAILED)

@@ -28,14 +28,14 @@ SETTINGS = {
     "replica.lag.time.max.ms": 400,
     "leader.imbalance.check.interval.seconds": 2,
 }
-PRODUCE_MS, ANSWER_S, STEP_S, LOOK_S = 300, 10.0, 30.0, 0.05
+PRODUCE_MS, RESPONSE_S, STEP_S, LOOK_S = 300, 10.0, 30.0, 0.05
 
 
 class Producer(NamedTuple):
     """An idempotent producer that sends each record in a batch of its own."""
 
     sent: Sent
-    identity: tuple[int, ...]
+    identity: tuple[int, int]  # its id and its epoch
 
 
 @dataclass
@@ -59,36 +59,36 @@ class Course:
     async def ask(self, node: int, key: int, body: bytes) -> wire.Reader:
         connection = wire.Connection(await self.cluster.connect(node), "story")
         try:
-            return await connection.ask(key, body, ANSWER_S)
+            return await connection.ask(key, body, RESPONSE_S)
         finally:
             connection.close()
 
     async def create_topic(self) -> None:
         body = wire.create_topics_request(TOPIC, 1, len(NODES), {"min.insync.replicas": "2"}, 1000)
         error, message = wire.create_topics(await self.ask(NODES[0], wire.CREATE_TOPICS, body))
-        if error not in (0, TOPIC_EXISTS):  # the topic exists already if an answer was lost between the brokers
+        if error not in (0, TOPIC_EXISTS):  # the topic exists already if a response was lost between the brokers
             raise Violated(f"the topic could not be created: {error} {message}")
         await self.in_sync()
 
     async def producer(self, name: str) -> Producer:
         """Return a new producer with an id."""
         for _ in range(int(STEP_S / LOOK_S)):
-            error, *identity = wire.init_producer_id(
+            error, producer_id, epoch = wire.init_producer_id(
                 await self.ask(NODES[0], wire.INIT_PRODUCER_ID, wire.init_producer_id_request())
             )
             if not error:
-                return Producer(self.history.producer(name, PARTITION, idempotent=True), tuple(identity))
+                return Producer(self.history.producer(name, PARTITION, idempotent=True), (producer_id, epoch))
             await asyncio.sleep(LOOK_S)
         raise Violated(f"producer {name} is not given an id")
 
     async def produce(self, node: int, producer: Producer, number: int) -> int:
-        """Send record `number` to broker `node`, creating it if it is new.  Return the error of the answer."""
+        """Send record `number` to broker `node`, creating it if it is new.  Return the error of the response."""
         sent = producer.sent
         if number == len(sent.values):
             sent.values.append(f"{sent.name}:{number}".encode())
         batch = wire.batch_of([sent.values[number]], 1_700_000_000_000, (*producer.identity, number))
-        answer = await self.ask(node, wire.PRODUCE, wire.produce_request(TOPIC, PARTITION, batch, PRODUCE_MS))
-        error, offset = wire.produce(answer)
+        response = await self.ask(node, wire.PRODUCE, wire.produce_request(TOPIC, PARTITION, batch, PRODUCE_MS))
+        error, offset = wire.produce(response)
         if not error:
             sent.offsets[number] = offset
         return error

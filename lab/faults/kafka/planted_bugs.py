@@ -1,0 +1,212 @@
+"""The bugs that `mini simulate kafka --bug NAME` plants in minikafka.  lab/faults/planted.py explains the columns.
+
+The bugs in transactions and in the log cleaner are in transactions/planted_bugs.py.
+"""
+
+from dataclasses import replace
+from unittest.mock import patch
+
+from lab.faults.kafka.cut_off_leader import judge_course
+from lab.faults.kafka.folders.simulated import folders_run
+from lab.faults.kafka.groups.clients import Ways
+from lab.faults.kafka.nemesis import FLUSHED_FAULTS
+from lab.faults.kafka.simulated import drawn_plan, kafka_run, with_min_isr_of_one
+from lab.faults.kafka.simulated_cluster import Shape
+from lab.faults.kafka.transactions import planted_bugs as transactions
+from lab.faults.planted import Bug, Change
+from minikafka.broker import Broker
+from minikafka.controller import elections, image, isr, partitions
+from minikafka.controller.features import FEATURES, TRANSACTION_VERSION
+from minikafka.coordination import Coordinating
+from minikafka.groups import group_records
+from minikafka.groups.group import Group
+from minikafka.groups.membership import Membership
+from minikafka.groups.offsets import Offsets
+from minikafka.groups.writes import Writes
+from minikafka.log import recovery
+from minikafka.log.data_folder import DataFolder
+from minikafka.log.data_folders import DataFolders
+from minikafka.log.epochs import LeaderEpochs
+from minikafka.log.partition_log import PartitionLog
+from minikafka.log.producer_state import ProducerState
+from minikafka.metadata_follower import MetadataFollower
+from minikafka.replication.fetcher import Fetcher
+from minikafka.replication.partition import Follower, Partition
+from simulation.world import Scenario, World
+
+CUTS = ("cut_off", "cut_one_way", "cut_pair", "pause", "isolate_controller")
+KILLS = ("kill", "restart_storm", "kill_all", "pause")
+
+
+def without_transactions(scenario: Scenario[object]) -> Scenario[object]:
+    """Return `scenario` for brokers without the feature transaction.version, which these bugs do not need."""
+
+    async def judge(world: World) -> object:
+        with patch.dict(FEATURES):
+            del FEATURES[TRANSACTION_VERSION]
+            return await scenario(world)
+
+    return judge
+
+
+def under(*faults: str, flushed: bool | None = None, group: bool = False) -> Scenario[object]:
+    """Return the scenario with only these faults.
+
+    flushed  whether each write gets an fsync; if None, the seed draws it
+    group    whether a consumer group runs; seeds without one are faster
+    """
+
+    async def judge(world: World) -> object:
+        flushes = world.random("profile").random() < 0.5 if flushed is None else flushed
+        plan = drawn_plan(world.random("plan"), flushes)
+        plan = replace(plan, weather=replace(plan.weather, faults=faults, strikes=8, overlap=0.6))
+        if not group:
+            plan = replace(plan, pace=replace(plan.pace, group_chance=0.0), group=Ways())
+        return await kafka_run(world, plan, Shape(world.random("shape"), flushes))
+
+    return without_transactions(judge)
+
+
+def after(incident: str) -> Scenario[object]:
+    """Return the scenario in which an operator causes this one incident in the data folders."""
+    return without_transactions(lambda world: folders_run(world, world.random("folders"), (incident,), count=1))
+
+
+async def min_isr_of_one(world: World) -> object:
+    """Run a seed with Kafka's default min.insync.replicas of 1, in which brokers are stopped."""
+    plan = with_min_isr_of_one(drawn_plan(world.random("plan"), flushed=False))
+    plan = replace(plan, group=Ways(), weather=replace(plan.weather, faults=("stop",)))
+    return await kafka_run(world, plan, Shape(world.random("shape"), flushed=False, min_isr=1))
+
+
+# fmt: off
+BUGS = [
+    # When a record counts as committed
+    Bug("ack-before-replication", "A leader acknowledges a record before the in-sync replicas have it.",
+        Change(Partition.advance_high_watermark, "if self.followers:", "if False:"),
+        verdict="in sync", needs=under(*KILLS), seed=1),
+    Bug("min-isr-ignored", "Records are committed although fewer than min.insync.replicas are in sync.",
+        Change(Partition._set_isr, "len(self.isr) < self.min_isr_in_effect", "False"),
+        verdict="in sync", needs=under("cut_pair", "kill", "slow_disk", "stop"), seed=14),
+    Bug("proposed-member-ignored", "A leader does not wait for a follower that it has proposed for the in-sync set.",
+        Change(Partition.advance_high_watermark, " if self.proposal is None else {*self.isr, *self.proposal.isr}", ""),
+        verdict="in sync", needs=under(*CUTS, "kill"), seed=34),
+    Bug("leader-shrinks-isr-alone", "A leader drops a follower from the in-sync set without asking the controller.",
+        Change(Partition.shrink_isr, "self._propose(tuple(broker for broker in self.isr if broker not in lagging))",
+               "self.isr = tuple(broker for broker in self.isr if broker not in lagging)\n"
+               "self.advance_high_watermark(now_ms)\nreturn False"),
+        verdict="in sync", needs=under(*CUTS, *KILLS), seed=5),
+    Bug("leader-counts-unflushed", "With an fsync for each write, a leader counts records that it has not flushed.",
+        Change(Partition.end_of_own_log, "self.log.recovery_point if self.flush_counts else ", ""),
+        verdict="in sync", needs=under(*FLUSHED_FAULTS, flushed=True), seed=11),
+    Bug("follower-counts-unflushed", "With an fsync for each write, a follower fetches again before it has flushed.",
+        Change(Fetcher.unflushed, "for key in named", "for key in ()"),
+        verdict="in sync", needs=under(*FLUSHED_FAULTS, flushed=True), seed=2),
+    Bug("sent-counts-as-received", "A leader assumes that a follower has all records that were sent to it.",
+        Change(Follower.fetched, "self.log_end_offset = offset", "self.log_end_offset = leader_end"),
+        verdict="in sync", needs=under(*KILLS), seed=1),
+    Bug("lone-leader-waits", "A leader that is alone in sync waits for a fetch before it commits.",
+        Change(Partition.append, "self.advance_high_watermark(now_ms)", "pass"),
+        verdict="progress", needs=without_transactions(min_isr_of_one), seed=1),
+
+    # Which replicas may lead
+    Bug("unclean-election", "Any live replica may be elected, even if it is not in sync.",
+        Change(elections.elect, "replica in eligible and may_lead(replica)", "may_lead(replica)"),
+        verdict="in sync", needs=under(*KILLS), seed=4),
+    Bug("in-sync-after-power-loss", "A broker stays in the in-sync set although a power failure has cut its log.",
+        Change(partitions.forget_unclean, "broker_id in partition.isr or broker_id in partition.elr", "False"),
+        verdict="in sync", needs=under("power_loss", flushed=False), seed=26),
+    Bug("broker-epoch-ignored", "A broker joins the in-sync set for what it had fetched before its restart.",
+        Change(Broker.may_join_isr, "return registered is not None", "return True or registered is not None"),
+        Change(isr.may_be_in_sync, "return broker is not None", "return True or broker is not None"),
+        verdict="in sync", needs=under("power_loss", flushed=False), seed=27),
+    Bug("stale-isr-proposal", "The controller accepts an in-sync set that was proposed in an earlier leader epoch.",
+        Change(isr.check_proposal, "if proposal.leader_epoch >", "return\nif proposal.leader_epoch >"),
+        verdict="in sync", needs=under(*CUTS, *KILLS), seed=5),
+    Bug("isr-proposal-not-repeated", "A leader does not propose a follower again after a proposal has failed.",
+        Change(Partition.expand_isr, "self._expand(broker, follower)", "pass"),
+        verdict="timed out after", needs=under(*KILLS), seed=12),
+
+    # Leader epochs
+    Bug("leader-epoch-reused", "A new leader gets the leader epoch of the old one.",
+        Change(image.Partition.merge, " if same_leader else self.leader_epoch + 1", ""),
+        verdict="one", needs=under(*KILLS), seed=1),
+    Bug("leader-epoch-not-recorded", "A log does not record at which offset each leader epoch begins.",
+        Change(LeaderEpochs.assign, "epoch == self.latest or epoch < 0", "True"),
+        verdict="not the same", needs=under(*KILLS, *CUTS), seed=11),
+    Bug("truncate-to-high-watermark", "A follower truncates its log to its high watermark, as before KIP-101.",
+        Change(Partition.update, "self.followers.clear()",
+               "self.followers.clear()\nif new_epoch:\n    self.truncate(self.log.high_watermark)"),
+        verdict="in sync", needs=under(*KILLS, *CUTS), seed=6),
+    Bug("stale-metadata-applied", "A starting broker acts on each old record of the metadata log while it catches up.",
+        Change(MetadataFollower.catch_up, "while self.image.offset < offset:",
+               "while self.image.offset < offset:\n    await self.fetch_once(100)\nreturn\nwhile False:"),
+        verdict="timed out after", seed=2,
+        needs=under("power_loss", "kill_all", "kill", "power_loss_of_all", flushed=True)),
+    Bug("end-offset-goes-back", "A new leader reports its high watermark before that has reached its own epoch.",
+        Change(Partition._begin_reign, "_start = self.log.log_end_offset", "_start = 0"),
+        verdict="went back", needs=under(*KILLS, *CUTS), seed=15),
+
+    # Idempotent producers
+    Bug("retry-appended-again", "A leader does not check sequence numbers, so a retry is appended a second time.",
+        Change(ProducerState.check, "producer = self.producers.get(batch.producer_id)", "return None"),
+        verdict="duplicated", needs=under(*KILLS, *CUTS), seed=2),
+    Bug("follower-ignores-producers", "A follower does not note the sequence numbers of the batches that it copies.",
+        Change(PartitionLog._append_run, "batch.base_offset, batch, records",
+               "batch.base_offset, batch._replace(producer_id=-1), records"),
+        verdict="fatal", needs=under(*KILLS, *CUTS), seed=6),
+    Bug("restart-forgets-batches", "After a clean stop, a broker knows only the last batch of each producer.",
+        Change(ProducerState.recall, "earlier.items()", "()"),
+        verdict="fatal", needs=under("stop", "rolling_restart"), seed=1),
+    Bug("truncated-batch-remembered", "A batch that was truncated still counts as appended, so its retry is dropped.",
+        Change(PartitionLog.truncate_to, "recovery.load_producers(self)", "pass"),
+        verdict="is lost", needs=without_transactions(judge_course), seed=1),
+
+    # Consumer groups
+    Bug("old-generation-commits", "A member may commit offsets with an old generation.",
+        Change(Group.check_commit, "if generation != self.generation:", "if generation < 0:"),
+        verdict="had begun", needs=under(*KILLS, group=True), seed=13),
+    Bug("commit-before-replication", "An offset commit is acknowledged before the in-sync replicas have it.",
+        Change(Writes.appended, "self._uncommitted.extend(taken)",
+               "self._uncommitted.extend(taken)\nself.committed(end_offset)"),
+        verdict="the commit is lost", needs=under(*KILLS, *CUTS, group=True), seed=2),
+    Bug("coordinator-loads-too-little", "A new coordinator loads its log only up to its high watermark, which lags.",
+        Change(Coordinating.load, "log.log_start_offset, log.log_end_offset", "log.log_start_offset, log.high_watermark"),
+        verdict="the commit is lost", needs=under(*KILLS, *CUTS, group=True), seed=9),
+    Bug("assignment-before-replication", "Members get their partitions before the assignment is committed.",
+        Change(Membership._store_assignments, ", stored)", ", lambda error: None)\nstored(ErrorCode.NONE)"),
+        verdict="belongs to", needs=under(*KILLS, *CUTS, group=True), seed=1),
+    Bug("generation-forgotten", "A new coordinator counts a group's generations from 0 again.",
+        Change(group_records.group_from, "= value.generation", "= 0"),
+        verdict="belongs to", needs=under(*KILLS, *CUTS, group=True), seed=3),
+    Bug("offsets-deleted-by-name", "A deleted topic's offsets are removed later by name, which hits a new topic too.",
+        Change(Offsets.topic_deleted, "deletion = Deletion(topic)",
+               "def later():\n"
+               "    for group in list(self.by_group):\n"
+               "        if partitions := [each for each in self.by_group.get(group, ()) if each[0] == topic]:\n"
+               "            self._forget(group, partitions, lambda error: None)\n"
+               "        yield\n"
+               "return later()"),
+        verdict="the commit is lost", needs=after("made_again"), seed=5),
+
+    # Data folders
+    Bug("unknown-log-deleted", "A log that the cluster does not know is deleted instead of set aside.",
+        Change(DataFolders.set_aside, "self._take_out(log, STRAY)", "self.delete(log)"),
+        verdict="it was not set aside", needs=after("made_again"), seed=1),
+    Bug("missing-log-created-empty", "A broker whose data folder is missing creates empty logs, and stays in sync.",
+        Change(DataFolders.open_or_create, "settings, directory, led_elsewhere)", 'settings, b"", True)'),
+        Change(image.Broker.has_online, "if directory == LOST_DIRECTORY:", "return True\nif directory == LOST_DIRECTORY:"),
+        verdict="in sync", needs=after("without_folder"), seed=6),
+    Bug("shortened-log-unnoticed", "A starting broker does not compare its logs with their ends at the last stop.",
+        Change(DataFolder.closed_logs, "if closed.end_offset}", "if False}"),
+        verdict="in sync", needs=after("damaged"), seed=1),
+    Bug("no-retention-on-followers", "Only leaders delete their old segments.",
+        Change(DataFolders.retention, "if log not in", "if not partition.leading or log not in"),
+        verdict="more than it may keep", needs=after("outgrown"), seed=1),
+    Bug("compaction-gap-taken-for-damage", "Recovery takes the offsets that compaction has removed for a lost segment.",
+        Change(recovery._is_compacted, "return True", "return False"),
+        verdict="not whole", needs=after("compacted"), seed=3),
+
+    *transactions.BUGS,
+]
+# fmt: on

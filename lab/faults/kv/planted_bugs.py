@@ -1,0 +1,111 @@
+"""The bugs that `mini simulate kv --bug NAME` plants in kvstore.  lab/faults/planted.py explains the columns."""
+
+from dataclasses import replace
+from typing import Any
+
+from kvstore import versions
+from kvstore.cluster.changes import Changes
+from kvstore.cluster.membership import Membership
+from kvstore.cluster.view import View
+from kvstore.node import Node
+from kvstore.repair.hints import Hints
+from kvstore.repair.merkle import Tree
+from kvstore.repair.tombstones import Tombstones
+from kvstore.replica import Replica
+from kvstore.requests.coordinator import Coordinator
+from kvstore.requests.read import Read
+from kvstore.requests.tally import Tally
+from kvstore.requests.write import Write
+from kvstore.storage import merge
+from lab.faults.kv.checker import SLOPPY, STRICT, WEAK
+from lab.faults.kv.simulated import drawn_plan, kv_run
+from lab.faults.planted import Bug, Change
+from simulation.world import Scenario, World
+
+USUAL: dict[str, Any] = {"seconds": (1.0, 3.0), "pause_s": 0.08, "quorums": (STRICT, SLOPPY, WEAK), "hot_keys": 3}
+
+
+def under(*faults: str, **fields: Any) -> Scenario[object]:
+    """Return the scenario with all these faults at once, and with these `fields` in its plan."""
+
+    async def judge(world: World) -> None:
+        plan = drawn_plan(world.random("plan"))
+        await kv_run(world, replace(plan, faults=faults, overlap=len(faults), **USUAL | fields))
+
+    return judge
+
+
+# fmt: off
+BUGS = [
+    # Quorums
+    Bug("ack-before-quorum", "A write is acknowledged before W replicas have it.",
+        Change(Write.begin, "self.ask_holders()", "self.answer(copy)\nself.ask_holders()"),
+        verdict="lost", needs=under("flapping", quorums=(STRICT,)), seed=1),
+    Bug("ack-before-fsync", "With `--sync always`, a write is acknowledged before it is durable.",
+        Change(Node.__init__, 'settings.sync == "always"', "False"),
+        verdict="lost", needs=under("blackout", sync="always"), seed=3),
+    Bug("fallback-counts-as-owner", "A fallback node counts for PW, which only the owners of a key may do.",
+        Change(Tally.votes, "return votes, primary", "return votes, votes"),
+        verdict="lost", needs=under("flapping", quorums=(STRICT,)), seed=2),
+    Bug("empty-fallback-counts", "A fallback node that has never seen the key counts for a read's quorum.",
+        Change(Read._votes, " if copy}", "}"),
+        verdict="lost", needs=under("kill_two", "crash"), seed=2),
+    Bug("wiped-owner-counts", "An owner that has lost its disk counts for a read's quorum before it is refilled.",
+        Change(View.enter, "self.name in ring.members", "False"),
+        verdict="lost", needs=under("wipe"), seed=1),
+    Bug("write-forwarded-twice", "A write is forwarded to a second node although the first may have executed it.",
+        Change(Coordinator._on_placed, "isinstance(result, Unavailable)", "isinstance(result, (Unavailable, NoAnswer))"),
+        verdict="two siblings", needs=under("pause"), seed=8),
+
+    # Versions
+    Bug("dot-reused-after-wipe", "A node that has lost its disk gives out the same version numbers again.",
+        Change(Replica.make_version, "next(self._new_actors)", "self._on_loss.__self__.view.name.encode()[-1]"),
+        verdict="the same dot", needs=under("wipe", hot_keys=10, rounds=3), seed=6),
+    Bug("dot-reused-after-handoff", "A node that has handed a key off gives out the same version numbers again.",
+        Change(Replica._changed, "self._actors.pop(key, None)", "pass"),
+        verdict="the same dot", needs=under("all_alone", quorums=(WEAK,), seconds=(4.0, 5.0)), seed=3),
+    Bug("merge-drops-sibling", "A merge keeps only one of two concurrent values.",
+        Change(versions.merge, "other.vector), siblings)", "other.vector), sorted(siblings)[-1:])"),
+        verdict="lost", needs=under("partition"), seed=1),
+    Bug("merge-keeps-replaced-value", "A merge keeps a value that a later write has replaced.",
+        Change(versions.merge, "if not covers(one.vector, each)", "if each not in siblings"),
+        verdict="revived", needs=under("partition"), seed=1),
+    Bug("write-replaces-unseen", "A write replaces values that its client has not read.",
+        Change(versions.write, "covers(context, sibling)", "covers(vector, sibling)"),
+        verdict="lost", needs=under("clock_jump"), seed=1),
+
+    # Repair
+    Bug("repair-overwrites", "Read repair and handoff overwrite a replica's copy instead of merging with it.",
+        Change(Replica.merge, "if self.digest(key)", "if made_from and self.digest(key)"),
+        verdict="overwritten", needs=under("crash"), seed=1),
+    Bug("newer-hint-dropped", "A hint is dropped after its handoff, although a newer write has changed it meanwhile.",
+        Change(Hints._drop, "drop(key, digest)", "drop(key, self._replica.digest(key))"),
+        verdict="never got", needs=under("one_way", "flapping", hot_keys=1, pause_s=0.02), seed=1),
+    Bug("hint-dropped-early", "A hint is dropped while one of its owners is down.",
+        Change(Hints.round, "if up == owners and failed.isdisjoint(owners)", "if True"),
+        verdict="never got", needs=under("crash"), seed=1),
+    Bug("tombstone-dropped-early", "A tombstone is dropped without asking whether all members have it.",
+        Change(Tombstones.round, "ring = self._view, self._view.ring",
+               "ring = self._view, self._view.ring\nself._on_reap(self._replica.tombstones.copy())"),
+        verdict="revived", needs=under("crash"), seed=1),
+    Bug("tree-keeps-old-digest", "The Merkle tree keeps the digest of a value that was replaced.",
+        Change(Tree.replace, "old ^ new", "new"),
+        verdict="not settled", needs=under("crash", rounds=1), seed=1),
+    Bug("compaction-drops-live-records", "The merge of data files forgets the records that are still in use.",
+        Change(merge.move_live_records, "store.put(partition, key, entry[0], value)", "store.forget(partition, key)"),
+        verdict="lost", needs=under("clock_jump"), seed=1),
+
+    # Membership
+    Bug("new-owner-serves-early", "A new owner serves reads before it has received its keys.",
+        Change(Changes._receive, "await self._anti_entropy.exchange(name, ring.version)", "pass"),
+        verdict="lost", needs=under("join", "leave"), seed=1),
+    Bug("write-skips-new-owner", "While a key moves, its writes are not sent to the new owner.",
+        Change(Write.ask, "self.peers.call(name, PUT,",
+               "if name not in self.tally.preference.owners:\n    self.on_answer(name, None)\n"
+               "else: self.peers.call(name, PUT,"),
+        verdict="too few", needs=under("leave", "one_way", quorums=(STRICT,), pause_s=0.02), seed=1),
+    Bug("death-not-refuted", "A member that hears of its own death does not refute it with a higher incarnation.",
+        Change(Membership.hear, "rumour[0] + 1", "rumour[0]"),
+        verdict="not settled", needs=under("crash", rounds=1), seed=1),
+]
+# fmt: on

@@ -1,0 +1,88 @@
+"""The bugs that `mini simulate raft --bug NAME` plants.  lab/faults/planted.py explains the columns.
+
+These are the frequent mistakes around a Raft node: in what is saved, when it is sent, and what a client is told.  The
+mistakes within the node itself are planted in tests/raft/test_explorer.py.
+"""
+
+from dataclasses import replace
+
+from durable.appender import Appender
+from durable.journal import Journal
+from durable.replace_file import replace_file_soon
+from lab.faults.planted import Bug, Change
+from lab.faults.raft.simulated import Shape, drawn_plan, judge_raft, raft_run
+from raft.driver import Driver
+from raft.example_kv import Table
+from raft.host import Host
+from raft.storage import GroupStorage
+from simulation.world import Scenario, World
+
+
+def under(*faults: str, small_files: bool = False) -> Scenario[object]:
+    """Return the scenario with only these faults.  With `small_files`, snapshots and new segments are frequent."""
+
+    async def judge(world: World) -> object:
+        shape = Shape(world.random("shape"))
+        if small_files:
+            shape.snapshot_entries, shape.segment_bytes = 5, 300
+        return await raft_run(world, replace(drawn_plan(world.random("plan")), faults=faults), shape)
+
+    return judge
+
+
+# fmt: off
+BUGS = [
+    # What is saved, and what must wait for it
+    Bug("send-before-fsync", "Votes and acknowledgements are sent before what they promise is durable.",
+        Change(Driver._save, "ready.messages_at_once", "(*ready.messages, *ready.messages_at_once)"),
+        verdict="durability", needs=judge_raft, seed=2),
+    Bug("vote-without-fsync", "Only new entries get an fsync; a new term or a vote gets none.",
+        Change(Driver._save, "if ready.must_sync:", "if ready.must_sync and ready.entries:"),
+        verdict="memory", needs=judge_raft, seed=1),
+    Bug("vote-not-saved", "The term and the vote are not written to the disk.",
+        Change(GroupStorage.save, "records.append(self._state)", "pass"),
+        verdict="memory", needs=judge_raft, seed=1),
+    Bug("no-fsync-after-recovery", "The recovered journal counts as durable, although it may be only in the page cache.",
+        Change(Journal._recover, "replace_file(self._disk, segment.path, MAGIC + content[len(MAGIC) : whole])",
+               'file = self._disk.open(segment.path, "a")\nfile.truncate(whole)\nfile.close()'),
+        verdict="memory", needs=under("strike"), seed=30),
+    Bug("failed-fsync-retried", "A failed fsync is tried again, although the kernel has dropped the data.",
+        Change(Appender._break, "self.broken = True", "self._wanted = self.written\nreturn self._begin()"),
+        verdict="is corrupt", needs=under("fsync_error", "power_loss"), seed=2),
+    Bug("same-id-empty-disk", "A node sometimes comes back with its old id and an empty disk.",
+        Change(Host.__init__, "self.store = ",
+               "if disk.exists(folder) and random.random() < 0.3:\n"
+               '    for part in (f"{folder}/journal", f"{folder}/snapshots"):\n'
+               "        for name in disk.listdir(part):\n"
+               '            disk.unlink(f"{part}/{name}")\n'
+               "self.store = "),
+        verdict="memory", needs=judge_raft, seed=1),
+
+    # Snapshots
+    Bug("snapshot-without-sessions", "A snapshot leaves out the last request of each client's session.",
+        Change(Table.snapshot, "list(self.sessions.items())", "[(session, (0, None)) for session in self.sessions]"),
+        verdict="state machines", needs=judge_raft, seed=1),
+    Bug("log-before-snapshot-stays", "After a restart, the entries that a snapshot has replaced are in the log again.",
+        Change(GroupStorage._begin_behind, "log = self._entries", "log = []"),
+        verdict="the log begins with entry", needs=judge_raft, seed=1),
+    Bug("needed-segments-deleted", "Segments of the journal are deleted although no snapshot covers their entries.",
+        Change(GroupStorage.first_entry_at, "self._records[0][0] if self._records else ", ""),
+        verdict="the log begins with entry", needs=under("kill", "power_loss", small_files=True), seed=1),
+    Bug("snapshot-without-fsync", "A snapshot gets its final name before it is durable.",
+        Change(replace_file_soon, "await file.fsync()", "pass"),
+        verdict="is corrupt", needs=judge_raft, seed=1),
+
+    # What a client is told
+    Bug("result-by-index-alone", "A client gets the result at its index, although another leader's entry is there.",
+        Change(Driver._apply, "if term == entry.term:", "if True:"),
+        Change(Driver._follow, "if now.role is not Role.LEADER:", "if False:"),
+        verdict="no order explains", needs=judge_raft, seed=1),
+    Bug("read-without-quorum", "A leader serves a read without asking whether it still leads.",
+        Change(Driver.read, "self._asked.append(future)",
+               "future.set_result(None) if self.node.role is Role.LEADER else self._asked.append(future)"),
+        verdict="no order explains", needs=under("pause", "cut_off", "clock_rate"), seed=1),
+    Bug("read-before-apply", "A read does not wait until all committed entries are applied.",
+        Change(Driver._finish, "(read.index, waiting)", "(0, waiting)"),
+        verdict="no order explains", needs=judge_raft, seed=1),
+]
+# fmt: on

@@ -1,0 +1,123 @@
+"""The bugs that `mini simulate ratelimit --bug NAME` plants.  lab/faults/planted.py explains the columns."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from functools import partial
+from hashlib import sha1
+from typing import Any
+from unittest.mock import patch
+
+from lab.faults.planted import ROOT, Bug, Change
+from lab.faults.ratelimit.scenario import RULES_FAULTS, Limit
+from lab.faults.ratelimit.simulated import drawn_plan, ratelimit_run
+from lab.faults.redis.host import miniredis
+from ratelimit.config.reload import RulesFile
+from ratelimit.matching.rules import WhoIsCounted
+from ratelimit.stores import redis, redis_script
+from ratelimit.stores.failing import Substitute
+from ratelimit.stores.redis_link import RedisLink
+from simulation.world import Scenario, World
+
+ALGORITHMS, DRIVER = ROOT / "ratelimit/algorithms", ROOT / "ratelimit/stores/driver.lua"
+TOO_MANY = "admitted within"
+
+
+class LuaChange(Change):
+    """A change in the scripts that the limiters send to Redis."""
+
+    @contextmanager
+    def applied(self) -> Iterator[None]:
+        right_script = vars(redis)["script"]
+
+        def wrong_script(*arguments: Any) -> redis_script.Script:
+            text = right_script(*arguments).text.replace(self.right, self.wrong)
+            return redis_script.Script(sha1(text.encode()).hexdigest(), text)
+
+        with patch.object(redis, "script", wrong_script):
+            yield
+
+
+def busy(algorithm: str = "gcra", **fields: Any) -> Scenario[object]:
+    """Return the scenario with one limit under heavy load, and with these `fields` in its plan."""
+
+    async def judge(world: World) -> object:
+        plan = drawn_plan(world.random("plan"), "always")
+        plan = replace(plan, limits=(Limit(algorithm, 10, 1.0, 10),), on_failure="closed", think_s=0.02, **fields)
+        return await ratelimit_run(world, partial(miniredis, appendfsync="always"), plan)
+
+    return judge
+
+
+GCRA = busy()
+NO_REDIAL = Change(
+    RedisLink._dial,
+    "await asyncio.sleep(",
+    "if not self.dials:\n    await asyncio.Event().wait()\nawait asyncio.sleep(",
+)
+
+# fmt: off
+BUGS = [
+    # The algorithms
+    Bug("key-expires-early", "A limit's key expires while its bucket still holds requests.",
+        LuaChange(DRIVER, "return expires - asked_at + TTL_SLACK_MS", "return max(1, floor((expires - asked_at) / 8))"),
+        verdict=TOO_MANY, needs=busy("leaking_bucket"), seed=1),
+    Bug("window-never-ends", "A window never ends and its key never expires, so a caller is locked out forever.",
+        LuaChange(ALGORITHMS / "fixed_window.lua", "if elapsed < -per or elapsed >= per then", "if false then"),
+        LuaChange(DRIVER, ", 'PX', time_to_live(expires)", ""),
+        verdict="when all is well again", needs=busy("fixed_window"), seed=1),
+    Bug("full-window-admits", "A fixed window admits requests although it is full.",
+        LuaChange(ALGORITHMS / "fixed_window.lua", "if left < 0 then return 0, capacity",
+                  "if false then return 0, capacity"),
+        verdict=TOO_MANY, needs=busy("fixed_window"), seed=1),
+    Bug("hit-counts-half", "The sliding window counter counts each hit of the current window as half a hit.",
+        LuaChange(ALGORITHMS / "sliding_window_counter.lua", "(capacity - current) * per",
+                  "(capacity - current / 2) * per"),
+        verdict=TOO_MANY, needs=busy("sliding_window_counter"), seed=1),
+    Bug("log-counts-half", "The sliding window log counts only half of its entries.",
+        LuaChange(ALGORITHMS / "sliding_window_log.lua", "capacity - (length - old)", "capacity - length / 2"),
+        verdict=TOO_MANY, needs=busy("sliding_window_log"), seed=1),
+    Bug("double-refill", "The token bucket is refilled twice as fast as its rate.",
+        LuaChange(ALGORITHMS / "token_bucket.lua", "stored + elapsed * rate", "stored + 2 * elapsed * rate"),
+        verdict=TOO_MANY, needs=busy("token_bucket"), seed=1),
+    Bug("gcra-forgets-arrival-time", "GCRA ignores a theoretical arrival time that lies ahead.",
+        LuaChange(ALGORITHMS / "gcra.lua", "if beyond <= horizon and", "if beyond <= -per / 2 and"),
+        verdict=TOO_MANY, needs=GCRA, seed=1),
+
+    # Several limiters on one store
+    Bug("check-then-count", "A limiter checks first and counts afterwards, so others can check between the two steps.",
+        Change(redis.RedisStore.hit, "cluster = self.cluster",
+               "decisions = await self.peek(asks, now_ms)\n"
+               "if all(decision.allowed for decision in decisions):\n"
+               '    await self._evaluate(asks, now_ms, "hit")\n'
+               "return decisions"),
+        verdict=TOO_MANY, needs=GCRA, seed=1),
+    Bug("local-clocks", "Each limiter uses its own clock, which is wrong by minutes, instead of the store's.",
+        Change(redis.RedisStore._at, "return self._now_ms() if now_ms is None and self._now_ms is not None else now_ms",
+               'off_ms = vars(self).setdefault("off_ms", self.link._random.randrange(8) * 60_000)\n'
+               "return 1_700_000_000_000 + round(asyncio.get_running_loop().time() * 1000) + off_ms"),
+        verdict=TOO_MANY, needs=GCRA, seed=1),
+    Bug("denial-ignored", "A limiter allows every request, whatever the store has decided.",
+        Change(redis_script.decisions_of, "decision_of(reply, first)", "Decision(True, 0, 0, 0)"),
+        verdict=TOO_MANY, needs=GCRA, seed=2),
+    Bug("batch-shares-decision", "All hits that travel in one script get the decision of the first.",
+        Change(redis_script.decision_of, "allowed = reply[first]", "first = 0\nallowed = reply[first]"),
+        verdict=TOO_MANY, needs=GCRA, seed=1),
+
+    # Without a store
+    Bug("always-fails-open", "Without its store, a limiter allows requests although the rule says to deny them.",
+        Change(Substitute.hit, "policies or [self.on_failure] * len(asks)", '["open"] * len(asks)'),
+        verdict="and yet Hit", needs=GCRA, seed=1),
+    Bug("no-second-connect", "If the store is down at the start, the limiter never tries to connect again.",
+        NO_REDIAL,
+        verdict="nobody asks the store again", needs=busy(store_after_s=3.0, faults=()), seed=1),
+
+    # Rules
+    Bug("empty-rules-accepted", "A file of rules that is empty for a moment removes all limits.",
+        Change(RulesFile.reload, "if self.rules.rules and not rules.rules:", "if False:"),
+        verdict="no rule counts", needs=busy(faults=RULES_FAULTS, rounds=6, fault_s=(2.0, 4.0)), seed=1),
+    Bug("no-address-is-one-caller", "All requests without an address share one limit.",
+        Change(WhoIsCounted.of, "return None", 'return "ip="'),
+        verdict="denied for what others without an address have spent", needs=GCRA, seed=2),
+]
+# fmt: on

@@ -1,0 +1,77 @@
+"""`mini simulate`: its options reach the scenario, and `--bug` says whether and how a planted bug was caught."""
+
+import pytest
+from click.testing import CliRunner
+
+from cli.simulate import simulate
+from lab.faults import campaign
+from lab.faults.planted import bugs_of
+
+BUG = bugs_of("redis")["reply-before-fsync"]
+PLANT = f"redis --bug {BUG.name} --workers 1"
+
+
+def run(words):
+    return CliRunner().invoke(simulate, words.split())
+
+
+@pytest.mark.parametrize(
+    ("words", "name", "arguments"),
+    [
+        ("redis", "redis --appendfsync always", {"appendfsync": "always", "stress": None}),
+        ("redis --stress memory", "redis --appendfsync always --stress memory", {"stress": "memory"}),
+        ("kafka", "kafka", {"transactions": False}),
+        ("kafka --transactions", "kafka --transactions", {"transactions": True}),
+    ],
+)
+def test_the_options_of_a_server_reach_its_scenario_and_the_replay_command(words, name, arguments, monkeypatch):
+    calls = []
+    monkeypatch.setattr(campaign, "run", lambda name, judge, **seeds: calls.append((name, judge.keywords)))
+    assert run(words).exit_code == 0
+    ((called, keywords),) = calls
+    assert called == name
+    assert arguments.items() <= keywords.items()
+
+
+def test_a_bug_is_shown_and_caught_and_the_printed_command_replays_it():
+    found = run(PLANT)
+    assert found.exit_code == 0, found.output
+    for words in (BUG.mistake, "miniredis/persistence/files.py:", "    - ", "    + ", "Caught by", "must survive"):
+        assert words in found.output
+    assert "Traceback" not in found.output
+    replayed = run(found.output.rpartition("replay it: mini simulate ")[2])
+    assert replayed.exit_code == 0, replayed.output
+    assert "start redis" in replayed.output
+    assert replayed.output.endswith(found.output.partition("The checker says")[2])
+
+
+def test_seeds_that_miss_a_bug_say_so_and_are_skipped_when_resumed(tmp_path, monkeypatch):
+    monkeypatch.setattr(campaign, "commit", lambda: "abc")
+    monkeypatch.setattr(BUG, "verdict", "an error that no checker has")
+    words = f"{PLANT} --first-seed 1 --seeds 4 --resume {tmp_path / 'seeds'}"
+    first, again = run(words), run(words)
+    assert (first.exit_code, again.exit_code) == (1, 1)
+    assert "Not caught by any of 4 seeds" in first.output
+    assert "but not with the error that this bug is known for" in first.output
+    assert " passes" in first.output
+    assert " passes" not in again.output
+
+
+@pytest.mark.parametrize(
+    ("words", "advice"),
+    [
+        ("redis --bug reply-befor-fsync", "Did you mean 'reply-before-fsync'?"),
+        ("raft --bug x", "mini simulate raft --list-bugs"),
+        (f"{PLANT} --stress memory", "--stress cannot be used with --bug"),
+    ],
+)
+def test_a_mistake_gets_advice(words, advice):
+    result = run(words)
+    assert result.exit_code == 2
+    assert advice in result.output
+
+
+@pytest.mark.parametrize("server", simulate.commands)
+def test_every_bug_is_listed(server):
+    listed = [line.split(maxsplit=1) for line in run(f"{server} --list-bugs").output.splitlines()]
+    assert listed == [[name, bug.mistake] for name, bug in bugs_of(server).items()]

@@ -1,0 +1,58 @@
+"""Planting a bug.  These tests run no seed, so they are the quick check after a change of a server's source."""
+
+from importlib import import_module
+from pathlib import Path
+
+import pytest
+
+from cli.simulate import simulate
+from lab.faults.planted import Change, bugs_of, error_of
+
+
+class Account:
+    @property
+    def balance(self):
+        return 1 + 1
+
+
+def test_a_change_holds_only_within_its_block():
+    with (
+        pytest.raises(ZeroDivisionError),
+        Change(Account.balance, "return 1 + 1", "zero = 0\nreturn 1 / zero").applied(),
+    ):
+        _ = Account().balance
+    assert Account().balance == 2
+
+
+def test_a_change_is_shown_with_its_file_and_line():
+    line = Account.balance.fget.__code__.co_firstlineno + 2
+    shown = Change(Account.balance, "+", "-").shown()
+    assert shown == [f"tests/lab/faults/test_planted.py:{line}", "- return 1 + 1", "+ return 1 - 1"]
+
+
+@pytest.mark.parametrize("right", ["1", "3"])
+def test_words_that_do_not_occur_exactly_once_are_refused(right):
+    with pytest.raises(LookupError, match="exactly once"):
+        Change(Account.balance, right, "0").shown()
+
+
+def test_a_verdict_is_sought_neither_in_the_traceback_nor_in_the_trace():
+    failure = (
+        'Traceback (most recent call last):\n  File "x.py", line 1, in f\n    check("lost")\nViolated: late\n  twice\n'
+        "the last lines of the trace (time, callbacks, event):\n    lost"
+    )
+    assert error_of(failure) == "Violated: late\n  twice"
+
+
+@pytest.mark.parametrize("server", simulate.commands)
+def test_every_bug_fits_the_source_and_has_a_name_of_its_own_and_a_test(server):
+    bugs = bugs_of(server)
+    assert len(bugs) == len(import_module(f"lab.faults.{server}.planted_bugs").BUGS)
+    assert (Path(__file__).parent / server / "test_planted_bugs.py").exists()
+    for bug in bugs.values():
+        assert len({change.where for change in bug.changes}) == len(bug.changes), (
+            "a function takes one change at a time"
+        )
+        for change in bug.changes:
+            with change.applied():
+                assert len(change.shown()) > 1
