@@ -55,6 +55,7 @@ class FrameConnection(Link, asyncio.BufferedProtocol):
     def __init__(self, connections: OpenConnections, limits: Limits | None = None) -> None:
         super().__init__(connections, limits)
         self._shared = bytearray(SHARED_BYTES)
+        self._view = memoryview(self._shared)  # a slice of it copies nothing
         self._start = 0  # where the next frame starts in the shared buffer
         self._filled = 0  # where the received bytes end
         self._large: bytearray | None = None
@@ -89,8 +90,8 @@ class FrameConnection(Link, asyncio.BufferedProtocol):
         if self._large is not None:
             return memoryview(self._large)[self._large_filled :]
         if self._header_first and self._filled < self.header_bytes:
-            return memoryview(self._shared)[self._filled : self.header_bytes]
-        return memoryview(self._shared)[self._filled :]
+            return self._view[self._filled : self.header_bytes]
+        return self._view[self._filled :]
 
     def buffer_updated(self, size: int) -> None:
         if self._large is None:
@@ -126,7 +127,7 @@ class FrameConnection(Link, asyncio.BufferedProtocol):
         header = self.header_bytes
         while not self.held and self._filled - self._start >= header:
             try:
-                size = self.size_of_frame(bytes(self._shared[self._start : self._start + header]))
+                size = self.size_of_frame(self._view[self._start : self._start + header].tobytes())
             except BadFrame as error:
                 self.abort(str(error))
                 return
@@ -139,7 +140,7 @@ class FrameConnection(Link, asyncio.BufferedProtocol):
                 if size > SHARED_BYTES and self.may_begin(size):
                     self._begin_large(size)
                 return
-            whole = bytes(memoryview(self._shared)[self._start : end])
+            whole = self._view[self._start : end].tobytes()
             self._start = end
             self._header_first = False
             self.heard = True
@@ -158,7 +159,7 @@ class FrameConnection(Link, asyncio.BufferedProtocol):
         self._large_size = size
         self._large_filled = self._filled - self._start
         self._large = self._buffer(min(size, FIRST_BYTES))
-        self._large[: self._large_filled] = memoryview(self._shared)[self._start : self._filled]
+        self._large[: self._large_filled] = self._view[self._start : self._filled]
         self._start = self._filled = 0
 
     def _buffer(self, size: int) -> bytearray:
