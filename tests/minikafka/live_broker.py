@@ -11,7 +11,7 @@ from lab.processes.kafka import Kafka, mini_kafka_cluster
 from minikafka.client.cluster import Cluster, Timeouts, parse_bootstrap
 from minikafka.wire.frame import request_frame
 
-QUICK = ("group.initial.rebalance.delay.ms=0", "num.partitions=3")
+QUICK = ("group.initial.rebalance.delay.ms=0", "group.min.session.timeout.ms=3000", "num.partitions=3")
 
 
 @pytest.fixture(scope="module")

@@ -32,6 +32,8 @@ RECORDS = [(b"key %d" % number, b"value %d " % number * 20) for number in range(
 PATIENCE_S = 30.0
 GROUP_TOPIC = "shared"
 PARTITIONS = 6
+FETCH_WAIT_MS = 20
+"""A reader ends only when its last fetch has returned, and by default that fetch waits for half a second."""
 
 
 # -- writing and reading, client by client ----------------------------------------------------------------------------
@@ -39,6 +41,8 @@ PARTITIONS = 6
 
 def kcat(kafka, *arguments, given=b"") -> bytes:
     command = ["kcat", "-b", kafka.bootstrap, "-q", *arguments]
+    if "-C" in arguments:
+        command += ["-X", f"fetch.wait.max.ms={FETCH_WAIT_MS}"]
     return subprocess.run(command, input=given, capture_output=True, timeout=PATIENCE_S, check=True).stdout
 
 
@@ -48,7 +52,7 @@ def write_with_kcat(kafka, topic, codec):
 
 
 def read_with_kcat(kafka, topic):
-    lines = kcat(kafka, "-C", "-t", topic, "-p", "0", "-o", "beginning", "-e", "-K", "|").splitlines()
+    lines = kcat(kafka, "-C", "-t", topic, "-p", "0", "-o", "0", "-e", "-K", "|").splitlines()
     return [tuple(line.split(b"|")) for line in lines]
 
 
@@ -61,7 +65,10 @@ def write_with_confluent(kafka, topic, codec):
 
 
 def read_with_confluent(kafka, topic):
-    consumer = confluent_kafka.Consumer({"bootstrap.servers": kafka.bootstrap, "group.id": "unused"})
+    consumer = confluent_kafka.Consumer(
+        {"bootstrap.servers": kafka.bootstrap, "group.id": "unused", "fetch.wait.max.ms": FETCH_WAIT_MS}
+    )
+    consumer.list_topics(topic, PATIENCE_S)  # without a known leader, librdkafka waits for a timer
     consumer.assign([confluent_kafka.TopicPartition(topic, 0, confluent_kafka.OFFSET_BEGINNING)])
     found = consumer.consume(len(RECORDS), PATIENCE_S)
     consumer.close()
@@ -79,7 +86,9 @@ def write_with_kafka_python(kafka, topic, codec):
 
 
 def read_with_kafka_python(kafka, topic):
-    consumer = kafka_python.KafkaConsumer(bootstrap_servers=kafka.bootstrap, consumer_timeout_ms=int(PATIENCE_S * 1000))
+    consumer = kafka_python.KafkaConsumer(
+        bootstrap_servers=kafka.bootstrap, consumer_timeout_ms=int(PATIENCE_S * 1000), fetch_max_wait_ms=FETCH_WAIT_MS
+    )
     place = kafka_python.TopicPartition(topic, 0)
     consumer.assign([place])
     consumer.seek_to_beginning(place)
@@ -102,7 +111,9 @@ def write_with_aiokafka(kafka, topic, codec):
 
 def read_with_aiokafka(kafka, topic):
     async def read():
-        async with aiokafka.AIOKafkaConsumer(bootstrap_servers=kafka.bootstrap) as consumer:
+        async with aiokafka.AIOKafkaConsumer(
+            bootstrap_servers=kafka.bootstrap, fetch_max_wait_ms=FETCH_WAIT_MS
+        ) as consumer:
             consumer.assign([aiokafka.TopicPartition(topic, 0)])
             await consumer.seek_to_beginning()
             return [await asyncio.wait_for(consumer.getone(), PATIENCE_S) for _ in RECORDS]
@@ -216,7 +227,7 @@ class Members:
     # The readers
 
     def with_kcat(self, end: threading.Event) -> None:
-        command = ["kcat", "-b", self.kafka.bootstrap, "-q", "-u", "-f", "%p %o\n", "-X", "session.timeout.ms=6000"]
+        command = ["kcat", "-b", self.kafka.bootstrap, "-q", "-u", "-f", "%p %o\n", "-X", "session.timeout.ms=3000"]
         command += [
             "-X",
             "heartbeat.interval.ms=300",

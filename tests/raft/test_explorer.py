@@ -52,13 +52,13 @@ GIVEN_AWAY_IN = {
 """Mistakes that need too many coincidences for random worlds.  A story in tests/traces/raft finds each."""
 
 
-@pytest.mark.parametrize("first", range(0, SEEDS, IN_EACH))
-def test_worlds_keep_every_promise(first):
+@pytest.mark.parametrize("first", range(30, SEEDS, IN_EACH))
+def test_more_worlds_keep_every_promise(first):
     for seed in range(first, min(first + IN_EACH, SEEDS)):
         explore(seed)
 
 
-def test_the_explorer_goes_where_the_mistakes_are():
+def test_the_first_worlds_keep_every_promise_and_go_where_the_mistakes_are():
     """Worlds in which nothing happens would keep every promise."""
     worlds = [explore(seed) for seed in range(30)]
     nodes = [node for world in worlds for node in world.nodes.values()]
@@ -88,7 +88,8 @@ def gives_away(seed: int) -> bool:
 def test_a_planted_mistake_is_noticed(name):
     with planted(name):
         assert gives_away(GIVEN_AWAY_BY[name]) or any(gives_away(seed) for seed in range(300)), MISTAKES[name].__doc__
-    explore(GIVEN_AWAY_BY[name])  # without the mistake, the same seed passes
+    if GIVEN_AWAY_BY[name] >= SEEDS:  # the lower seeds pass in the tests above
+        explore(GIVEN_AWAY_BY[name])  # without the mistake, the same seed passes
 
 
 @pytest.mark.parametrize("name", GIVEN_AWAY_IN)

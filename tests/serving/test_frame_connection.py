@@ -64,8 +64,14 @@ async def test_frames_of_any_size_come_out_whole_and_in_order(chunk):
         assert served.frames == STREAM
 
 
+@pytest.fixture
+def endless_turn(monkeypatch):
+    """A connection without a transport cannot give way, which it would do on a busy machine."""
+    monkeypatch.setattr("serving.connection.TURN_SECONDS", float("inf"))
+
+
 @pytest.mark.parametrize("chunk", [1, 3, 7])
-async def test_frames_come_out_wherever_the_buffer_is_cut(chunk):
+async def test_frames_come_out_wherever_the_buffer_is_cut(chunk, endless_turn):
     """The test plays the transport, which may put any number of bytes into a buffer that it was given."""
     served = Frames(OpenConnections())
     whole = b"".join(frame(size, b"y") for size in (4, 9, 70_000, 5, 13))
@@ -79,7 +85,7 @@ async def test_frames_come_out_wherever_the_buffer_is_cut(chunk):
     assert served.frames == [frame(size, b"y") for size in (4, 9, 70_000, 5, 13)]
 
 
-async def test_behind_a_large_frame_the_header_of_the_next_is_read_first():
+async def test_behind_a_large_frame_the_header_of_the_next_is_read_first(endless_turn):
     served = Frames(OpenConnections())
     asked = []
     for piece in (

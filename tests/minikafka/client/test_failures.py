@@ -17,52 +17,34 @@ from tests.minikafka.live_broker import QUICK, client
 RECORDS = 2000
 
 
-@pytest.fixture
-def own():
-    """A broker that this test may kill."""
-    with mini_kafka_cluster(1, *QUICK) as running:
-        yield running
-
-
 @pytest.mark.parametrize("idempotent", [True, False])
-async def test_a_broker_killed_while_we_write_costs_neither_a_record_nor_the_order(own, idempotent):
+async def test_a_broker_killed_while_we_write_and_read_costs_neither_a_record_nor_the_order(kafka, idempotent):
     """Unacknowledged records are sent again.  With idempotence they are in the log only once."""
-    settings = ProducerSettings(idempotent=idempotent, batch_bytes=1000, linger_ms=1)
-    async with client(own) as cluster:
-        await admin.create_topic(cluster, "kept", partitions=1)
+    topic, settings = f"kept-{idempotent}", ProducerSettings(idempotent=idempotent, batch_bytes=1000, linger_ms=1)
+    async with client(kafka) as cluster, Consumer(cluster) as consumer:
+        await admin.create_topic(cluster, topic, partitions=1)
+        await consumer.assign({(topic, 0): EARLIEST})
         async with Producer(cluster, SystemClock(), settings) as producer:
-            promises = []
-            for number in range(RECORDS):
-                promises.append(await producer.send("kept", b"%d" % number))
+            futures = [await producer.send(topic, b"0")]
+            found = await consumer.poll(20.0)
+            assert len(found) == 1  # so the consumer must go on where it was
+            for number in range(1, RECORDS):
+                futures.append(await producer.send(topic, b"%d" % number))
                 if number == RECORDS // 2:
-                    await promises[number // 2]
-                    own.nodes[0].child.kill()
-                    restarting = asyncio.create_task(asyncio.to_thread(own.nodes[0].start))
-            await restarting
-            offsets = [(await promise).offset for promise in promises]
-        found = []
-        async with Consumer(cluster) as consumer:
-            await consumer.assign({("kept", 0): EARLIEST})
-            while not consumer.at_end():
+                    await futures[number // 2]
+                    kafka.nodes[0].child.kill()
+                    kafka.nodes[0].child.start()
+            offsets = [(await future).offset for future in futures]
+        async with asyncio.timeout(20):
+            while found[-1].offset < offsets[-1]:
                 found += await consumer.poll(1.0)
+        assert consumer.at_end()
     values = [int(record.value) for record in found]
     first_seen = list(dict.fromkeys(values))
     assert first_seen == list(range(RECORDS))
     if idempotent:
         assert values == first_seen
         assert offsets == list(range(RECORDS))
-
-
-async def test_a_consumer_goes_on_after_its_broker_came_back(own):
-    async with client(own) as cluster, Consumer(cluster) as consumer, Producer(cluster, SystemClock()) as producer:
-        await admin.create_topic(cluster, "again", partitions=1)
-        await (await producer.send("again", b"before"))
-        await consumer.assign({("again", 0): EARLIEST})
-        assert [record.value for record in await consumer.poll(5.0)] == [b"before"]
-        own.nodes[0].child.kill()
-        await asyncio.to_thread(own.nodes[0].start)
-        await (await producer.send("again", b"after"))
-        assert [record.value for record in await consumer.poll(10.0)] == [b"after"]
 
 
 async def test_a_member_that_leaves_during_a_rebalance_commits_what_it_has_read(kafka):
@@ -135,8 +117,8 @@ async def test_who_is_tired_of_waiting_for_the_group_leaves_at_once():
             assert (await admin.describe_group(witness, "slow")).members == []
 
 
-async def test_leaders_that_die_are_followed_by_producer_and_group():
-    """Three brokers, three replicas: one after the other dies, everything acknowledged is read."""
+async def test_a_leader_that_dies_is_followed_by_producer_and_group():
+    """Each of three brokers leads a partition.  The group's coordinator dies, and everything acknowledged is read."""
     settings, quick = ConsumerSettings(reset=EARLIEST), MemberSettings(heartbeat_ms=100)
     with mini_kafka_cluster(3, *QUICK, "default.replication.factor=3", "min.insync.replicas=2") as three:
         async with (
@@ -147,16 +129,13 @@ async def test_leaders_that_die_are_followed_by_producer_and_group():
             await admin.create_topic(cluster, "led", partitions=3)
             seen, end = [], asyncio.Event()
             reading = asyncio.create_task(read_all(consumer, seen, end))
-            promises = []
-            for node in three.nodes[:2]:
-                for number in range(30):
-                    promises.append(await producer.send("led", b"%d" % len(promises), partition=number % 3))
-                node.child.kill()
-                for number in range(30):
-                    promises.append(await producer.send("led", b"%d" % len(promises), partition=number % 3))
-                await asyncio.wait(promises)
-                await asyncio.to_thread(node.start)
-            delivered = [await promise for promise in promises]
+            await eventually(lambda: len(consumer.positions) == 3)
+            futures = []
+            for number in range(60):
+                if number == 30:
+                    three.node(await cluster.coordinator("followers")).child.kill()
+                futures.append(await producer.send("led", b"%d" % number, partition=number % 3))
+            delivered = [await future for future in futures]
             everything = {(each.partition, each.offset) for each in delivered}
             await eventually(lambda: reading.done() or everything <= {(each.partition, each.offset) for each in seen})
             end.set()

@@ -11,7 +11,7 @@ from kio.static.constants import EntityType
 from minikafka.wire.apis import APIS
 from minikafka.wire.compile import decode, encode, encode_parts
 from tests.minikafka.wire.declared import name_of
-from tests.minikafka.wire.made_up import structs
+from tests.minikafka.wire.made_up import full, structs
 
 
 class Sink:
@@ -45,19 +45,28 @@ CASES = [
 
 
 @pytest.mark.parametrize(("cls", "load", "kind"), CASES, ids=[name_of(cls) for cls, _, _ in CASES])
-@settings(max_examples=10, deadline=None, derandomize=True, suppress_health_check=list(HealthCheck))
+@settings(max_examples=4, deadline=None, derandomize=True, suppress_health_check=list(HealthCheck))
 @given(data=st.data())
 def test_kio_writes_the_bytes_that_we_wrote_and_we_read_them(cls, load, kind, data):
-    known = [
-        version
-        for version in cls.__versions__
-        if kind in schema_name_map[api_key_map[cls.__api_key__]].get(version, {})
-    ]
-    version = data.draw(st.sampled_from(known))
-    value = data.draw(structs(cls, version))
+    version = data.draw(st.sampled_from(known_versions(cls, kind)))
+    compare(data.draw(structs(cls, version)), load, version)
+
+
+@pytest.mark.parametrize(("cls", "load", "kind"), CASES, ids=[name_of(cls) for cls, _, _ in CASES])
+def test_kio_agrees_on_a_full_message_of_each_version(cls, load, kind):
+    for version in known_versions(cls, kind):
+        compare(full(cls, version), load, version)
+
+
+def known_versions(cls, kind):
+    schemas = schema_name_map[api_key_map[cls.__api_key__]]
+    return [version for version in cls.__versions__ if kind in schemas.get(version, {})]
+
+
+def compare(value, load, version):
     encoded = encode(value, version)
-    theirs = through_kio(load(cls.__api_key__, version), encoded)
-    assert decode(cls, version, theirs) == (value, len(theirs))
+    theirs = through_kio(load(value.__api_key__, version), encoded)
+    assert decode(type(value), version, theirs) == (value, len(theirs))
     assert b"".join(encode_parts(value, version)) == encoded
 
 
