@@ -76,7 +76,7 @@ class Progress:
             self.in_flight.append(last_index)
 
     def agreed(self, index: int) -> bool:
-        """Record that the logs are equal up to `index`.  Return whether this is new, as answers may come out of order."""
+        """Record that the logs are equal up to `index`.  Return whether this is new, as replies may come out of order."""
         while self.in_flight and self.in_flight[0] <= index:
             self.in_flight.popleft()
         advanced = index > self.match_index

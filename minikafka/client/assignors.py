@@ -30,8 +30,8 @@ def share_by_range(wanted: Mapping[str, list[str]], partitions: Mapping[str, int
     for topic in sorted(partitions):
         members = [member for member, topics in wanted.items() if topic in topics]
         start = 0
-        for partition, member in enumerate(members):
-            size = partitions[topic] // len(members) + (partition < partitions[topic] % len(members))
+        for rank, member in enumerate(members):
+            size = partitions[topic] // len(members) + (rank < partitions[topic] % len(members))
             assignments[member] += [(topic, index) for index in range(start, start + size)]
             start += size
     return assignments

@@ -8,7 +8,7 @@ The partition's leader is the coordinator.  It first reads the whole log (`load`
 becomes the leader (`resign`).  The code is sans-IO, so each call gets the current time.  After each call, the owner
 appends any new records and sets one timer to `next_deadline_ms`.
 
-A response that depends on records waits until they are committed: assignments, offset commits, deletions.  Other answers
+A response that depends on records waits until they are committed: assignments, offset commits, deletions.  Other responses
 are given at once.
 
 Source: Kafka `GroupCoordinatorShard`, `CoordinatorRuntime`.

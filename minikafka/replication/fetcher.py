@@ -203,7 +203,7 @@ class Fetcher:
     def _take(
         self, key: Key, copied: Copied, response: FetchResponse.Topic.Partition, now_ms: int, wall_ms: int
     ) -> None:
-        """Apply the response for one partition: append, truncate or rest.  Ignore a stale answer."""
+        """Apply the response for one partition: append, truncate or back off.  Ignore a stale response."""
         partition = copied.partition
         if copied.asked != (partition.leader_epoch, partition.log.log_end_offset):
             return

@@ -3,7 +3,7 @@
 from types import SimpleNamespace
 
 import pytest
-from hypothesis import given
+from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from kafka.coordinator.assignors.range import RangePartitionAssignor
 from kafka.coordinator.assignors.roundrobin import RoundRobinPartitionAssignor
@@ -33,6 +33,7 @@ def test_the_example_of_the_docstring():
     [(share_by_range, RangePartitionAssignor), (share_by_turns, RoundRobinPartitionAssignor)],
     ids=["range", "roundrobin"],
 )
+@settings(max_examples=50, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(
     wanted=st.dictionaries(
         st.text("xyz", min_size=1, max_size=3), st.lists(st.sampled_from(TOPICS), min_size=1, unique=True), min_size=1

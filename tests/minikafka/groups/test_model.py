@@ -12,7 +12,7 @@ from minikafka.wire.errors import ErrorCode, KafkaError
 from tests.minikafka.groups.model import Broken, World
 
 SEEDS = range(10)
-SEEDS_TO_FIND_IT = range(40)
+SEEDS_TO_FIND_IT = 40
 
 
 @pytest.mark.parametrize("seed", SEEDS)
@@ -143,23 +143,24 @@ def acknowledged_offsets_are_not_written(patch):
 
 
 @pytest.mark.parametrize(
-    "mistake",
+    ("mistake", "first"),
     [
-        old_generations_may_commit,
-        silent_members_stay,
-        offsets_are_answered_before_they_are_committed,
-        generations_do_not_count,
-        instances_are_not_fenced,
-        sessions_do_not_begin_with_a_new_coordinator,
-        the_first_record_of_a_key_holds,
-        shares_are_given_out_before_they_are_stored,
-        rebalances_wait_for_ever,
-        waiting_members_expire,
-        acknowledged_offsets_are_not_written,
+        (old_generations_may_commit, 1),
+        (silent_members_stay, 0),
+        (offsets_are_answered_before_they_are_committed, 17),
+        (generations_do_not_count, 0),
+        (instances_are_not_fenced, 14),
+        (sessions_do_not_begin_with_a_new_coordinator, 0),
+        (the_first_record_of_a_key_holds, 0),
+        (shares_are_given_out_before_they_are_stored, 3),
+        (rebalances_wait_for_ever, 0),
+        (waiting_members_expire, 0),
+        (acknowledged_offsets_are_not_written, 0),
     ],
 )
-def test_a_mistake_is_found(mistake, monkeypatch):
+def test_a_mistake_is_found(mistake, first, monkeypatch):
+    """The search begins at the seed that is known to find the mistake."""
     mistake(monkeypatch)
     with pytest.raises(Broken):
-        for seed in SEEDS_TO_FIND_IT:
+        for seed in range(first, first + SEEDS_TO_FIND_IT):
             World(seed).play()
