@@ -8,15 +8,19 @@ Every command reaches its data through here, so four duties are met in one place
     notifying   a change counts as dirty, goes to keyspace subscribers, and wakes the clients that wait for the key
 
 Only look-ups for reading count as hits and misses.
+
+A large database keeps its dicts in shards (keyspace/shards.py).  So most methods first choose the shard of their key.
+A small database is its own only shard.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, MutableMapping, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from miniredis.errors import WrongType
 from miniredis.keyspace.buckets import Buckets
+from miniredis.keyspace.shards import SHARDS, SPLIT_KEYS, Shard, ShardedDict, hash_bytes
 from miniredis.values.streams import Stream
 from miniredis.values.strings import STRING
 
@@ -40,6 +44,7 @@ class Database:
         "expiry_cursor",
         "index",
         "keys",
+        "shards",
         "touched",
         "values",
         "watchers",
@@ -49,10 +54,11 @@ class Database:
     def __init__(self, engine: Engine, index: int) -> None:
         self.engine = engine
         self.index = index
-        self.values: dict[bytes, Value] = {}
-        self.expires: dict[bytes, int] = {}  # ms since 1970, for keys that have a time to live
-        self.touched: dict[bytes, int] = {}  # LRU: seconds of last use; LFU: see eviction.py
-        self.weights: dict[bytes, int] = {}  # bytes of each key, while `maxmemory` is set
+        self.values: MutableMapping[bytes, Value] = {}
+        self.expires: MutableMapping[bytes, int] = {}  # ms since 1970, for keys that have a time to live
+        self.touched: MutableMapping[bytes, int] = {}  # LRU: seconds of last use; LFU: see eviction.py
+        self.weights: MutableMapping[bytes, int] = {}  # bytes of each key, while `maxmemory` is set
+        self.shards: list[Shard] | None = None  # once the database is large; the four dicts above then read from them
         self.keys = Buckets(engine.bucket_seed)  # the keys of `values`, for scans and random picks
         self.expiring = Buckets(engine.bucket_seed)  # the keys of `expires`
         self.expiry_cursor = 0  # where the active cycle goes on
@@ -60,7 +66,12 @@ class Database:
         self.blocked: dict[bytes, dict[Session, None]] = {}  # waiting clients in order of arrival; see blocking.py
 
     def __len__(self) -> int:
-        return len(self.values)
+        return self.keys.count
+
+    @property
+    def all_shards(self) -> Sequence[Shard | Database]:
+        """The objects whose plain dicts hold the data: the shards, or this database itself while it is small."""
+        return self.shards or [self]
 
     # -- looking ------------------------------------------------------------------------------------------------
 
@@ -71,8 +82,9 @@ class Database:
 
     def peek(self, key: bytes) -> Value | None:
         """Return the value at `key`, without counting a hit or a miss and without stamping the key."""
-        value = self.values.get(key)
-        if value is not None and key in self.expires and self._has_expired(key):
+        shard = self.shards[hash_bytes(key)[0]] if self.shards else self
+        value = shard.values.get(key)
+        if value is not None and key in shard.expires and self._has_expired(key, shard):
             return None
         return value
 
@@ -99,12 +111,13 @@ class Database:
     def find(self, key: bytes) -> Value | None:
         """Return the value of any type at `key`, for reading.  This counts as a hit or a miss."""
         engine = self.engine
-        value = self.values.get(key)
-        if value is not None and not (key in self.expires and self._has_expired(key)):
+        shard = self.shards[hash_bytes(key)[0]] if self.shards else self
+        value = shard.values.get(key)
+        if value is not None and not (key in shard.expires and self._has_expired(key, shard)):
             engine.keyspace_hits += 1
             if engine.touching:
-                self.touched[key] = (
-                    engine.stamp(self.touched.get(key, 0)) if engine.counting_uses else engine.first_stamp
+                shard.touched[key] = (
+                    engine.stamp(shard.touched.get(key, 0)) if engine.counting_uses else engine.first_stamp
                 )
             return value
         engine.keyspace_misses += 1
@@ -114,12 +127,13 @@ class Database:
 
     def find_to_write(self, key: bytes) -> Value | None:
         """Return the value of any type at `key`, for changing."""
-        value = self.values.get(key)
-        if value is None or (key in self.expires and self._has_expired(key)):
+        shard = self.shards[hash_bytes(key)[0]] if self.shards else self
+        value = shard.values.get(key)
+        if value is None or (key in shard.expires and self._has_expired(key, shard)):
             return None
         engine = self.engine
         if engine.touching:
-            self.touched[key] = engine.stamp(self.touched.get(key, 0)) if engine.counting_uses else engine.first_stamp
+            shard.touched[key] = engine.stamp(shard.touched.get(key, 0)) if engine.counting_uses else engine.first_stamp
         return value
 
     def string(self, key: bytes) -> bytes | bytearray | None:
@@ -157,7 +171,7 @@ class Database:
         value = self.find_to_write(key)
         if value is None:
             value = kind()
-            self._add(key, value)
+            self.store(key, value)
             return value
         if type(value) is kind:
             return value
@@ -165,7 +179,8 @@ class Database:
 
     def expires_at(self, key: bytes) -> int | None:
         """Return when `key` expires, in ms since 1970, or None if it never does."""
-        return self.expires.get(key)
+        shard = self.shards[hash_bytes(key)[0]] if self.shards else self
+        return shard.expires.get(key)
 
     def scan(self, cursor: int) -> tuple[int, list[bytes]]:
         """Return the next cursor and some keys, which may include expired ones.  See Buckets."""
@@ -176,21 +191,13 @@ class Database:
         return self.keys.pick(self.engine.random)
 
     def items(self) -> Iterator[tuple[bytes, Value, int | None]]:
-        """Yield (key, value, expires_at_ms or None) for every key in order of insertion, for snapshots."""
-        expires = self.expires
-        for key, value in self.values.items():
-            yield key, value, expires.get(key)
+        """Yield (key, value, expires_at_ms or None) for every key, for snapshots."""
+        for shard in self.all_shards:
+            expires = shard.expires
+            for key, value in shard.values.items():
+                yield key, value, expires.get(key)
 
     # -- changing -----------------------------------------------------------------------------------------------
-
-    def _add(self, key: bytes, value: Value) -> None:
-        self.values[key] = value
-        self.keys.add(key)
-        self.touched[key] = self.engine.first_stamp
-        if self.blocked and key in self.blocked:
-            self.engine.ready.append((self, key))
-        if self.engine.notifying:
-            self.engine.notify("new", key, self.index)
 
     def store(self, key: bytes, value: Value, *, keep_ttl: bool = False) -> None:
         """Put `value` at `key`, whatever was there before; the time to live of `key` ends unless `keep_ttl`.
@@ -198,58 +205,79 @@ class Database:
         If `key` has expired, it is removed first, and subscribers and the log are told so.  Nobody is told of the new
         value: the command does that by calling `changed` with the name of its event.
         """
-        if key in self.expires and (self._has_expired(key) or not keep_ttl):
+        engine = self.engine
+        shard = self.shards[hash_bytes(key)[0]] if self.shards else self
+        if key in shard.expires and (self._has_expired(key, shard) or not keep_ttl):
             self.persist(key)
-        if key in self.values:
-            self.values[key] = value
-            engine = self.engine
+        if self.blocked and key in self.blocked:
+            engine.ready.append((self, key))
+        if key in shard.values:
+            shard.values[key] = value
             if engine.touching:
-                self.touched[key] = (
-                    engine.stamp(self.touched.get(key, 0)) if engine.counting_uses else engine.first_stamp
+                shard.touched[key] = (
+                    engine.stamp(shard.touched.get(key, 0)) if engine.counting_uses else engine.first_stamp
                 )
-            if self.blocked and key in self.blocked:
-                self.engine.ready.append((self, key))
-        else:
-            self._add(key, value)
+            return
+        shard.values[key] = value
+        shard.touched[key] = engine.first_stamp
+        self.keys.add(key)
+        if shard is self and self.keys.count > SPLIT_KEYS:
+            self._split()
+        if engine.notifying:
+            engine.notify("new", key, self.index)
+
+    def _split(self) -> None:
+        """Move all keys into shards."""
+        self.shards = shards = [Shard() for _ in range(SHARDS)]
+        self.values = ShardedDict([shard.values for shard in shards], self.values)
+        self.expires = ShardedDict([shard.expires for shard in shards], self.expires)
+        self.touched = ShardedDict([shard.touched for shard in shards], self.touched)
+        self.weights = ShardedDict([shard.weights for shard in shards], self.weights)
 
     def store_strings(self, pairs: Sequence[bytes]) -> None:
         """Store alternating keys and values, for MSET.  This equals `store` and `changed` for each, but is faster."""
         engine = self.engine
-        values, touched, stamp = self.values, self.touched, engine.first_stamp
+        shards, stamp = self.shards, engine.first_stamp
         keys = pairs[::2]
         observed = engine.weighing or engine.notifying or engine.counting_uses or engine.tracked
-        if observed or self.expires or self.watchers or self.blocked:
+        if observed or self.expiring.count or self.watchers or self.blocked:
             for key, value in zip(keys, pairs[1::2], strict=True):
                 self.store(key, value)
                 self.changed(key, "set")
             return
         for key, value in zip(keys, pairs[1::2], strict=True):
-            if key not in values:
+            shard = shards[hash_bytes(key)[0]] if shards else self
+            if key not in shard.values:
                 self.keys.add(key)
-            values[key] = value
-            touched[key] = stamp
+            shard.values[key] = value
+            shard.touched[key] = stamp
+        if not shards and self.keys.count > SPLIT_KEYS:
+            self._split()
         engine.dirty += len(keys)
 
     def delete(self, key: bytes) -> bool:
         """Remove `key`, and return whether it existed.  The caller reports the change."""
-        value = self.values.pop(key, None)
+        shard = self.shards[hash_bytes(key)[0]] if self.shards else self
+        value = shard.values.pop(key, None)
         if value is None:
             return False
         if type(value) is Stream:
             self.wake(key)  # the consumers that wait in its groups get an error
         self.keys.discard(key)
-        self.touched.pop(key, None)
-        if self.weights:
-            self.engine.eviction.booked -= self.weights.pop(key, 0)
-        if key in self.expires:
-            self.persist(key)
+        shard.touched.pop(key, None)
+        if shard.weights:
+            self.engine.eviction.booked -= shard.weights.pop(key, 0)
+        if key in shard.expires:
+            del shard.expires[key]
+            self.expiring.discard(key)
         return True
 
     def set_expiry(self, key: bytes, at_ms: int) -> None:
         """Let `key`, which must exist, expire at `at_ms`."""
-        if key not in self.expires:
+        shard = self.shards[hash_bytes(key)[0]] if self.shards else self
+        if key not in shard.expires:
             self.expiring.add(key)
-        self.expires[key] = at_ms
+        shard.expires[key] = at_ms
 
     def let_expire(self, key: bytes, at_ms: int, *conditions: bytes) -> None:
         """Let `key`, which must exist, expire at `at_ms`, and tell subscribers and the log: EXPIRE and GETEX do this.
@@ -269,7 +297,8 @@ class Database:
 
     def persist(self, key: bytes) -> bool:
         """Remove the time to live of `key`, and return whether it had one."""
-        if self.expires.pop(key, None) is None:
+        shard = self.shards[hash_bytes(key)[0]] if self.shards else self
+        if shard.expires.pop(key, None) is None:
             return False
         self.expiring.discard(key)
         return True
@@ -343,8 +372,9 @@ class Database:
         return count
 
     def _empty(self) -> None:
-        self.engine.eviction.booked -= sum(self.weights.values())
+        self.engine.eviction.booked -= sum(sum(shard.weights.values()) for shard in self.all_shards)
         self.values, self.expires, self.touched, self.weights = {}, {}, {}, {}
+        self.shards = None
         self.keys, self.expiring = Buckets(self.engine.bucket_seed), Buckets(self.engine.bucket_seed)
         self.expiry_cursor = 0
 
@@ -354,7 +384,7 @@ class Database:
         other._touch_swapped(self)
         self._wake_for_present_keys()  # a stream that goes away concerns the consumers that wait for it
         other._wake_for_present_keys()
-        for name in ("values", "expires", "touched", "weights", "keys", "expiring", "expiry_cursor"):
+        for name in ("values", "expires", "touched", "weights", "shards", "keys", "expiring", "expiry_cursor"):
             mine, theirs = getattr(self, name), getattr(other, name)
             setattr(self, name, theirs)
             setattr(other, name, mine)
@@ -388,13 +418,14 @@ class Database:
 
     def peek_expired(self, key: bytes) -> bool:
         """Return whether `key` has expired, without removing it."""
-        at_ms = self.expires.get(key)
+        shard = self.shards[hash_bytes(key)[0]] if self.shards else self
+        at_ms = shard.expires.get(key)
         return at_ms is not None and at_ms < self.engine.now_ms
 
-    def _has_expired(self, key: bytes) -> bool:
+    def _has_expired(self, key: bytes, shard: Shard | Database) -> bool:
         """Return whether `key`, which has a time to live, has expired.  If so, remove it, except during CLIENT PAUSE."""
         engine = self.engine
-        if self.expires[key] >= engine.now_ms or engine.loading:
+        if shard.expires[key] >= engine.now_ms or engine.loading:
             return False
         if engine.expiring_paused:
             return True

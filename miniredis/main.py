@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import logging
 import os
 from collections.abc import Sequence
@@ -26,13 +27,16 @@ from miniredis.server import Server
 from miniredis.settings.listening import follow
 from miniredis.settings.options import OPTIONS
 from serving.clock import SystemClock
-from serving.garbage import collect_seldom
+from serving.garbage import MIDDLE_LOOKS, YOUNG_LOOKS, YOUNG_OBJECTS
 from serving.logs import LEVELS, Syslog
 from serving.program import Process, Program, StartError
 from serving.program import main as run
 from serving.readers import read_arguments, read_environment, read_redis_conf
 
 logger = logging.getLogger("miniredis")
+
+GARBAGE_THRESHOLDS = (YOUNG_OBJECTS // 10, YOUNG_LOOKS, MIDDLE_LOOKS * 10)
+"""The collector scans new objects in smaller steps than in the other servers, because each bucket has a dozen keys."""
 
 USAGE = """Usage: mini redis start [redis.conf] [--directive value ...]
 
@@ -104,7 +108,7 @@ def follow_settings(process: Process, server: Server) -> None:
 
 def main(arguments: Sequence[str]) -> int:
     """Run a server as `arguments` say, until it ends."""
-    collect_seldom()
+    gc.set_threshold(*GARBAGE_THRESHOLDS)
     return run(replace(PROGRAM, build=partial(build, arguments=arguments)), arguments)
 
 

@@ -26,7 +26,7 @@ CURSOR_BITS = 64
 class Buckets:
     """The keys of one dict.  The owner adds each key once and discards it once."""
 
-    __slots__ = ("_buckets", "_count", "_full", "_mask", "_seed", "_split", "_wide_mask")
+    __slots__ = ("_buckets", "_full", "_mask", "_seed", "_split", "_wide_mask", "count")
 
     def __init__(self, seed: int = 0) -> None:
         self._seed = seed  # unknown to clients, so that they cannot choose keys that share a bucket
@@ -34,26 +34,26 @@ class Buckets:
         self._mask = 0  # the bits of the hash that address a bucket that is not split yet
         self._wide_mask = 1  # one bit more: addresses those that are split
         self._split = 0  # the next bucket to split; all before it are split
-        self._count = 0
+        self.count = 0  # of keys; reading it is faster than `len`
         self._full = LOAD  # keys at which the next bucket is split
 
     def __len__(self) -> int:
-        return self._count
+        return self.count
 
     def add(self, key: bytes) -> None:
         digest = xxh3_64_intdigest(key, self._seed)
         index = digest & self._mask
         self._buckets[index if index >= self._split else digest & self._wide_mask].append(key)
-        self._count += 1
-        if self._count > self._full:
+        self.count += 1
+        if self.count > self._full:
             self._split_next()
 
     def discard(self, key: bytes) -> None:
         digest = xxh3_64_intdigest(key, self._seed)
         index = digest & self._mask
         self._buckets[index if index >= self._split else digest & self._wide_mask].remove(key)
-        self._count -= 1
-        if self._count < self._full >> 2:
+        self.count -= 1
+        if self.count < self._full >> 2:
             self._merge_last()
 
     def _split_next(self) -> None:
@@ -61,9 +61,10 @@ class Buckets:
         seed = self._seed
         stay: list[bytes] = []
         move: list[bytes] = []
-        for key in self._buckets[self._split]:
+        bucket = self._buckets[self._split]
+        for key in bucket:
             (move if xxh3_64_intdigest(key, seed) & bit else stay).append(key)
-        self._buckets[self._split] = stay
+        bucket[:] = stay  # the garbage collector would have to scan a new list
         self._buckets.append(move)
         self._full += LOAD
         self._split += 1

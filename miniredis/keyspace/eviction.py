@@ -31,6 +31,7 @@ from typing import TYPE_CHECKING, Any
 
 from miniredis.command import Flag
 from miniredis.errors import OutOfMemory
+from miniredis.keyspace.shards import hash_bytes
 from miniredis.values.hashes import Hash
 from miniredis.values.sorted_sets import SortedSet
 from miniredis.values.streams import Stream
@@ -115,7 +116,8 @@ class Eviction:
             self.engine.weighing = False
             self.booked = 0
             for database in self.engine.databases:
-                database.weights = {}
+                for shard in database.all_shards:
+                    shard.weights.clear()
         (self.engine.guards.add if weighing else self.engine.guards.discard)("maxmemory")
         self.full = False
         self.pool.clear()
@@ -127,30 +129,32 @@ class Eviction:
     def _weigh_everything(self) -> None:
         self.booked = 0
         for database in self.engine.databases:
-            for value in database.values.values():
-                if type(value) is Stream:
-                    value.weigh_groups()
-            database.weights = {key: weight_of(key, value) for key, value in database.values.items()}
-            self.booked += sum(database.weights.values())
+            for shard in database.all_shards:
+                for key, value in shard.values.items():
+                    if type(value) is Stream:
+                        value.weigh_groups()
+                    shard.weights[key] = weight_of(key, value)
+                self.booked += sum(shard.weights.values())
 
     def weigh(self, database: Database, key: bytes) -> None:
         """Update the weight of a new or changed `key`.  `Database.delete` subtracts the weight of a removed key."""
-        value = database.values.get(key)
+        shard = database.shards[hash_bytes(key)[0]] if database.shards else database
+        value = shard.values.get(key)
         if value is not None:
             weight = weight_of(key, value, SAMPLES, True)
-            self.booked += weight - database.weights.get(key, 0)
-            database.weights[key] = weight
+            self.booked += weight - shard.weights.get(key, 0)
+            shard.weights[key] = weight
 
     def used(self) -> int:
         """Return the bytes of data.  Without `maxmemory`, they are estimated from a sample of each database."""
         databases = self.engine.databases
-        others = sum(len(database.expires) for database in databases) * EXPIRY_OVERHEAD + self.engine.functions.weight
+        others = sum(database.expiring.count for database in databases) * EXPIRY_OVERHEAD + self.engine.functions.weight
         if self.engine.weighing:
             return max(self.booked + others, EMPTY_BYTES)
         return others + sum(self._sampled(database) for database in databases if database.values)
 
     def _sampled(self, database: Database) -> int:
-        count = len(database.values)
+        count = len(database)
         if count <= 64:
             keys = list(database.values)
         else:

@@ -1,0 +1,100 @@
+"""A database that is split into shards behaves like one that is not, and none of its dicts grows large."""
+
+import os
+import subprocess
+import sys
+from functools import partial
+from random import Random
+
+import pytest
+
+import miniredis.database
+from lab.faults.redis.simulated import UNTIL_S, judge_miniredis
+from miniredis.keyspace.eviction import weight_of
+from miniredis.keyspace.shards import SPLIT_KEYS
+from miniredis.persistence.rdb import snapshot
+from simulation.runner import run_seed
+from tests.miniredis.engine_fixtures import Redis
+from tests.miniredis.persistence.test_rdb import contents, loaded
+
+LINES = (
+    *["SET {} 1", "SET {} 2 PX 40", "MSET {} 3 {} 4", "INCR {}", "RPUSH {} a", "XADD {} * a b"] * 5,
+    *["GET {}", "TYPE {}", "PTTL {}", "DEL {}", "LPOP {}", "PERSIST {}", "PEXPIRE {} 90", "RENAME {} {}"] * 2,
+    *["MOVE {} 1", "SWAPDB 0 1", "OBJECT IDLETIME {}", "DBSIZE", "DEBUG DIGEST", "INFO keyspace"],
+    *["CONFIG SET maxmemory 1gb", "CONFIG SET maxmemory 0"],
+)
+
+
+@pytest.fixture
+def split_early(monkeypatch):
+    monkeypatch.setattr(miniredis.database, "SPLIT_KEYS", 3)
+
+
+def history(seed: int) -> tuple[Redis, list[object]]:
+    """Run random commands, and return the server and its replies."""
+    random, redis, replies = Random(seed), Redis(enable_debug_command="yes"), []
+    for step in range(1500):
+        line = random.choice(LINES).format(random.randrange(60), random.randrange(60))
+        replies.append(redis.ask("FLUSHALL" if step == 700 else line))
+        redis.advance(random.randrange(3))
+        if step % 50 == 0:
+            redis.engine.expiry.run(100)
+            replies.append((sorted(redis.ask("KEYS *")), redis.ask("SCAN 0"), redis.ask("RANDOMKEY")))
+            replies.append(redis.engine.eviction.booked)
+    return redis, replies
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_replies_and_log_are_the_same_with_and_without_shards(seed, request):
+    whole, expected = history(seed)
+    request.getfixturevalue("split_early")
+    split, replies = history(seed)
+    assert split.client.database.shards and not whole.client.database.shards
+    assert replies == expected
+    assert split.written == whole.written
+    for name in ("values", "expires", "touched", "weights"):
+        assert sorted(getattr(split.client.database, name)) == sorted(getattr(whole.client.database, name))
+
+
+def test_a_snapshot_of_shards_loads_into_shards(split_early):
+    redis = Redis()
+    for number in range(500):
+        redis.ask(f"SET {number} {number}" + " EX 100" * (number % 2))
+    again, _ = loaded(b"".join(snapshot(redis.engine)))
+    assert again.client.database.shards
+    assert contents(again) == contents(redis)
+    assert len(contents(again)) == 500
+
+
+@pytest.mark.parametrize("policy", ["allkeys-lru", "allkeys-lfu", "volatile-ttl", "volatile-random"])
+def test_keys_are_evicted_from_shards(split_early, policy):
+    redis = Redis(maxmemory=50_000, maxmemory_policy=policy)
+    assert {redis.ask(f"SET {number} value EX 100") for number in range(500)} == {"OK"}
+    database = redis.client.database
+    assert database.shards
+    assert 100 < len(database) == len(database.values) == len(database.expires) == len(database.touched) < 200
+    assert redis.engine.eviction.booked == sum(weight_of(key, value) for key, value in database.values.items())
+    redis.ask("FLUSHALL")
+    assert (redis.engine.eviction.booked, database.shards, database.values) == (0, None, {})
+
+
+def test_counted_keys_fill_the_shards_about_evenly_but_not_in_step():
+    """If all shards had the same size, all their dicts would grow in the same turn."""
+    redis = Redis()
+    redis("MSET", *(word for number in range(SPLIT_KEYS + 1) for word in (f"key:{number:012}", "value")))
+    sizes = [len(shard.values) for shard in redis.client.database.all_shards]
+    assert max(sizes) < SPLIT_KEYS / 100
+    assert len(set(sizes)) > 20
+
+
+def test_the_order_of_keys_does_not_depend_on_the_hash_seed():
+    program = (
+        "from miniredis.keyspace.shards import SHARDS, ShardedDict;"
+        "print(list(ShardedDict([{} for _ in range(SHARDS)], {b'%d' % n: n for n in range(50)})))"
+    )
+    command = [sys.executable, "-c", program]
+    assert len({subprocess.check_output(command, env=os.environ | {"PYTHONHASHSEED": seed}) for seed in "12"}) == 1
+
+
+def test_a_server_with_shards_keeps_its_promises(split_early):
+    assert run_seed(partial(judge_miniredis, appendfsync="always"), 1, until=UNTIL_S).failure is None
