@@ -23,7 +23,7 @@ ENDING = "ending"
 STRANGER = "stranger"
 """The class of clients that have never logged in."""
 STRANGER_LIMIT = (1024, 0, 0)
-"""A stranger's output limit: hard bytes, soft bytes, soft seconds.  Without it, unread errors could fill the memory."""
+"""The output limit before the first login: hard bytes, soft bytes, soft seconds.  Unread errors must not fill the memory."""
 LOOPBACK = ("127.", "[::1]", "::1", "[::ffff:127.")
 DENIED = RedisError(
     "DENIED Redis is running in protected mode because protected mode is enabled and no password is set for the "
@@ -110,7 +110,7 @@ class Client(Connection):
             self.reader.authenticated = False
         elif not self.reader.authenticated and (requests := self.reader.admit()):
             session.run(requests)
-        # A client stays a stranger until its first login.  RESET does not make it one again.
+        # The output limit of STRANGER holds until the first login.  RESET does not bring it back.
         if session.type != self.kind and not (must_log_in and self.kind == STRANGER):
             self._enter_class(session.type)
         if isinstance(self.reader.error, CrossProtocol) and not session.blocked and not self.closing:

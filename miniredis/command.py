@@ -66,7 +66,7 @@ Declared = TypeVar("Declared", bound=Handler)
 
 
 class Command:
-    """One row of the table.  All servers in a process share it, so their counters are in `stats.py`."""
+    """One row of the table.  All servers in a process share it, so their counters are in `monitoring/stats.py`."""
 
     __slots__ = (
         "arity",
@@ -153,7 +153,7 @@ def command(
            ... repeated, | a choice
     flags  what the command does; see Flag
     since  the Redis version that introduced it
-    keys   for commands whose keys are not at fixed places: request -> keys
+    keys   for commands whose keys are not at fixed positions: request -> keys
     group  the group of commands, if it is not the module's name
     arity  the arity, if it differs from the usage line
     redact for commands that carry a password: request -> what logs may show of it

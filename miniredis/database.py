@@ -56,14 +56,14 @@ class Database:
         self.index = index
         self.values: MutableMapping[bytes, Value] = {}
         self.expires: MutableMapping[bytes, int] = {}  # ms since 1970, for keys that have a time to live
-        self.touched: MutableMapping[bytes, int] = {}  # LRU: seconds of last use; LFU: see eviction.py
+        self.touched: MutableMapping[bytes, int] = {}  # LRU: seconds of last use; LFU: see keyspace/eviction.py
         self.weights: MutableMapping[bytes, int] = {}  # bytes of each key, while `maxmemory` is set
         self.shards: list[Shard] | None = None  # once the database is large; the four dicts above then read from them
         self.keys = Buckets(engine.bucket_seed)  # the keys of `values`, for scans and random picks
         self.expiring = Buckets(engine.bucket_seed)  # the keys of `expires`
         self.expiry_cursor = 0  # where the active cycle goes on
         self.watchers: dict[bytes, dict[Session, bool]] = {}  # True if the key had already expired at WATCH
-        self.blocked: dict[bytes, dict[Session, None]] = {}  # waiting clients in order of arrival; see blocking.py
+        self.blocked: dict[bytes, dict[Session, None]] = {}  # in order of arrival; see clients/blocking.py
 
     def __len__(self) -> int:
         return self.keys.count
@@ -171,7 +171,7 @@ class Database:
         value = self.find_to_write(key)
         if value is None:
             value = kind()
-            self.store(key, value)
+            self._add(key, value, self.shards[hash_bytes(key)[0]] if self.shards else self)
             return value
         if type(value) is kind:
             return value
@@ -199,30 +199,41 @@ class Database:
 
     # -- changing -----------------------------------------------------------------------------------------------
 
-    def store(self, key: bytes, value: Value, *, keep_ttl: bool = False) -> None:
+    def store(self, key: bytes, value: Value, keep_ttl: bool = False) -> None:
         """Put `value` at `key`, whatever was there before; the time to live of `key` ends unless `keep_ttl`.
 
         If `key` has expired, it is removed first, and subscribers and the log are told so.  Nobody is told of the new
         value: the command does that by calling `changed` with the name of its event.
         """
-        engine = self.engine
         shard = self.shards[hash_bytes(key)[0]] if self.shards else self
         if key in shard.expires and (self._has_expired(key, shard) or not keep_ttl):
             self.persist(key)
-        if self.blocked and key in self.blocked:
-            engine.ready.append((self, key))
         if key in shard.values:
             shard.values[key] = value
+            engine = self.engine
             if engine.touching:
                 shard.touched[key] = (
                     engine.stamp(shard.touched.get(key, 0)) if engine.counting_uses else engine.first_stamp
                 )
-            return
+            if self.blocked and key in self.blocked:
+                engine.ready.append((self, key))
+        else:
+            self._add(key, value, shard)
+
+    def overwrite(self, key: bytes, value: Value) -> None:
+        """Replace the value of `key`, which a look-up for writing has just found.  Its time to live stays."""
+        shard = self.shards[hash_bytes(key)[0]] if self.shards else self
+        shard.values[key] = value
+
+    def _add(self, key: bytes, value: Value, shard: Shard | Database) -> None:
+        engine = self.engine
         shard.values[key] = value
         shard.touched[key] = engine.first_stamp
         self.keys.add(key)
         if shard is self and self.keys.count > SPLIT_KEYS:
             self._split()
+        if self.blocked and key in self.blocked:
+            engine.ready.append((self, key))
         if engine.notifying:
             engine.notify("new", key, self.index)
 
@@ -238,22 +249,22 @@ class Database:
         """Store alternating keys and values, for MSET.  This equals `store` and `changed` for each, but is faster."""
         engine = self.engine
         shards, stamp = self.shards, engine.first_stamp
-        keys = pairs[::2]
+        words = iter(pairs)
         observed = engine.weighing or engine.notifying or engine.counting_uses or engine.tracked
         if observed or self.expiring.count or self.watchers or self.blocked:
-            for key, value in zip(keys, pairs[1::2], strict=True):
-                self.store(key, value)
+            for key in words:
+                self.store(key, next(words))
                 self.changed(key, "set")
             return
-        for key, value in zip(keys, pairs[1::2], strict=True):
+        for key in words:
             shard = shards[hash_bytes(key)[0]] if shards else self
             if key not in shard.values:
                 self.keys.add(key)
-            shard.values[key] = value
+            shard.values[key] = next(words)
             shard.touched[key] = stamp
         if not shards and self.keys.count > SPLIT_KEYS:
             self._split()
-        engine.dirty += len(keys)
+        engine.dirty += len(pairs) // 2
 
     def delete(self, key: bytes) -> bool:
         """Remove `key`, and return whether it existed.  The caller reports the change."""

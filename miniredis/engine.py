@@ -1,7 +1,7 @@
 """The engine: what all clients of one server share, and how a command is run.
 
 The engine opens no socket, file, thread or clock.  It is given settings, a `Clock`, a `Random` and a way to set a
-timer.  It leaves its output in two lists for the shell (`server.py`):
+timer.  It leaves its output in two lists for the server (`server.py`):
 
     pending     commands for the append-only file; `propagate_to` takes them
     to_flush    sessions whose output another client or a timer has caused (pub/sub, a served BLPOP)
@@ -30,6 +30,9 @@ from miniredis.keyspace.eviction import Eviction
 from miniredis.keyspace.expiry import ExpiryCycle
 from miniredis.keyspace.notifications import EVENT_CLASSES, Notifications
 from miniredis.monitoring.latency import LatencyMonitor
+from miniredis.monitoring.monitor import ESCAPED as ESCAPED
+from miniredis.monitoring.monitor import monitor_line as monitor_line
+from miniredis.monitoring.monitor import quoted as quoted
 from miniredis.monitoring.slowlog import Slowlog
 from miniredis.monitoring.stats import EXACT_US, Rates, Stats
 from miniredis.persistence.contract import NoPersistence, Persistence
@@ -76,7 +79,7 @@ class Engine:
         random: Random,
         call_later: Callable[[float, Callable[[], None]], Timer],
     ) -> None:
-        # What the shell passes in, and the identity of this run.
+        # What the server passes in, and the identity of this run.
         self.settings = settings
         self.clock = clock
         self.random = random
@@ -89,7 +92,7 @@ class Engine:
 
         self.now_ms = clock.now_ms()  # does not advance while a command runs
         self.refresh_at_us = 0  # when `now_ms` is a millisecond old
-        self.told_time_us: int | None = None  # the last answer of TIME; a new script or transaction forgets it
+        self.told_time_us: int | None = None  # the last reply of TIME; a new script or transaction forgets it
         self.started_ms = self.now_ms
 
         # Data, clients and statistics.
@@ -146,7 +149,9 @@ class Engine:
         self.expiry = ExpiryCycle(self)
         self.first_stamp = self.eviction.first_stamp()
         self.script_instructions_max = 0  # limits a script in simulation, where computing takes no time
-        self.serve_while_busy: Callable[[], None] = lambda: None  # the shell: answer others while a script runs
+        self.serve_while_busy: Callable[[], None] = lambda: (
+            None
+        )  # set by the server: reply to others while a script runs
         self.take_settings(settings)
         settings.on_change(self.take_settings)
         settings.on_change(lambda _: self.tracking.end_turn(), "tracking-table-max-keys")
@@ -318,28 +323,3 @@ class Engine:
     def weigh(self, database: Database, key: bytes) -> None:
         """Count the new size of a changed `key` towards `maxmemory`."""
         self.eviction.weigh(database, key)
-
-
-def monitor_line(now_us: int, session: Session, request: Request) -> str:
-    """Return a line for MONITOR, such as `1339518083.107412 [0 127.0.0.1:60866] "keys" "*"`."""
-    words = " ".join(quoted(word) for word in request)
-    source = "lua" if session.in_script else session.address
-    return f"{now_us // 1_000_000}.{now_us % 1_000_000:06d} [{session.database.index} {source}] {words}"
-
-
-def quoted(word: bytes) -> str:
-    """Return `word` in double quotes, with unprintable bytes escaped.  Source: `sds.c`, sdscatrepr."""
-    return '"' + "".join(ESCAPED[byte] for byte in word) + '"'
-
-
-ESCAPED = [chr(byte) if 32 <= byte < 127 else f"\\x{byte:02x}" for byte in range(256)]
-for _char, _escape in {
-    "\\": "\\\\",
-    '"': '\\"',
-    "\n": "\\n",
-    "\r": "\\r",
-    "\t": "\\t",
-    "\a": "\\a",
-    "\b": "\\b",
-}.items():
-    ESCAPED[ord(_char)] = _escape

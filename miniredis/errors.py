@@ -1,4 +1,4 @@
-"""The errors a client can see: one class per answer that is given from more than one place.
+"""The errors a client can see: one class for each error that several commands can raise.
 
 An error reply is a line whose first word is its code.  Clients check the code, such as `WRONGTYPE`, and people read the
 rest.  A text that only one command uses is in that command.  `Engine.fault` handles any other exception as a bug.
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 
 class RedisError(Exception):
-    """Answered as `-text`.  The first word of `text` is the code, counted in INFO errorstats."""
+    """Sent as `-text`.  The first word of `text` is the code, counted in INFO errorstats."""
 
     text = "ERR"
 
@@ -74,7 +74,7 @@ def wrong_subcommand(name: bytes, container: str) -> RedisError:
 
 
 class ProtocolError(Exception):
-    """The bytes are not RESP: answered as `-ERR Protocol error: text`, then the connection is closed."""
+    """The bytes are not RESP.  The reply is `-ERR Protocol error: text`, and then the connection is closed."""
 
     def reply(self) -> bytes:
         return b"-ERR Protocol error: %b\r\n" % self.args[0].encode("latin-1")

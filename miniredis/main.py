@@ -96,12 +96,12 @@ def follow_settings(process: Process, server: Server) -> None:
 
     def stop_on(signal_name: str) -> bool:
         modes = settings.shutdown_on_sigint if signal_name == "SIGINT" else settings.shutdown_on_sigterm
-        wish = wish_of(modes)
-        if wish is not None and not server.shut_down(wish):
+        options = wish_of(modes)
+        if options is not None and not server.shut_down(options):
             logger.warning(
                 "Not stopping: the data could not be saved, and shutdown-on-%s does not say force", signal_name.lower()
             )
-        return wish is not None
+        return options is not None
 
     process.stop_on = stop_on
 

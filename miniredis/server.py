@@ -1,4 +1,4 @@
-"""The shell: sockets, timers and files around the engine.
+"""The server: sockets, timers and files around the engine.
 
 Clients rely on the order of these steps in each turn of the event loop:
 
@@ -232,11 +232,11 @@ class Server:
     def queue_replies(self, client: Client) -> None:
         """Note that `client.session.out` must be sent at the end of this turn.
 
-        All clients of a turn are answered together, so that their changes share one write().  Even without a log this
-        is a quarter faster than answering each at once, because the clients then read their replies together too.
+        All clients of a turn get their replies together, so that their changes share one write().  Even without a log this
+        is a quarter faster than replying to each at once, because the clients then read their replies together too.
         """
         if self.rescuing:
-            self._answer_now(client)
+            self._reply_now(client)
             return
         if not self.answering:
             self.loop.call_soon(self._end_turn)
@@ -250,8 +250,8 @@ class Server:
         if "answer" in vars(cls):
             cls.queue_replies = cls.answer  # type: ignore[method-assign]
 
-    def _answer_now(self, client: Client) -> None:
-        """Answer `client` in the middle of a script, while the event loop is blocked.
+    def _reply_now(self, client: Client) -> None:
+        """Reply to `client` in the middle of a script, while the event loop is blocked.
 
         The client may also have replies to earlier writes, from this turn or at the gate.  So what was changed before the
         script is written first, and under `always` fsynced.
@@ -286,13 +286,13 @@ class Server:
         persistence.flush()
         if self.failed:
             return
-        answering, self.answering = self.answering, {}
+        clients, self.answering = self.answering, {}
         written = persistence.written_offset
         position = written if persistence.gating else 0
         if self.gate and not position:  # `appendfsync` was changed: no reply may overtake those that still wait
             position = self.gate[-1][0]
         gated = persistence.durable_offset < position
-        for client in answering:
+        for client in clients:
             session = client.session
             session.log_offset = written  # WAITAOF waits for what was written by then
             if len(session.out) == 1 and not gated and not session.closing:  # `_take` and `_write`, without the calls
@@ -325,6 +325,7 @@ class Server:
                 session.connection.flush_session()
 
     def close_after_answer(self, client: Client) -> None:
+        """Close the connection of `client` now, unless a reply must be sent first.  Sending that reply closes it."""
         if not client.gated and client not in self.answering:
             client.close(client.session.closing or "closed")
 
@@ -336,7 +337,7 @@ class Server:
             return
         self.rescuing = engine.interrupted = True
         try:
-            self._answer_those_before(engine.scripts.caller.connection)
+            self._reply_to_earlier_clients(engine.scripts.caller.connection)
             self.rescue.look(engine.scripts.caller.connection)
             self.flush_sessions()
         finally:
@@ -345,15 +346,15 @@ class Server:
             self._handing_over = True
             self.loop.call_soon(self._hand_over)
 
-    def _answer_those_before(self, caller: Client) -> None:
-        """Answer the clients that were served in this turn before the script began.
+    def _reply_to_earlier_clients(self, caller: Client) -> None:
+        """Reply to the clients that were served in this turn before the script began.
 
         The turn does not end while the script runs, and a client that waits for its reply cannot send SCRIPT KILL.
         """
         for client in list(self.answering):
             if client is not caller and not client.closing and not client.transport.is_closing():
                 client.transport.set_write_buffer_limits(high=0)  # or uvloop would write only at the end of the turn
-                self._answer_now(client)
+                self._reply_now(client)
                 if not client.closing:
                     client.use_limits(client.limits)
 

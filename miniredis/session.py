@@ -2,13 +2,8 @@
 
 `run` takes requests.  Replies collect in `out`, and the server sends them after each turn.
 
-Nearly every request takes the fast path: look up, run, encode.  The general path (`_run_carefully`) makes Redis's
-checks in Redis's order (`server.c`, processCommand), because the order decides which error the client sees.  It is
-taken if
-
-  - the client is in a transaction, subscribed, tracking keys or not yet authenticated (`settle` has the whole list),
-  - the server is loading, has `maxmemory` set or is watched by MONITOR (see `Engine.guards`), or
-  - the user's permissions depend on the arguments of the request.
+Nearly every request takes the fast path in `run`: look up, run, encode.  The others need checks first, and take the
+general path (clients/general_path.py).
 """
 
 from __future__ import annotations
@@ -19,15 +14,19 @@ from typing import TYPE_CHECKING, Any
 
 from miniredis.acl.users import User
 from miniredis.clients.blocking import Wait
-from miniredis.command import Command, CommandTable, Flag, find
-from miniredis.errors import RedisError, unknown_command, unknown_subcommand, wrong_arity
+from miniredis.clients.general_path import IN_SUBSCRIPTION as IN_SUBSCRIPTION
+from miniredis.clients.general_path import SUBSCRIBING as SUBSCRIBING
+from miniredis.clients.general_path import UNQUEUED as UNQUEUED
+from miniredis.clients.general_path import run_checked
+from miniredis.clients.general_path import unknown_below as unknown_below
+from miniredis.command import Command, CommandTable, Flag
+from miniredis.errors import RedisError
 from miniredis.errors import printed as printed
 from miniredis.monitoring.stats import rough
 from miniredis.wire.replies import (
     BULK_FORMATS,
     NO_REPLY,
     OK,
-    QUEUED,
     SMALL_INTEGERS,
     STATUS_LINES,
     Encoded,
@@ -42,23 +41,16 @@ if TYPE_CHECKING:
     from miniredis.database import Database
     from miniredis.engine import Engine
 
-SUBSCRIBING = {"subscribe", "ssubscribe", "psubscribe", "unsubscribe", "sunsubscribe", "punsubscribe"}
-"""The commands that answer with one push per channel."""
-
-IN_SUBSCRIPTION = SUBSCRIBING | {"ping", "quit", "reset"}
-"""The commands that a subscribed RESP2 client may send.  It could not tell other replies from messages."""
-
 OUTPUT_LIMIT = "output buffer limit"
 """The reason for closing a client that has too many unread replies."""
 
 DOES = Flag.WRITE | Flag.READONLY | Flag.DENYOOM | Flag.MAY_REPLICATE
+"""The flags that say what a command does."""
 MAY = Flag.LOADING | Flag.STALE
+"""The flags that say when a command may run."""
 
 REPLY_BUFFER = 16 * 1024
 """Bytes that no output limit counts: in Redis they fit into a buffer that each client has."""
-
-UNQUEUED = {"exec", "discard", "multi", "watch", "quit", "reset"}
-"""The commands that run at once inside MULTI."""
 
 
 class Session:
@@ -91,7 +83,7 @@ class Session:
         self.out: list[bytes] = []  # what is to be sent, in order
         self.output_limit = 0  # bytes that one turn may collect in `out`; 0 is no limit
         self.collected = 0  # bytes in `out`, counted while there is a limit
-        self.queue: deque[Request] = deque()  # read, but not to be run before a waiting command is answered
+        self.queue: deque[Request] = deque()  # read, but not to be run before a blocked command has its reply
         self.blocked = False
         self.closing: str | None = None  # why the connection ends once `out` is sent
         self.scheduled = False  # the session is in engine.to_flush
@@ -100,7 +92,7 @@ class Session:
         self.in_transaction = False
         self.transaction: list[tuple[Command, Request]] = []
         self.transaction_failed = False  # a command could not be queued: EXECABORT
-        self.transaction_broken = False  # a watched key was touched: EXEC answers nil
+        self.transaction_broken = False  # a watched key was touched: EXEC replies with nil
         self.watched: list[tuple[Database, bytes]] = []
         self.in_exec = False  # inside EXEC no command blocks, and all replies form one array
         self.in_script = False
@@ -152,7 +144,7 @@ class Session:
             count = len(request)
             command = self.fast_commands.get(request[0])
             if engine.guards or command is None or not command.fewest <= count <= command.most:
-                self._run_carefully(request)
+                run_checked(self, request)
                 if self.blocked or self.closing:
                     if self.blocked:
                         self.queue.extend(remaining)
@@ -233,56 +225,7 @@ class Session:
             requests, self.queue = self.queue, deque()
             self.run(requests)
 
-    # -- the general path -----------------------------------------------------------------------------------------
-
-    def _run_carefully(self, request: Request) -> None:
-        engine = self.engine
-        command = find(request, engine.commands)
-        if command is not None and command.runs_program:
-            command = engine.scripts.declared(command, request)  # a `#!lua flags=` line says what the script does
-        self.last_command = "NULL" if command is None or unknown_below(command, request) else command.name
-        try:
-            self._check(command, request)
-        except RedisError as error:
-            self._refuse(command, request, error)
-            return
-        assert command is not None
-        if engine.pause.holds(self, command):
-            self.queue.append(request)
-            engine.pause.hold(self)
-            return
-        if self.in_transaction and command.name not in UNQUEUED:
-            if not (self.transaction_failed or self.transaction_broken):  # else EXEC would not run it
-                self.transaction.append((command, request))
-            self.reply(QUEUED)
-        else:
-            self._perform(command, request)
-        if not self.blocked:
-            self._end_command()
-
-    def _perform(self, command: Command, request: Request) -> None:
-        engine = self.engine
-        if self.subscriptions or self.in_transaction or self.tracker:
-            self.held_pushes = []
-        if self.no_touch and command.name != "touch":
-            engine.touching = False
-        reply = self.carry_out(command, request)
-        engine.touching = True
-        if isinstance(reply, Wait):
-            self.reply(NO_REPLY)
-            engine.end_unit()
-            engine.waiting.block(self, command, request, reply)
-        else:
-            self.reply(reply)  # first, because the blocked clients that this command wakes are served later
-            engine.end_unit()
-        if self.held_pushes is not None:
-            self.release_pushes()
-
-    def release_pushes(self) -> None:
-        """Send the pushes that were held back until the reply of this client's own command."""
-        held, self.held_pushes = self.held_pushes, None
-        for push in held or ():
-            self._say(push)
+    # -- running one command, outside the fast path ---------------------------------------------------------------
 
     def carry_out(self, command: Command, request: Request) -> Any:
         """Run a command that may run, and enter it into the statistics.  Returns the reply's value, or a Wait.
@@ -297,67 +240,6 @@ class Session:
         if not isinstance(reply, Wait):
             self.count(command, request, engine.clock.monotonic_us() - started, reply)
         return reply
-
-    def _refuse(self, command: Command | None, request: Request, error: RedisError) -> None:
-        """Answer a rejected request with `error`.  An open transaction fails too."""
-        if command is not None and not unknown_below(command, request):
-            self.engine.stats.commands[command.name].rejected += 1
-        if command is not None and command.name == "exec":
-            self.end_transaction()
-            self.engine.feed_monitors(self, request)  # so that monitors see the transaction end
-            error = RedisError(f"EXECABORT Transaction discarded because of: {error.text.removeprefix('ERR ')}")
-        elif self.in_transaction:
-            self.transaction_failed = True
-        self.engine.stats.count_error(error.code)
-        self.reply(error)
-        self._end_command()
-
-    def _check(self, command: Command | None, request: Request) -> None:
-        """Check that `request` may be run or queued now.  Raises the error that Redis would give first."""
-        engine = self.engine
-        # Is the request valid?
-        if command is None:
-            raise unknown_command(request)
-        if unknown_below(command, request):
-            raise unknown_subcommand(request)
-        if command.handler is None or not command.accepts(len(request)):
-            raise wrong_arity(command.name)
-        # May this client send it?
-        if command.name == "debug" and not self._may_debug():
-            raise RedisError(
-                'ERR DEBUG command not allowed. If the enable-debug-command option is set to "local", you can run it '
-                "from a local connection, otherwise you need to set this option in the configuration file, and then "
-                "restart the server."
-            )
-        flags = command.flags
-        if not self.authenticated and engine.acl.login_required and not flags & Flag.NO_AUTH:
-            raise RedisError("NOAUTH Authentication required.")
-        if self.in_transaction and flags & Flag.NO_MULTI:
-            raise RedisError("ERR Command not allowed inside a transaction")
-        engine.acl.check(self, command, request)
-        # Does the present state of the server and the session allow it?
-        if engine.guards:
-            engine.check_memory_and_disk(self, command)
-        if self.protocol == 2 and self.subscriptions and command.name not in IN_SUBSCRIPTION:
-            raise RedisError(
-                f"ERR Can't execute '{command.name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET "
-                "are allowed in this context"
-            )
-        if engine.loading and not self.flags_of(command) & Flag.LOADING:
-            raise RedisError("LOADING Redis is loading the dataset in memory")
-        if "busy" in engine.guards and not flags & Flag.ALLOW_BUSY:
-            raise engine.scripts.busy_error()
-        if self.monitoring and flags & (Flag.WRITE | Flag.READONLY | Flag.MAY_REPLICATE):
-            raise RedisError("ERR Replica can't interact with the keyspace")
-
-    def _may_debug(self) -> bool:
-        allowed = self.engine.settings.enable_debug_command
-        return bool(allowed == "yes" or (allowed == "local" and self.is_local))
-
-    @property
-    def is_local(self) -> bool:
-        """Whether the client sits on this machine: a Unix socket or a loopback address."""
-        return self.address.startswith(("127.", "[::1]", "::1")) or self.address.endswith(":0")
 
     def flags_of(self, command: Command) -> Flag:
         """Return the flags of `command`.
@@ -392,15 +274,15 @@ class Session:
     # -- replies out ----------------------------------------------------------------------------------------------
 
     def reply(self, value: Any) -> None:
-        """Answer a request, unless CLIENT REPLY told us to be silent."""
+        """Queue the reply to a request, unless CLIENT REPLY has switched replies off."""
         if value is not NO_REPLY and self.reply_mode in ("on", "skip next"):
-            self._say(self.encode(value))
+            self._queue_output(self.encode(value))
         if self.shown_to_itself:
             for line in self.shown_to_itself:
-                self._say(line)
+                self._queue_output(line)
             self.shown_to_itself.clear()
 
-    def _say(self, data: bytes) -> None:
+    def _queue_output(self, data: bytes) -> None:
         """Add `data` to what is sent at the end of this turn.
 
         If that becomes more than the output limit allows, the client gets nothing of it and is closed.  The connection
@@ -418,7 +300,7 @@ class Session:
                 return
         out.append(data)
 
-    def _end_command(self) -> None:
+    def end_command(self) -> None:
         """Finish a command.  CLIENT REPLY SKIP and CLIENT CACHING apply only to the command that follows them."""
         if self.tracker and not self.in_transaction and not self.last_command.startswith("client|"):
             self.tracker.caching_said = False
@@ -433,12 +315,18 @@ class Session:
         if self.held_pushes is not None:
             self.held_pushes.append(self.encode(value))
             return
-        self._say(self.encode(value))
+        self._queue_output(self.encode(value))
         self.schedule()
+
+    def release_pushes(self) -> None:
+        """Send the pushes that were held back until the reply of this client's own command."""
+        held, self.held_pushes = self.held_pushes, None
+        for push in held or ():
+            self._queue_output(push)
 
     def confirm(self, value: Any) -> None:
         """Queue the confirmation that a subscription has begun or ended.  CLIENT REPLY does not suppress it."""
-        self._say(self.encode(value))
+        self._queue_output(self.encode(value))
 
     def show(self, line: Status, *, its_own: bool) -> None:
         """Show a command to this monitor, unless CLIENT REPLY forbids it.  Its own commands are shown after their replies."""
@@ -446,11 +334,11 @@ class Session:
             if its_own:
                 self.shown_to_itself.append(self.encode(line))
             else:
-                self._say(self.encode(line))
+                self._queue_output(self.encode(line))
             self.schedule()
 
     def schedule(self) -> None:
-        """Let the shell send what is in `out` at the end of this turn."""
+        """Let the server send what is in `out` at the end of this turn."""
         if not self.scheduled:
             self.scheduled = True
             self.engine.to_flush.append(self)
@@ -459,10 +347,10 @@ class Session:
         self.blocked = True
 
     def unblock(self, reply: Any) -> None:
-        """Answer the blocked command.  The requests behind it run at the end of this turn."""
+        """Reply to the blocked command.  The requests behind it run at the end of this turn."""
         self.blocked = False
         self.reply(reply)
-        self._end_command()
+        self.end_command()
         self.schedule()
 
     def close(self, reason: str) -> None:
@@ -493,6 +381,11 @@ class Session:
     def user(self, name: str) -> None:
         self.account = self.engine.acl.users[name.encode(errors="surrogateescape")]
         self.settle()
+
+    @property
+    def is_local(self) -> bool:
+        """Whether the client sits on this machine: a Unix socket or a loopback address."""
+        return self.address.startswith(("127.", "[::1]", "::1")) or self.address.endswith(":0")
 
     @property
     def wake(self) -> Any:
@@ -529,7 +422,7 @@ class Session:
         """
         hard_bytes = self.engine.settings.client_output_buffer_limit[self.type][0] if self.id else 0
         self.output_limit = hard_bytes + REPLY_BUFFER if hard_bytes else 0
-        self.careful = (
+        self.careful = (  # whether every request of this client takes the general path
             not self.authenticated
             or self.in_transaction
             or self.reply_mode != "on"
@@ -620,8 +513,3 @@ class Session:
             for name in names:
                 pubsub.unsubscribe(table, name, self)
             names.clear()
-
-
-def unknown_below(command: Command, request: Request) -> bool:
-    """Return whether `request` names a subcommand that the container `command` does not have."""
-    return bool(command.subcommands) and len(request) > 1

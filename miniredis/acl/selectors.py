@@ -75,7 +75,7 @@ class Selector:
     channels: dict[bytes, None] = field(default_factory=dict)  # patterns, in the order of the rules
     all_keys: bool = False
     keys: dict[bytes, int] = field(default_factory=dict)  # pattern -> READ, WRITE or both
-    all_commands: bool = False  # the answer for a command that is not in `commands`
+    all_commands: bool = False  # whether a command that is not in `commands` is allowed
     commands: dict[str, bool] = field(default_factory=dict)
     first_arguments: dict[str, set[bytes]] = field(default_factory=dict)
     command_rules: list[bytes] = field(default_factory=list)  # the rules since +@all or -@all, for `describe`

@@ -9,7 +9,7 @@ A command that is run again is also checked again: it is refused if its user has
 now, and CLIENT PAUSE holds it back.  The time is read again, too, because the key may have expired while the command that
 made it was running.
 
-Inside MULTI or a script no command can wait.  There a `Wait` is answered at once, as if it had timed out.
+Inside MULTI or a script no command can wait.  There a `Wait` gets its reply at once, as if it had timed out.
 
 Source: Redis 7.2 `blocked.c`, which re-executes the command likewise (7.0 served the pop itself).
 """
@@ -45,7 +45,7 @@ class Wait:
     timeout_reply  the reply after the timeout, or a function that returns it
     refused_reply  the reply inside EXEC and scripts, if it differs from `timeout_reply`
     arguments      the arguments with which the command is run again, if they are not those of the request
-    needs_keys     the command is also run again if a key is removed or changes its type, so that it can answer with an error
+    needs_keys     the command is also run again if a key is removed or changes its type, so that it can fail
     """
 
     keys: tuple[bytes, ...] | list[bytes]
@@ -57,11 +57,11 @@ class Wait:
     needs_keys: bool = False
 
     def reply_in_vain(self) -> Any:
-        """Return the answer of a command that did not get what it waited for."""
+        """Return the reply of a command that did not get what it waited for."""
         return self.timeout_reply() if callable(self.timeout_reply) else self.timeout_reply
 
     def reply_at_once(self) -> Any:
-        """Return the answer of a command that is run where it may not wait."""
+        """Return the reply of a command that is run where it may not wait."""
         return self.reply_in_vain() if self.refused_reply is UNSET else self.refused_reply
 
 
@@ -153,7 +153,7 @@ class Waiting:
         session.unblock(reply)
 
     def fulfil(self, session: Session, wait: Wait) -> None:
-        """Answer `session` if it is still in `wait`.  This ends a wait for something other than a key."""
+        """Reply to `session` if it is still in `wait`.  This ends a wait for something other than a key."""
         blocked = self.sessions.get(session)
         if blocked is not None and blocked.wait is wait:
             self.leave(session)

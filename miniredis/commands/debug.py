@@ -41,10 +41,10 @@ MEGABYTE, GIGABYTE = 1 << 20, 1 << 30
 @command("DEBUG subcommand [arg [arg ...]]", ADMIN | NOSCRIPT | LOADING | STALE, group="server")
 def debug(session: Session, subcommand: bytes, *words: bytes) -> Any:
     """Inspect or change the internals of the server.  Depends on subcommand."""
-    fewest, most, answer = SUBCOMMANDS.get(subcommand.upper(), (1, 0, debug))
+    fewest, most, handler = SUBCOMMANDS.get(subcommand.upper(), (1, 0, debug))
     if len(words) < fewest or (most is not None and len(words) > most):
         raise wrong_subcommand(subcommand, "DEBUG")
-    return answer(session, *words)
+    return handler(session, *words)
 
 
 COMMANDS[b"DEBUG"].fewest, COMMANDS[b"DEBUG"].most = 1, 0

@@ -1,9 +1,9 @@
-"""Geo: places in a sorted set, searched by their position.
+"""Geo: locations in a sorted set, searched by their position.
 
-There is no geo type.  A place is a member whose score is the geohash of its position (see `geohash.py`), so ZRANGE,
+There is no geo type.  A location is a member whose score is the geohash of its position (see `values/geohash.py`), so ZRANGE,
 ZREM and the rest work on it.  GEOADD computes the scores and calls ZADD, and it is logged as ZADD.
 
-GEOSEARCH took the place of the four GEORADIUS commands, which remain.  All six read their options by one function.
+GEOSEARCH has replaced the four GEORADIUS commands, which remain.  All six read their options by one function.
 
 Source: Redis 7.2 `geo.c`.
 """
@@ -39,7 +39,7 @@ def _unit(text: bytes) -> float:
     return unit
 
 
-def _place(longitude: bytes, latitude: bytes) -> tuple[float, float]:
+def _parse_position(longitude: bytes, latitude: bytes) -> tuple[float, float]:
     """Parse a position into (longitude, latitude) in degrees.  Raises RedisError."""
     x, y = float_number(longitude), float_number(latitude)
     if not (abs(x) <= geohash.LONGITUDE_MAX and abs(y) <= geohash.LATITUDE_MAX):
@@ -47,7 +47,7 @@ def _place(longitude: bytes, latitude: bytes) -> tuple[float, float]:
     return x, y
 
 
-def _place_of(stored: SortedSet, member: bytes) -> tuple[float, float]:
+def _position_of(stored: SortedSet, member: bytes) -> tuple[float, float]:
     score = stored.scores.get(member)
     if score is None:
         raise RedisError("ERR could not decode requested zset member")
@@ -66,12 +66,12 @@ def geoadd(db: Database, key: bytes, *arguments: bytes) -> Any:
     options: list[bytes] = []
     while len(options) < len(arguments) and (word := arguments[len(options)].upper()) in (b"NX", b"XX", b"CH"):
         options.append(word)
-    places = arguments[len(options) :]
-    if len(places) % 3 or not places or {b"NX", b"XX"} <= set(options):
+    triples = arguments[len(options) :]
+    if len(triples) % 3 or not triples or {b"NX", b"XX"} <= set(options):
         raise SyntaxFault
     words = list(options)
-    for longitude, latitude, member in zip(places[0::3], places[1::3], places[2::3], strict=True):
-        words += b"%d" % geohash.encode(*_place(longitude, latitude)), member
+    for longitude, latitude, member in zip(triples[0::3], triples[1::3], triples[2::3], strict=True):
+        words += b"%d" % geohash.encode(*_parse_position(longitude, latitude)), member
     dirty = db.engine.dirty
     reply = zadd(db, key, *words)
     if db.engine.dirty != dirty:
@@ -117,7 +117,7 @@ def geodist(db: Database, key: bytes, member1: bytes, member2: bytes, *unit: byt
 
 
 class Found(NamedTuple):
-    """A place in the shape that was searched."""
+    """A member in the shape that was searched."""
 
     distance_m: float
     score: float
@@ -130,7 +130,8 @@ class Search:
     """The arguments of a search: its centre, its shape, and the form of the reply.
 
     GEORADIUS and GEORADIUSBYMEMBER have their centre and shape before the options.  If the centre is a member and the
-    key does not exist, `place` stays None.  The search then finds nothing, but its other arguments are still checked.
+    key does not exist, the centre (`place`) stays None.  The search then finds nothing, but its other arguments are
+    still checked.
     """
 
     def __init__(self, stored: SortedSet | None) -> None:
@@ -149,7 +150,7 @@ class Search:
     def set_member(self, member: bytes) -> None:
         self.from_member = True
         if self.stored is not None:
-            self.place = _place_of(self.stored, member)
+            self.place = _position_of(self.stored, member)
 
     def set_radius(self, radius: bytes, unit: bytes) -> None:
         number = float_number(radius, "ERR need numeric radius")
@@ -196,7 +197,7 @@ class Search:
                 self.set_member(rest[0])
                 at += 1
             elif search and word == b"FROMLONLAT" and len(rest) > 1 and not self.from_member:
-                self.place, self.from_place = _place(*rest[:2]), True
+                self.place, self.from_place = _parse_position(*rest[:2]), True
                 at += 2
             elif search and word == b"BYRADIUS" and len(rest) > 1 and (self.size is None or len(self.size) == 1):
                 self.set_radius(*rest[:2])
@@ -220,7 +221,7 @@ class Search:
             raise RedisError("ERR the ANY argument requires COUNT argument")
 
     def found(self) -> list[Found]:
-        """Return the places in the shape, sorted and limited as the options say."""
+        """Return the members in the shape, sorted and limited as the options say."""
         if self.stored is None:
             return []
         assert self.place is not None and self.size is not None
@@ -228,36 +229,35 @@ class Search:
         shape = Circle(*self.place, *metres) if len(metres) == 1 else Box(*self.place, *metres)
         found = _within(self.stored, shape, self.count if self.any else 0)
         if self.order or (self.count and not self.any):
-            found.sort(key=lambda place: place.distance_m, reverse=self.order == b"DESC")
+            found.sort(key=lambda hit: hit.distance_m, reverse=self.order == b"DESC")
         return found[: self.count] if self.count else found
 
     def reply(self) -> list[Any]:
         if not (self.with_distance or self.with_hash or self.with_coordinates):
-            return [place.member for place in self.found()]
+            return [hit.member for hit in self.found()]
         rows: list[Any] = []
-        for place in self.found():
-            row: list[Any] = [place.member]
+        for hit in self.found():
+            row: list[Any] = [hit.member]
             if self.with_distance:
-                row.append(_printed(place.distance_m, self.unit_m))
+                row.append(_printed(hit.distance_m, self.unit_m))
             if self.with_hash:
-                row.append(int(place.score))
+                row.append(int(hit.score))
             if self.with_coordinates:
-                row.append(_coordinates(place.longitude, place.latitude))
+                row.append(_coordinates(hit.longitude, hit.latitude))
             rows.append(row)
         return rows
 
     def store(self, db: Database, event: str) -> int:
-        """Store the found places at `destination`, scored by geohash or by distance, and return their number."""
+        """Store the found members at `destination`, scored by geohash or by distance, and return their number."""
         assert self.destination is not None
         scores = {
-            place.member: place.distance_m / self.unit_m if self.store_distance else place.score
-            for place in self.found()
+            hit.member: hit.distance_m / self.unit_m if self.store_distance else hit.score for hit in self.found()
         }
         return store_result(db, self.destination, make_sorted_set(db, scores), event, changes=len(scores))
 
 
 def _within(stored: SortedSet, shape: Shape, limit: int) -> list[Found]:
-    """Return the first `limit` places that are found in `shape`, or all of them if `limit` is 0."""
+    """Return the first `limit` members that are found in `shape`, or all of them if `limit` is 0."""
     found: list[Found] = []
     for cell in geohash.cells_around(shape):
         low, high = cell.scores
@@ -304,13 +304,13 @@ def _radius(db: Database, search: Search, options: Sequence[bytes], *, may_store
     return search.reply() if search.destination is None else search.store(db, "georadiusstore")
 
 
-def _around_place(
+def _around_point(
     db: Database, key: bytes, longitude: bytes, latitude: bytes, radius: bytes, unit: bytes, options: Sequence[bytes],
     *, may_store: bool,
 ) -> list[Any] | int:  # fmt: skip
     stored = db.read(key, SortedSet)
     search = Search(stored)
-    search.place = _place(longitude, latitude)
+    search.place = _parse_position(longitude, latitude)
     search.set_radius(radius, unit)
     return _radius(db, search, options, may_store=may_store)
 
@@ -344,13 +344,13 @@ def _key_and_destination(request: Request) -> list[bytes]:
 )
 def georadius(db: Database, key: bytes, x: bytes, y: bytes, radius: bytes, unit: bytes, *options: bytes) -> Any:
     """Return or store the places in a circle around a point.  O(N + log M), N places in and around it, M in all."""
-    return _around_place(db, key, x, y, radius, unit, options, may_store=True)
+    return _around_point(db, key, x, y, radius, unit, options, may_store=True)
 
 
 @command(f"GEORADIUS_RO key longitude latitude {RADIUS_USAGE}", READONLY, since="3.2.10")
 def georadius_ro(db: Database, key: bytes, x: bytes, y: bytes, radius: bytes, unit: bytes, *options: bytes) -> Any:
     """Search like GEORADIUS, but never store.  O(N + log M), N places in and around the circle, M in all."""
-    return _around_place(db, key, x, y, radius, unit, options, may_store=False)
+    return _around_point(db, key, x, y, radius, unit, options, may_store=False)
 
 
 @command(

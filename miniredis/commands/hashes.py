@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING, Any
 from miniredis.command import DENYOOM, FAST, READONLY, WRITE, command
 from miniredis.commands.scanning import parse_cursor, parse_options, reply, scan_buckets
 from miniredis.commands.sets import random_count
-from miniredis.commands.strings import add_floats
 from miniredis.errors import NotAFloat, RedisError, SyntaxFault, wrong_arity
 from miniredis.numbers import INT64_MAX, INT64_MIN, integer, parse_float
 from miniredis.values.hashes import Hash
+from miniredis.values.long_double import add_floats
 from miniredis.wire.replies import OK, Pairs, Status
 
 if TYPE_CHECKING:

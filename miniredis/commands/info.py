@@ -1,8 +1,8 @@
 """INFO: everything a server knows about itself, as `name:value` lines in sections.
 
 Monitoring tools read these lines, so names and order are Redis's.  A field that has no meaning here (an allocator's
-arenas, replicas, clusters) is 0.  Some values are measured differently than in Redis: see `eviction.py` for memory and
-`stats.py` for durations.
+arenas, replicas, clusters) is 0.  Some values are measured differently than in Redis: see `keyspace/eviction.py` for
+memory and `monitoring/stats.py` for durations.
 
 A section is a function that yields fields.  SECTIONS lists all of them, and DEFAULT those that a plain INFO shows.
 

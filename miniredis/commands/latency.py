@@ -1,4 +1,6 @@
-"""LATENCY: the events that made clients wait.  `../latency.py` keeps the samples, and `stats.py` the command durations.
+"""LATENCY: the events that made clients wait.
+
+`monitoring/latency.py` keeps the samples, and `monitoring/stats.py` the durations of commands.
 
 Source: Redis 7.2 `latency.c`.
 """

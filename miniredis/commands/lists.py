@@ -1,7 +1,7 @@
-"""Lists: quick at both ends, and the place where clients wait for work.
+"""Lists: fast at both ends, and so the usual queue on which clients wait for work.
 
 A blocking command is a plain one that returns a `Wait` if it finds nothing.  It is run again when one of its keys
-appears (blocking.py).  It is logged as the pop that happened, because a replay of the log must never block.
+appears (clients/blocking.py).  It is logged as the pop that happened, because a replay of the log must never block.
 """
 
 from __future__ import annotations
@@ -361,8 +361,8 @@ def lpos(db: Database, key: bytes, element: bytes, *options: bytes) -> Any:
     size = len(stored)
     # A negative RANK searches from the tail.  For MAXLEN and COUNT, 0 means no limit.
     walk = enumerate(stored) if rank > 0 else ((size - 1 - at, one) for at, one in enumerate(reversed(stored)))
-    places = (at for at, one in islice(walk, length or size) if one == element)
-    skipped = islice(places, abs(rank) - 1, None)
+    positions = (at for at, one in islice(walk, length or size) if one == element)
+    skipped = islice(positions, abs(rank) - 1, None)
     if count is None:
         return next(skipped, None)
     return list(islice(skipped, count or None))

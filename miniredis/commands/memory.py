@@ -1,7 +1,7 @@
 """MEMORY: the memory use of single keys and of the whole server.
 
 Redis asks its allocator, but Python's allocator gives no such figures.  So the size of the data is estimated
-(`eviction.py`), clients and scripts are added up, and the size of the process comes from the operating system.
+(`keyspace/eviction.py`), clients and scripts are added up, and the size of the process comes from the operating system.
 `memory_use` collects these figures, also for INFO.
 """
 

@@ -1,6 +1,6 @@
 """Publish and subscribe: a message goes to the clients that are listening at that moment.
 
-SUBSCRIBE answers once for each channel, and messages can arrive between replies.  A RESP2 client cannot distinguish a
+SUBSCRIBE replies once for each channel, and messages can arrive between replies.  A RESP2 client cannot distinguish a
 message from a reply, so it may send only a few commands while it is subscribed.  RESP3 marks pushed messages and has no
 such limit.
 

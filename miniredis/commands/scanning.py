@@ -1,7 +1,7 @@
 """SCAN, SSCAN, HSCAN, ZSCAN: the cursor and the options that all four share.
 
 A small collection is returned whole with cursor 0, whatever COUNT says.  Redis does the same for its packed encodings.
-A large one is returned bucket by bucket; `buckets.py` explains the guarantees.
+A large one is returned bucket by bucket; `keyspace/buckets.py` explains the guarantees.
 """
 
 from __future__ import annotations

@@ -151,7 +151,7 @@ def _pop_many(db: Database, key: bytes, count: int) -> SetReply:
     if stored is None or not count:
         return SetReply()
     if count >= len(stored):
-        db.find(key)  # Redis answers as SUNION does, and counts a hit
+        db.find(key)  # Redis replies as SUNION does, and counts a hit
         members = stored.members()
         db.delete(key)
         db.changed(key, "spop", len(members))

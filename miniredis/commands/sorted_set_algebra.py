@@ -145,7 +145,9 @@ def difference(operands: Sequence[Operand], options: _Options) -> Scores:
 Combination = Callable[[Sequence[Operand], _Options], Scores]
 
 
-def _answer(db: Database, name: str, combine: Combination, arguments: Sequence[bytes], *, weighing: bool = True) -> Any:
+def _combined_reply(
+    db: Database, name: str, combine: Combination, arguments: Sequence[bytes], *, weighing: bool = True
+) -> Any:
     operands, words = _operands(db, name, arguments)
     options = _Options(words, len(operands), weighing=weighing, storing=False)
     pairs = sorted((score, member) for member, score in combine(operands, options).items())
@@ -187,7 +189,7 @@ OPTIONS = "[WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX>]"
 )
 def zunion(db: Database, *arguments: bytes) -> Any:
     """Return the members that are in any of the sets.  O(N + M*log M), N members in all, M in the result."""
-    return _answer(db, "zunion", union, arguments)
+    return _combined_reply(db, "zunion", union, arguments)
 
 
 @command(
@@ -195,13 +197,13 @@ def zunion(db: Database, *arguments: bytes) -> Any:
 )
 def zinter(db: Database, *arguments: bytes) -> Any:
     """Return the members that all sets have.  O(N*K + M*log M), N members in the smallest of K sets, M in the result."""
-    return _answer(db, "zinter", intersection, arguments)
+    return _combined_reply(db, "zinter", intersection, arguments)
 
 
 @command("ZDIFF numkeys key [key ...] [WITHSCORES]", READONLY, since="6.2.0", group=GROUP, keys=counted_keys(1))
 def zdiff(db: Database, *arguments: bytes) -> Any:
     """Return the members that only the first set has.  O(N*K + M*log M), N in the first of K sets, M in the result."""
-    return _answer(db, "zdiff", difference, arguments, weighing=False)
+    return _combined_reply(db, "zdiff", difference, arguments, weighing=False)
 
 
 def _destination_and_keys(request: Request) -> Sequence[bytes]:

@@ -5,7 +5,7 @@
                                                   GET #             the element itself
                                                   BY nosort         any pattern without a star: leave the order as it is
 
-Numbers are compared as doubles.  If two are equal, the elements are compared as bytes, so the answer does not depend on
+Numbers are compared as doubles.  If two are equal, the elements are compared as bytes, so the reply does not depend on
 how they are stored.  ALPHA compares texts as C does: up to a zero byte, unless the result is stored.
 
 Source: Redis 7.2 `sort.c`.

@@ -93,7 +93,7 @@ class Claim:
     at_ms: int  # the time of delivery that claimed entries get
     count: int = -1  # the number of deliveries that they get; if negative, their number goes on counting
     force: bool = False  # claim also entries that are not pending
-    just_id: bool = False  # answer with ids only, which does not count as a delivery
+    just_id: bool = False  # reply with ids only, which does not count as a delivery
     last_id: StreamId = 0  # the group moves here, unless it is further already
     claimed: list[bytes] = field(default_factory=list)
     deleted: list[bytes] = field(default_factory=list)  # ids that were pending but are not in the stream any more

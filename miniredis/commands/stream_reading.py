@@ -3,7 +3,7 @@
 With XREAD the client remembers its position, and every reader gets every entry.  With XREADGROUP the server remembers the
 position, and each entry goes to one consumer of the group.
 
-Both wait as BLPOP does (blocking.py): when an entry arrives, the waiting commands run again in the order of their
+Both wait as BLPOP does (clients/blocking.py): when an entry arrives, the waiting commands run again in the order of their
 arrival.  So the consumer that has waited longest gets the entry.
 
 Source: Redis 7.2 `t_stream.c`, xreadCommand.  Next: stream_pending.py.

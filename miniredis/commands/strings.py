@@ -10,14 +10,17 @@ does not give the key another ten seconds.
 
 from __future__ import annotations
 
-from decimal import Decimal, localcontext
-from fractions import Fraction
 from typing import TYPE_CHECKING, Any
 
 from miniredis.command import DENYOOM, FAST, READONLY, WRITE, command
 from miniredis.commands.options import EXPIRY_UNITS, expiry_at_ms
-from miniredis.errors import NotAFloat, NotAnInteger, RedisError, StringTooLong, SyntaxFault
-from miniredis.numbers import INT64_MAX, INT64_MIN, integer, parse_float, parse_integer
+from miniredis.errors import NotAnInteger, RedisError, StringTooLong, SyntaxFault
+from miniredis.numbers import INT64_MAX, INT64_MIN, integer, parse_integer
+from miniredis.values.lcs import lcs_lengths, lcs_walk
+from miniredis.values.long_double import LONG_DOUBLE_LEAST as LONG_DOUBLE_LEAST
+from miniredis.values.long_double import LONG_DOUBLE_LIMIT as LONG_DOUBLE_LIMIT
+from miniredis.values.long_double import LONG_DOUBLE_TEXT_MAX as LONG_DOUBLE_TEXT_MAX
+from miniredis.values.long_double import add_floats as add_floats
 from miniredis.wire.replies import OK, Status
 
 if TYPE_CHECKING:
@@ -275,7 +278,7 @@ def _increment(db: Database, key: bytes, amount: int) -> int:
     if value is None:
         db.store(key, b"%d" % number)
     else:
-        db.values[key] = b"%d" % number  # the look-up has checked the deadline and stamped the key already
+        db.overwrite(key, b"%d" % number)
     db.changed(key, "incrby")
     return number
 
@@ -318,61 +321,6 @@ def incrbyfloat(db: Database, key: bytes, increment: bytes) -> bytes:
     return text
 
 
-LONG_DOUBLE_LIMIT = Fraction(2) ** 16384
-LONG_DOUBLE_LEAST = Fraction(1, 2**16446)  # a number of this size or less underflows to 0
-LONG_DOUBLE_TEXT_MAX = 5 * 1024
-
-
-def add_floats(number: bytes, increment: bytes) -> bytes:
-    """Return the sum as Redis computes and prints it for INCRBYFLOAT and HINCRBYFLOAT.
-
-    C adds `long double`s of 64 bits mantissa and prints 17 decimals without trailing zeros.  Python has no such type,
-    so both numbers are taken as exact fractions and rounded to 64 bits as the hardware would.
-    """
-    exact = [_long_double(text) for text in (number, increment)]
-    total = _round_to_long_double(sum(part for part in exact if part is not None) + Fraction(0))
-    if None in exact or abs(total) >= LONG_DOUBLE_LIMIT:
-        raise RedisError("ERR increment would produce NaN or Infinity")
-    with localcontext() as context:
-        context.prec = 5000
-        text = f"{Decimal(total.numerator) / Decimal(total.denominator):.17f}"
-    text = text.rstrip("0").rstrip(".") if "." in text else text
-    return b"0" if text == "-0" else text.encode()
-
-
-def _long_double(text: bytes) -> Fraction | None:
-    """Parse a number as C's strtold does.  Return None for an infinity.  Raises NotAFloat."""
-    approximate = parse_float(text) if len(text) < LONG_DOUBLE_TEXT_MAX else None
-    if approximate is None:
-        raise NotAFloat
-    lower = text.lower()
-    if b"inf" in lower:
-        return None
-    if b"x" in lower:
-        return Fraction(approximate)
-    exponent = int(lower.partition(b"e")[2] or 0)
-    if abs(exponent) > 2 * LONG_DOUBLE_TEXT_MAX:  # far out of range, so do not compute the huge power
-        if lower.partition(b"e")[0].strip(b"+-0."):
-            raise NotAFloat
-        return Fraction(0)
-    exact = _round_to_long_double(Fraction(text.decode()))
-    if abs(exact) >= LONG_DOUBLE_LIMIT or 0 < abs(exact) <= LONG_DOUBLE_LEAST:
-        raise NotAFloat
-    return exact
-
-
-def _round_to_long_double(value: Fraction) -> Fraction:
-    """Round to the nearest number of 64 significant bits, with ties to even."""
-    if not value:
-        return value
-    shift = 64 - (abs(value.numerator).bit_length() - value.denominator.bit_length())
-    scaled = value * Fraction(2) ** shift
-    while abs(scaled) >= 2**64:
-        shift -= 1
-        scaled /= 2
-    return Fraction(round(scaled)) / Fraction(2) ** shift
-
-
 @command("LCS key1 key2 [LEN] [IDX] [MINMATCHLEN min-match-len] [WITHMATCHLEN]", READONLY, since="7.0.0")
 def lcs(db: Database, key1: bytes, key2: bytes, *options: bytes) -> Any:
     """Return the longest common subsequence of two strings.  O(N*M)."""
@@ -398,11 +346,11 @@ def lcs(db: Database, key1: bytes, key2: bytes, *options: bytes) -> Any:
         raise RedisError("ERR If you want both the length and indexes, please just use IDX.")
     left, right = bytes(first or b""), bytes(second or b"")
     # The table alone gives the length.  The text and its positions need a walk back through it.
-    table = _lcs_lengths(left, right)
+    table = lcs_lengths(left, right)
     length = table[-1][-1]
     if want_length:
         return length
-    text, matches = _lcs_walk(left, right, table)
+    text, matches = lcs_walk(left, right, table)
     if not want_index:
         return text
     shown: list[list[Any]] = []
@@ -411,39 +359,3 @@ def lcs(db: Database, key1: bytes, key2: bytes, *options: bytes) -> Any:
         if size >= shortest:
             shown.append([[start1, end1], [start2, end2], *([size] if with_length else [])])
     return {b"matches": shown, b"len": length}
-
-
-def _lcs_lengths(left: bytes, right: bytes) -> list[list[int]]:
-    """Return a table in which [i][j] is the length of the longest common subsequence of left[:i] and right[:j]."""
-    table = [[0] * (len(right) + 1)]
-    for byte in left:
-        above, row = table[-1], [0]
-        for column, other in enumerate(right):
-            row.append(above[column] + 1 if byte == other else max(above[column + 1], row[column]))
-        table.append(row)
-    return table
-
-
-def _lcs_walk(left: bytes, right: bytes, table: list[list[int]]) -> tuple[bytes, list[tuple[int, int, int, int]]]:
-    """Return the subsequence, and its runs as (start, end, start, end) in both strings, the last run first."""
-    text = bytearray()
-    runs: list[tuple[int, int, int, int]] = []
-    at, to = len(left), len(right)
-    run: tuple[int, int, int, int] | None = None
-    while at and to:
-        if left[at - 1] == right[to - 1]:
-            text.append(left[at - 1])
-            at, to = at - 1, to - 1
-            if run is not None and run[0] == at + 1 and run[2] == to + 1:
-                run = (at, run[1], to, run[3])
-            else:
-                if run is not None:
-                    runs.append(run)
-                run = (at, at, to, to)
-        elif table[at - 1][to] > table[at][to - 1]:
-            at -= 1
-        else:
-            to -= 1
-    if run is not None:
-        runs.append(run)
-    return bytes(reversed(text)), runs

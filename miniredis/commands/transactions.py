@@ -5,7 +5,7 @@ If a command fails during EXEC, the others still take effect.  Isolation costs n
 command at a time, and EXEC is just a long command.
 
 WATCH is optimistic locking: it takes no lock and only notes which sessions watch a key.  A change marks these sessions,
-and their EXEC answers nil instead of running.  A key that expires between WATCH and EXEC counts as changed, even if it
+and their EXEC returns nil instead of running.  A key that expires between WATCH and EXEC counts as changed, even if it
 has not been removed yet.  The removal of a key that had expired before WATCH does not count.
 
 The queueing is in `session.py`, because it applies to every command.

@@ -255,19 +255,19 @@ def key_specs(row: Command) -> tuple[KeySpec, ...]:
 
 def _parse(text: str) -> KeySpec:
     what, _, note = text.partition(" !")
-    place, *flags = what.split()
-    if place == "?":
+    position, *flags = what.split()
+    if position == "?":
         return KeySpec(tuple(flags), note)
-    if ">" in place:
-        keyword, start = place.split(">")
+    if ">" in position:
+        keyword, start = position.split(">")
         start, _, limit = start.partition("/")
         return KeySpec(
             tuple(flags), note, keyword=keyword, start_from=int(start), last=-1 if limit else 0, limit=int(limit or 0)
         )
-    if place.endswith("#"):
-        return KeySpec(tuple(flags), note, int(place[:-1]), counted=True)
-    place, _, step = place.partition("/")
-    first, _, last = place.partition("..")
+    if position.endswith("#"):
+        return KeySpec(tuple(flags), note, int(position[:-1]), counted=True)
+    position, _, step = position.partition("/")
+    first, _, last = position.partition("..")
     return KeySpec(tuple(flags), note, int(first), last=int(last or 0), step=int(step or 1))
 
 
@@ -287,12 +287,12 @@ def keys_and_flags(row: Command, request: Request) -> list[tuple[bytes, tuple[st
     if specs and specs[0].limit:  # the keyword may also occur as a name, so the command must find the keys
         return [(key, specs[0].flags) for key in row.keys(request)]
     try:
-        found = {place: spec.flags for spec in specs for place in spec.positions(request)}
+        found = {position: spec.flags for spec in specs for position in spec.positions(request)}
     except ValueError:
         return []
     if row.name in VARIABLE:
-        return [(request[place], VARIABLE[row.name](request)) for place in sorted(found)]
-    named = [(request[place], found[place]) for place in sorted(found)]
+        return [(request[position], VARIABLE[row.name](request)) for position in sorted(found)]
+    named = [(request[position], found[position]) for position in sorted(found)]
     if row.find_keys is None or all(spec.index is not None or spec.keyword for spec in specs):
         return named
     # Only the command itself can find the remaining keys.  They get the flags of the last specification.

@@ -1,6 +1,6 @@
 """Buckets: the two things a Python dict cannot do, a cursor that survives changes and a random pick.
 
-A dict has no position at which an iteration could stop and later continue.  So the dict answers look-ups, and this
+A dict has no position at which an iteration could stop and later continue.  So the dict serves look-ups, and this
 index holds its keys a second time, hashed into lists of about a dozen.  A pick takes a random bucket, and a scan
 returns one bucket after another.
 

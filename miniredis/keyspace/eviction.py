@@ -50,10 +50,10 @@ LFU_MAX = 255
 POOL_SIZE = 16
 EVICTIONS_MAX = 2_000  # per command: a server that has much to free stays responsive, as in Redis
 
-KEY_OVERHEAD = 150  # bytes: entries in the dicts of values, stamps and weights, and a place in a bucket
+KEY_OVERHEAD = 150  # bytes: entries in the dicts of values, stamps and weights, and a pointer in a bucket
 EXPIRY_OVERHEAD = 90
 ELEMENT_OVERHEAD = 8  # a pointer in a deque; a dict's overhead is part of its getsizeof
-SCORED_OVERHEAD = 8 + 56 + 24  # of a sorted set: a place in the list, the pair, the score
+SCORED_OVERHEAD = 8 + 56 + 24  # of a sorted set: a pointer in the list, the pair, the score
 SAMPLES = 5
 EMPTY_BYTES = 16  # the least that a server uses: `maxmemory 1` is the usual way to make an empty Redis refuse writes
 

@@ -2,8 +2,9 @@
 
 from bisect import bisect_left
 from collections import Counter, defaultdict, deque
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, fields
+from functools import partial
 from itertools import accumulate
 
 EXACT_US = 1000
@@ -23,7 +24,7 @@ class CommandStats(defaultdict[int, int]):
     def __init__(self) -> None:
         super().__init__(int)
         self.rejected = 0  # refused before it ran: arity, permission, memory
-        self.failed = 0  # answered with an error
+        self.failed = 0  # ran, and replied with an error
 
     @property
     def calls(self) -> int:
@@ -62,19 +63,15 @@ def highest_equivalent_ns(duration_ns: int) -> int:
     return ((duration_ns >> cut) + 1 << cut) - 1
 
 
-class CommandCounters(dict[str, CommandStats]):
-    """The statistics of each command by its name, created on first use."""
-
-    def __missing__(self, name: str) -> CommandStats:
-        counters = self[name] = CommandStats()
-        return counters
+CommandCounters: Callable[[], dict[str, CommandStats]] = partial(defaultdict, CommandStats)
+"""Returns an empty dict for the statistics of each command by its name.  An entry is created on first use."""
 
 
 @dataclass(slots=True)
 class Stats:
     """Counters since the start, or since CONFIG RESETSTAT."""
 
-    commands: CommandCounters = field(default_factory=CommandCounters)
+    commands: dict[str, CommandStats] = field(default_factory=CommandCounters)
     errors: dict[str, int] = field(default_factory=dict)  # by code: ERR, WRONGTYPE, ...
     error_replies: int = 0
     connections_received: int = 0

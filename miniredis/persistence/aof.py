@@ -247,7 +247,7 @@ class Log:
             self._appender.close()
             self._appender = None
 
-    # -- the disk answers -----------------------------------------------------------------------------------------
+    # -- the disk reports -----------------------------------------------------------------------------------------
 
     def _reached(self, appender: Appender, offset: int) -> None:
         if appender is self._appender and not self.incomplete and offset > self.durable_offset:

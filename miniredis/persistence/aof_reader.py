@@ -70,7 +70,7 @@ class Replay:
         self.position = 0  # how far it is loaded: the end of a command, or of a unit
         self.commands = 0
         self.keys_loaded = 0  # from the snapshot that it begins with
-        self.errors = 0  # commands that answered with an error
+        self.errors = 0  # commands that replied with an error
         self._unit: list[tuple[Command, Request, int]] | None = None  # since MULTI
 
     def steps(self) -> Iterator[None]:
@@ -242,9 +242,9 @@ def cut(data: bytes, start: int, size: int) -> tuple[list[tuple[Request, int]], 
         found = cut_one(data, at, start, size)
         if isinstance(found, int):
             return requests, at, found
-        careful, at = found
-        if careful:
-            requests.append((careful, start + at))
+        words, at = found
+        if words:
+            requests.append((words, start + at))
     return requests, at, 0
 
 

@@ -5,7 +5,7 @@
     111ooooo  LLLLLLLL  oooooooo   the same for L+9 bytes (9-264)
 
 The compressor remembers where it last saw each three bytes, in a hash table of 65,536 slots.  Hashes can collide, so it
-checks that place.  It takes the match that it finds there, and does not search for a longer one.  We use the same hash
+checks that position.  It takes the match that it finds there, and does not search for a longer one.  We use the same hash
 and the same order of steps as liblzf, so the output is the same byte for byte, and so are DUMP payloads.
 
 In Python this is slow: about 3 MB/s on text.  So before a large value is compressed, a few samples are tried with zlib,
@@ -43,14 +43,14 @@ def compress(data: bytes | bytearray) -> bytes | None:
     for begin in range(0, last, BLOCK):
         for at, slot in enumerate(_slots(data[begin : begin + BLOCK + 2]), begin):
             if at < start:
-                if at >= start - 2:  # of what a match covers, only its last two places are remembered
+                if at >= start - 2:  # of what a match covers, only its last two positions are remembered
                     seen[slot] = at
                 continue
             # Look for an earlier occurrence of these three bytes within the window.
             reference = get(slot)
             seen[slot] = at
             if (
-                not reference  # in liblzf the very first place is not referred to either
+                not reference  # in liblzf the very first position is not referred to either
                 or at - reference > WINDOW
                 or data[reference : reference + 3] != data[at : at + 3]
             ):

@@ -4,7 +4,7 @@
 how recently each was used, and what to do with one that comes twice.
 
 Both directions are generators, so the caller decides about pace, files and failures.  A forked child writes the chunks
-as fast as the disk takes them.  A starting server loads for some milliseconds, answers its clients `-LOADING`, and goes
+as fast as the disk takes them.  A starting server loads for some milliseconds, replies `-LOADING` to its clients, and goes
 on.
 """
 

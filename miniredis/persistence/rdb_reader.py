@@ -1,7 +1,7 @@
 """Reading an RDB file: bytes in, keys out, one at a time.
 
 The reader gets a function that returns the next bytes of the file.  It is a generator, so the caller decides how much
-to do at once and can answer clients in between (`-LOADING`).  It pauses after every key, and also within a large
+to do at once and can reply to clients in between (`-LOADING`).  It pauses after every key, and also within a large
 collection.
 
 Nothing in the file is trusted before it is checked.  A length that exceeds the rest of the file is an error at once,
@@ -178,13 +178,15 @@ class RdbReader:
                     raise RdbError(f"a value or opcode of unknown type {kind}", position)
                 key = source.string()
                 if kind in rdb.REFUSED:
-                    raise RdbRefused(f"{_place(database, key)}: {rdb.REFUSED[kind]}, which is not supported", position)
+                    raise RdbRefused(
+                        f"{_describe_key(database, key)}: {rdb.REFUSED[kind]}, which is not supported", position
+                    )
                 try:
                     value = yield from read_value(kind, source, limits, repairs)
                 except RdbError as error:
-                    raise type(error)(f"{_place(database, key)}: {error.reason}", error.position) from None
+                    raise type(error)(f"{_describe_key(database, key)}: {error.reason}", error.position) from None
                 while repairs:
-                    yield Notice(f"{_place(database, key)}: {repairs.pop()}")
+                    yield Notice(f"{_describe_key(database, key)}: {repairs.pop()}")
                 if value:
                     yield Entry(database, key, value, expires_at_ms, idle_seconds, frequency)
                 else:
@@ -224,7 +226,7 @@ class RdbReader:
             )
 
 
-def _place(database: int, key: bytes) -> str:
+def _describe_key(database: int, key: bytes) -> str:
     return f"database {database}, key {bytes(key)!r}"[:200]
 
 

@@ -4,7 +4,7 @@ A value is written in the shape that Redis keeps in memory, which is why a snaps
 blob, copied.  We keep plain Python collections and make the blob here, from the value's `encoding`.
 
 Version 10 (Redis 7.0) is what we write unless asked for 11: a 7.0 server reads it, and so does every later one.  Version
-10 has no blob for a small set, and no place for the time at which a stream's consumer last got an entry.
+10 has no blob for a small set, and no field for the time at which a stream's consumer last got an entry.
 """
 
 from __future__ import annotations
@@ -83,7 +83,7 @@ def write(
 
     databases  the databases that have keys; their `entries` must not change until the last chunk is taken
     aux        see `aux_fields`
-    checksum   rdbchecksum: 0 is written in its place when it is off
+    checksum   rdbchecksum: 0 is written instead when it is off
     libraries  the texts of the libraries of functions
     """
     total = 0

@@ -4,7 +4,7 @@ The log is the more complete of the two, and a server that mixed them would brin
 `appendonly yes` and no log the server starts empty, even beside a good snapshot, as Redis does.  To switch to the log,
 start from the snapshot and send CONFIG SET appendonly yes.
 
-Loading is a generator.  Each `next` takes well under a millisecond, so the server answers -LOADING in between.  Any
+Loading is a generator.  Each `next` takes well under a millisecond, so the server replies -LOADING in between.  Any
 error stops the server from starting, because serving half of the data would be worse than serving none.
 
 Source: Redis 7.2 `server.c`, loadDataFromDisk; `aof.c`, loadAppendOnlyFiles.

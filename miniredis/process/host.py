@@ -1,6 +1,6 @@
 """The process around the engine, as far as commands may touch it: INFO, SHUTDOWN, CONFIG REWRITE, ACL LOAD and SAVE.
 
-The shell installs the real host (machine.py).  `NoHost` has no process, and serves tests and simulation.
+main.py installs the real host (machine.py).  `NoHost` has no process, and serves tests and simulation.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ class ProcessUse:
 
 @dataclass(frozen=True, slots=True)
 class ShutdownWish:
-    """How SHUTDOWN asked the server to end.  If `save` is None, a snapshot is saved if there are save points."""
+    """The options of a SHUTDOWN.  If `save` is None, a snapshot is saved if there are save points."""
 
     save: bool | None = None
     now: bool = False
@@ -50,7 +50,7 @@ class Host(Protocol):
     def use(self) -> ProcessUse: ...
 
     def shut_down(self, wish: ShutdownWish) -> bool:
-        """Save as `wish` says, and end the process.  Return False if the save failed and the server continues."""
+        """End the process with the options in `wish`.  Return False if a save failed and the server continues."""
 
     def stop_shutdown(self) -> bool:
         """Cancel a waiting shutdown, for SHUTDOWN ABORT.  Return False if there is none."""

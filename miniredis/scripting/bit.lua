@@ -15,8 +15,8 @@ local COMMON = {}                       -- COMMON[16 * a + b] is a and b, for a 
 for a = 0, 15 do
     for b = 0, 15 do
         local common, left, right = 0, a, b
-        for place = 0, 3 do
-            if left % 2 == 1 and right % 2 == 1 then common = common + 2 ^ place end
+        for index = 0, 3 do
+            if left % 2 == 1 and right % 2 == 1 then common = common + 2 ^ index end
             left, right = floor(left / 2), floor(right / 2)
         end
         COMMON[16 * a + b] = common
@@ -36,11 +36,11 @@ local function signed(word)
 end
 
 local function common_bits(a, b)
-    local result, place = 0, 1
+    local result, factor = 0, 1
     while a > 0 and b > 0 do
         local low_a, low_b = a % 16, b % 16
-        result = result + COMMON[16 * low_a + low_b] * place
-        a, b, place = (a - low_a) / 16, (b - low_b) / 16, place * 16
+        result = result + COMMON[16 * low_a + low_b] * factor
+        a, b, factor = (a - low_a) / 16, (b - low_b) / 16, factor * 16
     end
     return result
 end
@@ -65,10 +65,10 @@ bit.bxor = folded(function(a, b) return a + b - 2 * common_bits(a, b) end)
 
 local function shifted(operation)
     return function(...)
-        local word, places = ...
+        local word, distance = ...
         local count = select('#', ...)
         word = bits(1, word, count)
-        return signed(operation(word, 2 ^ (bits(2, places, count) % 32)))
+        return signed(operation(word, 2 ^ (bits(2, distance, count) % 32)))
     end
 end
 bit.lshift = shifted(function(word, factor) return word * factor % WORD end)

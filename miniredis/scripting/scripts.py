@@ -7,14 +7,13 @@ Lua counts instructions and regularly calls a hook, which marks a script as busy
 then get BUSY, and may kill the script if it has written nothing.
 
 Redis handles those other clients from within the same hook (`script.c`, scriptInterrupt), and so does this server: the
-hook calls `engine.serve_while_busy`, which the shell provides.
+hook calls `engine.serve_while_busy`, which server.py provides.
 
 Next: sandbox.py, for what crosses between Lua and Python, and sandbox.lua, for what a script sees.
 """
 
 from __future__ import annotations
 
-import copy
 import logging
 import math
 from contextlib import suppress
@@ -28,9 +27,14 @@ from miniredis.clients.blocking import Wait
 from miniredis.command import Command, Flag, find
 from miniredis.errors import Busy, BusyWithFunction, OutOfMemory, RedisError
 from miniredis.numbers import format_float
-from miniredis.scripting.functions import FLAGS, Function
+from miniredis.scripting.functions import Function
 from miniredis.scripting.random48 import Random48
 from miniredis.scripting.sandbox import Sandbox
+from miniredis.scripting.shebang import ALLOW_OOM as ALLOW_OOM
+from miniredis.scripting.shebang import ALLOW_STALE as ALLOW_STALE
+from miniredis.scripting.shebang import DECLARABLE as DECLARABLE
+from miniredis.scripting.shebang import NO_WRITES as NO_WRITES
+from miniredis.scripting.shebang import with_flags, without_shebang
 from miniredis.session import Session
 from miniredis.wire.replies import Encoded, encode_error
 from miniredis.wire.requests import Request
@@ -48,9 +52,6 @@ EXACT_MAX = 2**62
 
 LONGEST_CODE = 31
 """An error whose first space comes later than after so many bytes has no code."""
-
-NO_WRITES, ALLOW_OOM, ALLOW_STALE = b"no-writes", b"allow-oom", b"allow-stale"
-DECLARABLE = set(FLAGS)
 
 ALLOWED_FOR_DEBUGGING = (b"DEBUG PROTOCOL", b"DEBUG SLEEP", b"CLIENT LIST")
 """What scripts may call after DEBUG SET-DISABLE-DENY-SCRIPTS 1, although it is flagged NOSCRIPT."""
@@ -94,7 +95,7 @@ class Scripts:
         self.spent_instructions = 0
         self.protocol = 2
         self.replicate = REPLICATE_ALL
-        self.dice = Random48(engine.random.getrandbits(48))
+        self.dice = Random48(engine.random.getrandbits(48))  # the random generator behind math.random
         self.sandbox = self.new_sandbox()
         self.running_in = self.sandbox  # functions have a sandbox of their own
 
@@ -126,7 +127,7 @@ class Scripts:
         sha = sha1(text).hexdigest()
         if (script := self.scripts.get(sha)) is not None:
             return script
-        body, declared = _without_first_line(text)
+        body, declared = without_shebang(text)
         compiled = self.sandbox.compile(body)
         if isinstance(compiled, tuple):
             raise RedisError(b"ERR Error compiling script (new function): " + compiled[1])
@@ -157,8 +158,8 @@ class Scripts:
                 flags = function.declared
         elif len(request) > 1:
             with suppress(RedisError):
-                _, flags = _without_first_line(request[1])
-        return command if flags is None else _with_flags(command, flags)
+                _, flags = without_shebang(request[1])
+        return command if flags is None else with_flags(command, flags)
 
     # -- a run ----------------------------------------------------------------------------------------------------
 
@@ -213,7 +214,7 @@ class Scripts:
     def _failure(
         self, script: Script | Function, text: bytes, source: bytes | None, line: int | None, counted: bool
     ) -> Encoded:
-        """Return the reply of a script that ended in an error, with the place where it was raised."""
+        """Return the reply of a script that ended in an error, with the line where it was raised."""
         if source is not None and line is not None:
             text = b"%b script: %b, on %b:%d." % (text, script.name, source, line)
         return self._error_reply(text, counted)
@@ -299,7 +300,7 @@ class Scripts:
         reply = session.carry_out(command, request)
         if self.replicate != REPLICATE_ALL and not self.replicate & REPLICATE_AOF:
             del engine.pending[noted:]
-        if type(reply) is Wait:  # a script cannot wait, so the command answers as if it had timed out
+        if type(reply) is Wait:  # a script cannot wait, so the command replies as if it had timed out
             reply = reply.reply_at_once()
             session.count(command, request, 0, reply)
         return reply
@@ -378,7 +379,7 @@ class Scripts:
 def _traits(command: Command) -> tuple[bool, bool, bool]:
     """Return three facts about a command: no script may call it, a read-only script may not call it, it needs memory.
 
-    They are kept because reading an IntFlag takes 0.3 µs, which is as long as a short command takes.
+    They are kept because reading an IntFlag takes as long as a short command.
     """
     flags = command.flags
     return (
@@ -395,46 +396,3 @@ def _argument(word: Any) -> bytes:
     if type(word) is int or type(word) is float:
         return b"-nan" if word != word and math.copysign(1, word) < 0 else format_float(float(word))
     raise RedisError("ERR Lua redis lib command arguments must be strings or integers")
-
-
-# -- the first line of a script ---------------------------------------------------------------------------------------
-
-
-def _without_first_line(text: bytes) -> tuple[bytes, frozenset[bytes] | None]:
-    """Return the program without its `#!lua flags=...` line, and the flags.  Raises RedisError.
-
-    An empty line takes its place, so that the line numbers stay the same.
-    """
-    if not text.startswith(b"#!"):
-        return text, None
-    line, newline, body = text.partition(b"\n")
-    if not newline:
-        raise RedisError("ERR Invalid script shebang")
-    engine, *options = line.split()
-    if engine != b"#!lua":
-        raise RedisError(b"ERR Unexpected engine in script shebang: " + engine)
-    flags: set[bytes] = set()
-    for option in options:
-        if not option.startswith(b"flags="):
-            raise RedisError(b"ERR Unknown lua shebang option: " + option)
-        names = option.removeprefix(b"flags=")
-        for flag in names.split(b",") if names else ():
-            if flag not in DECLARABLE:
-                raise RedisError(b"ERR Unexpected flag in script shebang: " + flag)
-            flags.add(flag)
-    return b"\n" + body, frozenset(flags)
-
-
-@cache
-def _with_flags(command: Command, declared: frozenset[bytes]) -> Command:
-    """Return a copy of `command` with the flags that a script has `declared` (`script.c`, scriptFlagsToCmdFlags)."""
-    flags = command.flags & ~(Flag.STALE | Flag.DENYOOM | Flag.WRITE | Flag.MAY_REPLICATE)
-    if not declared & {ALLOW_OOM, NO_WRITES}:
-        flags |= Flag.DENYOOM
-    if NO_WRITES not in declared:
-        flags |= Flag.WRITE
-    if ALLOW_STALE in declared:
-        flags |= Flag.STALE
-    row = copy.copy(command)
-    row.flags = flags  # `writes` stays False, because the log gets the script's commands and not the script
-    return row

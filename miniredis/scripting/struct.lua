@@ -18,10 +18,10 @@ local fail, bad_argument = checks.fail, checks.bad_argument
 local SIZES = {b = 1, B = 1, h = 2, H = 2, l = 8, L = 8, T = 8, i = 4, I = 4, f = 4, d = 8, x = 1, c = 1, s = 0}
 local INTEGER_SIZE_MAX, ALIGN_MAX = 32, 8
 
--- Go through a format.  For each letter that means data, `place(letter, size, position, big)` packs or unpacks one value at
+-- Go through a format.  For each letter that means data, `convert(letter, size, position, big)` packs or unpacks one value at
 -- that position and returns the number of its bytes; before it, `pad(n)` is called with the number of zero bytes that align it.
 -- Returns the position at the end.  `unknown_too`: skip letters without a meaning, as `size` does.
-local function walk(layout, position, pad, place, unknown_too)
+local function walk(layout, position, pad, convert, unknown_too)
     local at, align, big = 1, 1, false
     layout = match(layout, '^%Z*')
     while at <= #layout do
@@ -44,7 +44,7 @@ local function walk(layout, position, pad, place, unknown_too)
                 pad(zeros)
                 position = position + zeros
             end
-            position = position + place(letter, size, position, big)
+            position = position + convert(letter, size, position, big)
         elseif letter ~= ' ' and not (unknown_too and find(letter, '%w')) then
             bad_argument(1, format("invalid format option '%s'", letter))
         end
@@ -89,7 +89,7 @@ local struct = {}
 function struct.pack(...)
     local values, next_value, pieces = {...}, 2, {}
     local function pad(zeros) pieces[#pieces + 1] = rep('\0', zeros) end
-    local function place(letter, size, _, big)
+    local function convert(letter, size, _, big)
         if letter == 'x' then
             pad(1)
             return 1
@@ -112,7 +112,7 @@ function struct.pack(...)
         pieces[#pieces + 1] = bytes
         return #bytes
     end
-    walk(checks.text(1, (...), select('#', ...)), 0, pad, place)
+    walk(checks.text(1, (...), select('#', ...)), 0, pad, convert)
     return concat(pieces)
 end
 
@@ -125,7 +125,7 @@ function struct.unpack(...)
     if start < 0 then bad_argument(2, 'data string too short') end
 
     local values, count = {}, 0
-    local function place(letter, size, at, big)
+    local function convert(letter, size, at, big)
         if at + size > #data then bad_argument(2, 'data string too short') end
         if letter == 'x' then return 1 end
         if letter == 'c' and size == 0 then
@@ -151,7 +151,7 @@ function struct.unpack(...)
         end
         return size
     end
-    local stop = walk(layout, start - 1, function() end, place)
+    local stop = walk(layout, start - 1, function() end, convert)
     values[count + 1] = stop + 1
     return unpack(values, 1, count + 1)
 end

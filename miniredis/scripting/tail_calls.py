@@ -40,9 +40,9 @@ class _Walker:
         at = self._string(at) + 4 + 4 + 4  # its source; first line, last line; upvalues, parameters, vararg, stack
         instructions = self._count(at)
         at += 4
-        for place in range(at, at + 4 * instructions, 4):
-            if self.code[place] & OPCODE == TAILCALL and (whole or self._of_a_library(at, place)):
-                self.code[place] = self.code[place] & ~OPCODE | CALL
+        for offset in range(at, at + 4 * instructions, 4):
+            if self.code[offset] & OPCODE == TAILCALL and (whole or self._of_a_library(at, offset)):
+                self.code[offset] = self.code[offset] & ~OPCODE | CALL
         at += 4 * instructions
         # Skip the constants, change the nested functions, and skip the debug information.
         constants = self._count(at)
@@ -65,23 +65,23 @@ class _Walker:
             at = self._string(at)
         return at
 
-    def _of_a_library(self, first: int, place: int) -> bool:
-        """Return whether the function that is called at `place` was read from a global, or from a field of one."""
-        register = self._register(place)
-        for before in range(place - 4, first - 1, -4):
+    def _of_a_library(self, first: int, offset: int) -> bool:
+        """Return whether the function that is called at `offset` was read from a global, or from a field of one."""
+        register = self._register(offset)
+        for before in range(offset - 4, first - 1, -4):
             if self._register(before) == register:  # the last value put there; arguments are in higher registers
                 opcode = self.code[before] & OPCODE
                 if opcode != GETTABLE or self._table(before) != register:
                     return opcode == GETGLOBAL
         return False
 
-    def _register(self, place: int) -> int:
-        """Return the register in which the instruction at `place` puts its result."""
-        return self._count(place) >> 6 & 0xFF
+    def _register(self, offset: int) -> int:
+        """Return the register in which the instruction at `offset` puts its result."""
+        return self._count(offset) >> 6 & 0xFF
 
-    def _table(self, place: int) -> int:
+    def _table(self, offset: int) -> int:
         """Return the register of the table that GETTABLE reads."""
-        return self._count(place) >> 23
+        return self._count(offset) >> 23
 
     def _count(self, at: int) -> int:
         return int.from_bytes(self.code[at : at + 4], "little")

@@ -1,6 +1,6 @@
 """The directives of redis.conf, all of Redis 7.2's: name, kind, default, bounds, meaning.
 
-Each row declares one option.  `serving.config` uses the rows to read files and arguments, to answer CONFIG GET and SET,
+Each row declares one option.  `serving.config` uses the rows to read files and arguments, to serve CONFIG GET and SET,
 and to print `--help`.  This server does not have everything that Redis has, so there are three kinds of rows:
 
     Option, Fixed    the option works as in Redis
@@ -60,7 +60,7 @@ INT_MAX, LONG_MAX, UINT_MAX = 2**31 - 1, 2**63 - 1, 2**32 - 1
 
 # Short forms for the usual cases.
 Fixed = partial(Option, mutable=False)  # may not change while the server runs
-Unused = partial(Option, effect=False)  # accepted, answered, without effect here
+Unused = partial(Option, effect=False)  # accepted and shown by CONFIG GET, but without effect here
 FixedUnused = partial(Option, mutable=False, effect=False)
 
 EVICTION_POLICIES = (

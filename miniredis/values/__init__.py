@@ -31,7 +31,7 @@ TYPES = {
     SortedSet: "zset",
     Stream: "stream",
 }
-"""What TYPE answers."""
+"""The names that TYPE returns."""
 
 
 def encoding(value: Any) -> str:

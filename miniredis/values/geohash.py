@@ -1,9 +1,9 @@
-"""Geohashes: a place on earth as one number whose order keeps neighbours together.
+"""Geohashes: a location on earth as one number whose order keeps neighbours together.
 
 Halve the world between west and east, and note a bit.  Halve the rest between south and north, and note a bit.  Do both
-26 times.  A double holds these 52 bits exactly, so a sorted set can keep places as scores.
+26 times.  A double holds these 52 bits exactly, so a sorted set can keep locations as scores.
 
-A *cell* is a hash that is cut off after some steps, and its places form one range of scores.  A search around a point
+A *cell* is a hash that is cut off after some steps, and its locations form one range of scores.  A search around a point
 chooses the step at which a cell is about as large as the search.  It then reads nine ranges: the cell of the point and
 its neighbours.
 
@@ -106,14 +106,14 @@ def interleaved(x: int, y: int) -> int:
 
 
 def cell_at(longitude: float, latitude: float, step: int = STEPS, world: Area = WORLD) -> Cell:
-    """Return the cell that a place lies in."""
+    """Return the cell that a location lies in."""
     x = (longitude - world.west) / (world.east - world.west)
     y = (latitude - world.south) / (world.north - world.south)
     return Cell(int(x * (1 << step)), int(y * (1 << step)), step)
 
 
 def encode(longitude: float, latitude: float) -> int:
-    """Return the score of a place."""
+    """Return the score of a location."""
     return cell_at(longitude, latitude).bits
 
 
@@ -129,7 +129,7 @@ def decode(score: float) -> tuple[float, float]:
 
 
 def text(score: float) -> bytes:
-    """Return the eleven letters of a place on geohash.org, whose map ends at 90°.
+    """Return the eleven letters of a location on geohash.org, whose map ends at 90°.
 
     52 bits fill only ten letters, so the last one is always 0.
     """
@@ -141,7 +141,7 @@ def text(score: float) -> bytes:
 
 
 def distance_m(longitude1: float, latitude1: float, longitude2: float, latitude2: float) -> float:
-    """Return the distance in metres between two places on a sphere, by the haversine formula."""
+    """Return the distance in metres between two locations on a sphere, by the haversine formula."""
     v = sin((longitude2 * RADIANS - longitude1 * RADIANS) / 2)
     if v == 0.0:
         return latitude_distance_m(latitude1, latitude2)
@@ -159,7 +159,7 @@ def latitude_distance_m(latitude1: float, latitude2: float) -> float:
 
 
 class Circle(NamedTuple):
-    """All places within `radius_m` of a point."""
+    """All locations within `radius_m` of a point."""
 
     longitude: float
     latitude: float
@@ -178,13 +178,13 @@ class Circle(NamedTuple):
         return self.radius_m
 
     def distance_to(self, longitude: float, latitude: float) -> float | None:
-        """Return the distance of a place from the centre in metres, or None if the place is outside."""
+        """Return the distance of a location from the centre in metres, or None if the location is outside."""
         distance = distance_m(self.longitude, self.latitude, longitude, latitude)
         return distance if distance <= self.radius_m else None
 
 
 class Box(NamedTuple):
-    """All places within half of `width_m` to the west and east of a point, and half of `height_m` north and south."""
+    """All locations within half of `width_m` to the west and east of a point, and half of `height_m` north and south."""
 
     longitude: float
     latitude: float
@@ -205,7 +205,7 @@ class Box(NamedTuple):
         return sqrt(self.half_width_m * self.half_width_m + self.half_height_m * self.half_height_m)
 
     def distance_to(self, longitude: float, latitude: float) -> float | None:
-        """Return the distance of a place from the centre in metres, or None if the place is outside."""
+        """Return the distance of a location from the centre in metres, or None if the location is outside."""
         if latitude_distance_m(latitude, self.latitude) > self.half_height_m:
             return None
         if distance_m(longitude, latitude, self.longitude, latitude) > self.half_width_m:

@@ -293,7 +293,7 @@ The table is worth having because a change spends nearly all its time on finding
 
 
 class SparseWalk:
-    """The place where the last search ended.  With it, setting registers in ascending order takes only one pass."""
+    """The position where the last search ended.  With it, setting registers in ascending order takes only one pass."""
 
     __slots__ = ("at", "first")
 

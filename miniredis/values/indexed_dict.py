@@ -1,7 +1,7 @@
 """A dict whose keys can be picked at random and scanned by cursor: what sets and hashes have in common.
 
 A small dict does both on a temporary list.  A large one (`hashtable` in Redis's words) builds an index of its keys
-(`buckets.py`) on first use, and keeps it up to date from then on.  Most dicts never need the index.
+(`keyspace/buckets.py`) on first use, and keeps it up to date from then on.  Most dicts never need the index.
 """
 
 from __future__ import annotations

@@ -9,7 +9,7 @@ replayed with it.  A dict keeps the order of insertion, as a listpack does.
     listpack     up to `set-max-listpack-entries` members, none longer than `set-max-listpack-value`
     hashtable    after
 
-An intset is kept sorted by Redis, so it answers in numeric order; here it is sorted when somebody asks for it whole.
+An intset is kept sorted by Redis, so it replies in numeric order; here it is sorted when somebody asks for it whole.
 
 Source: Redis 7.2 `t_set.c`, setTypeAddAux.
 """

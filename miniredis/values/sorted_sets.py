@@ -3,7 +3,7 @@
 The order is by score, then by the member's bytes: the order of Python's tuples.  Redis keeps a skip list whose links
 count what they jump over, so that a rank is found in O(log n).  Here the structure depends on the size:
 
-    up to PLAIN_MAX    a plain list; finding a place is a bisection in C, making room moves a few thousand pointers
+    up to PLAIN_MAX    a plain list; finding a position is a bisection in C, making room moves a few thousand pointers
     beyond             a SortedList: lists of about a thousand, and a tree of their sizes
 
 Both support ranks and slices, so only adding and removing are written twice.  The plain list is worth it: adding and
@@ -43,7 +43,7 @@ class ScoreRange(NamedTuple):
 
 
 class LexBound(NamedTuple):
-    """One end of a range of members: -1 before all of them (`-`), +1 after (`+`), 0 at `member`."""
+    """One end of a range of members.  `place` is -1 before all of them (`-`), +1 after all (`+`), or 0 at `member`."""
 
     place: int
     member: bytes = b""
@@ -64,12 +64,12 @@ class LexRange(NamedTuple):
         return low[:2] > high[:2]
 
     def after_low(self, member: bytes) -> bool:
-        place, bound, opened = self.low
-        return place < 0 or (place == 0 and (member > bound if opened else member >= bound))
+        side, bound, opened = self.low
+        return side < 0 or (side == 0 and (member > bound if opened else member >= bound))
 
     def before_high(self, member: bytes) -> bool:
-        place, bound, opened = self.high
-        return place > 0 or (place == 0 and (member < bound if opened else member <= bound))
+        side, bound, opened = self.high
+        return side > 0 or (side == 0 and (member < bound if opened else member <= bound))
 
 
 class SortedSet:
@@ -117,7 +117,7 @@ class SortedSet:
             order.add((score, member))
 
     def set(self, member: bytes, score: float) -> None:
-        """Add `member`, or move it to its new place."""
+        """Add `member`, or move it to its new position."""
         old = self.scores.get(member)
         if old is None:
             self.add(member, score)
@@ -183,7 +183,7 @@ class SortedSet:
         """Return the positions (start, stop) of the members in `wanted`, skipping the first `offset` of them.
 
         If all scores are equal, this takes O(log n).  Otherwise the members cannot be bisected, and Redis leaves the
-        answer undefined.  We answer as a listpack does, in O(n).  In the direction of reading, skip the members before
+        reply undefined.  We reply as a listpack does, in O(n).  In the direction of reading, skip the members before
         the near bound.  If the next one is in the range, skip `offset` more, and read until one is past the far bound.
         """
         order = self.order

@@ -1,7 +1,7 @@
 r"""A block of a stream: up to about a hundred consecutive entries, stored together.
 
 An entry never changes, and it is read more often than it is written.  So it is stored as the bytes of its reply, which
-are the same in RESP2 and RESP3.  The answer to XRANGE is then a slice of a list and one `join`.
+are the same in RESP2 and RESP3.  The reply to XRANGE is then a slice of a list and one `join`.
 
     *2\r\n  $3\r\n 1-0\r\n  *2\r\n  $4\r\n room\r\n  $7\r\n kitchen\r\n
 

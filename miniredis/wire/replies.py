@@ -57,7 +57,7 @@ class NestedMap(list[Any]):
 
 
 class Push(list[Any]):
-    """A message that answers no request: pub/sub or an invalidation."""
+    """A message that is not the reply to a request: pub/sub or an invalidation."""
 
 
 class Verbatim(str):
@@ -103,7 +103,7 @@ NULL_ARRAY = _NullArray()
 """The reply of a blocking command that timed out, and of an aborted EXEC."""
 
 NO_REPLY = Encoded(b"")
-"""Returned by a command that has queued its replies itself (SUBSCRIBE), or must not answer (CLIENT REPLY OFF)."""
+"""Returned by a command that has queued its replies itself (SUBSCRIBE), or must not reply (CLIENT REPLY OFF)."""
 
 SMALL_INTEGERS = [b":%d\r\n" % number for number in range(1024)]
 BULK_FORMATS = [b"$%d\r\n%%b\r\n" % size for size in range(1024)]

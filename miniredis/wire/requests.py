@@ -12,7 +12,7 @@ fallback of the one above:
     single     exactly one whole request, from a client that waits for each reply
     table      a deep pipeline of requests of one width: the tokens as a table, checked column by column
     row        request by request, each checked by one comparison of two lists
-    careful    length by length: values with CRLF, long values, cut requests, inline commands, every error
+    general    length by length: values with CRLF, long values, cut requests, inline commands, every error
 
 A web page can send lines of words, too.  A browser lets every page send HTTP to any port of this machine, and the body of
 such a request may hold commands.  A line that begins with POST or Host: therefore ends the connection before the body is
@@ -45,7 +45,7 @@ FOREIGN = (b"post", b"host:")
 
 
 class CrossProtocol(ProtocolError):
-    """The client speaks HTTP.  The connection is closed without an answer."""
+    """The client speaks HTTP.  The connection is closed without a reply."""
 
     def reply(self) -> bytes:
         return b""
@@ -100,7 +100,7 @@ class RequestReader:
         end = self._read_rows(data, tokens or data.split(b"\r\n"), requests) if self.authenticated else 0
         if end < len(data):
             try:
-                end = self._read_carefully(data, end, requests)
+                end = self._read_by_lengths(data, end, requests)
             except ProtocolError as error:
                 self.error = error
                 return requests
@@ -158,7 +158,7 @@ class RequestReader:
         rest = tokens[position:]
         return len(data) - sum(map(len, rest)) - 2 * (len(rest) - 1)
 
-    def _read_carefully(self, data: bytes, start: int, requests: list[Request]) -> int:
+    def _read_by_lengths(self, data: bytes, start: int, requests: list[Request]) -> int:
         """Append every whole request from `start` on; returns where the first unfinished one begins."""
         size = len(data)
         while start < size:

@@ -1,0 +1,142 @@
+"""The general path of a request: every check that Redis makes before it runs a command.
+
+The checks are in Redis's order (`server.c`, processCommand), because the order decides which error the client sees.
+`Session.run` skips them all if none can apply.  A request takes the general path if
+
+  - the client is in a transaction, subscribed, tracking keys or not yet authenticated (`Session.settle` has the list),
+  - the server is loading, has `maxmemory` set or is watched by MONITOR (see `Engine.guards`), or
+  - the user's permissions depend on the arguments of the request.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from miniredis.clients.blocking import Wait
+from miniredis.command import Command, Flag, find
+from miniredis.errors import RedisError, unknown_command, unknown_subcommand, wrong_arity
+from miniredis.wire.replies import NO_REPLY, QUEUED
+from miniredis.wire.requests import Request
+
+if TYPE_CHECKING:
+    from miniredis.session import Session
+
+SUBSCRIBING = {"subscribe", "ssubscribe", "psubscribe", "unsubscribe", "sunsubscribe", "punsubscribe"}
+"""The commands that reply with one push per channel."""
+
+IN_SUBSCRIPTION = SUBSCRIBING | {"ping", "quit", "reset"}
+"""The commands that a subscribed RESP2 client may send.  It could not tell other replies from messages."""
+
+UNQUEUED = {"exec", "discard", "multi", "watch", "quit", "reset"}
+"""The commands that run at once inside MULTI."""
+
+
+def run_checked(session: Session, request: Request) -> None:
+    """Check `request`.  Then refuse it, postpone it during CLIENT PAUSE, queue it for EXEC, or run it."""
+    engine = session.engine
+    command = find(request, engine.commands)
+    if command is not None and command.runs_program:
+        command = engine.scripts.declared(command, request)  # a `#!lua flags=` line says what the script does
+    session.last_command = "NULL" if command is None or unknown_below(command, request) else command.name
+    try:
+        _check(session, command, request)
+    except RedisError as error:
+        _refuse(session, command, request, error)
+        return
+    assert command is not None
+    if engine.pause.holds(session, command):
+        session.queue.append(request)
+        engine.pause.hold(session)
+        return
+    if session.in_transaction and command.name not in UNQUEUED:
+        if not (session.transaction_failed or session.transaction_broken):  # else EXEC would not run it
+            session.transaction.append((command, request))
+        session.reply(QUEUED)
+    else:
+        _perform(session, command, request)
+    if not session.blocked:
+        session.end_command()
+
+
+def _perform(session: Session, command: Command, request: Request) -> None:
+    """Run a command that has passed the checks, and queue its reply or block the client."""
+    engine = session.engine
+    if session.subscriptions or session.in_transaction or session.tracker:
+        session.held_pushes = []
+    if session.no_touch and command.name != "touch":
+        engine.touching = False
+    reply = session.carry_out(command, request)
+    engine.touching = True
+    if isinstance(reply, Wait):
+        session.reply(NO_REPLY)
+        engine.end_unit()
+        engine.waiting.block(session, command, request, reply)
+    else:
+        session.reply(reply)  # first, because the blocked clients that this command wakes are served later
+        engine.end_unit()
+    if session.held_pushes is not None:
+        session.release_pushes()
+
+
+def _refuse(session: Session, command: Command | None, request: Request, error: RedisError) -> None:
+    """Reply to a rejected request with `error`.  An open transaction fails too."""
+    if command is not None and not unknown_below(command, request):
+        session.engine.stats.commands[command.name].rejected += 1
+    if command is not None and command.name == "exec":
+        session.end_transaction()
+        session.engine.feed_monitors(session, request)  # so that monitors see the transaction end
+        error = RedisError(f"EXECABORT Transaction discarded because of: {error.text.removeprefix('ERR ')}")
+    elif session.in_transaction:
+        session.transaction_failed = True
+    session.engine.stats.count_error(error.code)
+    session.reply(error)
+    session.end_command()
+
+
+def _check(session: Session, command: Command | None, request: Request) -> None:
+    """Check that `request` may be run or queued now.  Raises the error that Redis would give first."""
+    engine = session.engine
+    # Is the request valid?
+    if command is None:
+        raise unknown_command(request)
+    if unknown_below(command, request):
+        raise unknown_subcommand(request)
+    if command.handler is None or not command.accepts(len(request)):
+        raise wrong_arity(command.name)
+    # May this client send it?
+    if command.name == "debug" and not _may_debug(session):
+        raise RedisError(
+            'ERR DEBUG command not allowed. If the enable-debug-command option is set to "local", you can run it '
+            "from a local connection, otherwise you need to set this option in the configuration file, and then "
+            "restart the server."
+        )
+    flags = command.flags
+    if not session.authenticated and engine.acl.login_required and not flags & Flag.NO_AUTH:
+        raise RedisError("NOAUTH Authentication required.")
+    if session.in_transaction and flags & Flag.NO_MULTI:
+        raise RedisError("ERR Command not allowed inside a transaction")
+    engine.acl.check(session, command, request)
+    # Does the present state of the server and the session allow it?
+    if engine.guards:
+        engine.check_memory_and_disk(session, command)
+    if session.protocol == 2 and session.subscriptions and command.name not in IN_SUBSCRIPTION:
+        raise RedisError(
+            f"ERR Can't execute '{command.name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET "
+            "are allowed in this context"
+        )
+    if engine.loading and not session.flags_of(command) & Flag.LOADING:
+        raise RedisError("LOADING Redis is loading the dataset in memory")
+    if "busy" in engine.guards and not flags & Flag.ALLOW_BUSY:
+        raise engine.scripts.busy_error()
+    if session.monitoring and flags & (Flag.WRITE | Flag.READONLY | Flag.MAY_REPLICATE):
+        raise RedisError("ERR Replica can't interact with the keyspace")
+
+
+def _may_debug(session: Session) -> bool:
+    allowed = session.engine.settings.enable_debug_command
+    return bool(allowed == "yes" or (allowed == "local" and session.is_local))
+
+
+def unknown_below(command: Command, request: Request) -> bool:
+    """Return whether `request` names a subcommand that the container `command` does not have."""
+    return bool(command.subcommands) and len(request) > 1

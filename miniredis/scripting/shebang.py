@@ -1,0 +1,54 @@
+"""The shebang of a script: a first line such as `#!lua flags=no-writes`, which declares what the script does.
+
+With it, the server can refuse a script before it begins, and need not stop it half way.
+"""
+
+import copy
+from functools import cache
+
+from miniredis.command import Command, Flag
+from miniredis.errors import RedisError
+from miniredis.scripting.functions import FLAGS
+
+NO_WRITES, ALLOW_OOM, ALLOW_STALE = b"no-writes", b"allow-oom", b"allow-stale"
+DECLARABLE = set(FLAGS)
+
+
+def without_shebang(text: bytes) -> tuple[bytes, frozenset[bytes] | None]:
+    """Return the program without its `#!lua flags=...` line, and the flags.  Raises RedisError.
+
+    An empty line replaces it, so that the line numbers stay the same.
+    """
+    if not text.startswith(b"#!"):
+        return text, None
+    line, newline, body = text.partition(b"\n")
+    if not newline:
+        raise RedisError("ERR Invalid script shebang")
+    engine, *options = line.split()
+    if engine != b"#!lua":
+        raise RedisError(b"ERR Unexpected engine in script shebang: " + engine)
+    flags: set[bytes] = set()
+    for option in options:
+        if not option.startswith(b"flags="):
+            raise RedisError(b"ERR Unknown lua shebang option: " + option)
+        names = option.removeprefix(b"flags=")
+        for flag in names.split(b",") if names else ():
+            if flag not in DECLARABLE:
+                raise RedisError(b"ERR Unexpected flag in script shebang: " + flag)
+            flags.add(flag)
+    return b"\n" + body, frozenset(flags)
+
+
+@cache
+def with_flags(command: Command, declared: frozenset[bytes]) -> Command:
+    """Return a copy of `command` with the flags that a script has `declared` (`script.c`, scriptFlagsToCmdFlags)."""
+    flags = command.flags & ~(Flag.STALE | Flag.DENYOOM | Flag.WRITE | Flag.MAY_REPLICATE)
+    if not declared & {ALLOW_OOM, NO_WRITES}:
+        flags |= Flag.DENYOOM
+    if NO_WRITES not in declared:
+        flags |= Flag.WRITE
+    if ALLOW_STALE in declared:
+        flags |= Flag.STALE
+    row = copy.copy(command)
+    row.flags = flags  # `writes` stays False, because the log gets the script's commands and not the script
+    return row
