@@ -220,11 +220,6 @@ class Database:
         else:
             self._add(key, value, shard)
 
-    def overwrite(self, key: bytes, value: Value) -> None:
-        """Replace the value of `key`, which a look-up for writing has just found.  Its time to live stays."""
-        shard = self.shards[hash_bytes(key)[0]] if self.shards else self
-        shard.values[key] = value
-
     def _add(self, key: bytes, value: Value, shard: Shard | Database) -> None:
         engine = self.engine
         shard.values[key] = value

@@ -1,6 +1,6 @@
 """CONFIG, which shows and changes the settings of a running server.
 
-`../options.py` has the table of directives, and `serving.config` reads, checks and rewrites them.  CONFIG SET changes
+`settings/options.py` lists the directives, and `serving.config` reads, checks and rewrites them.  CONFIG SET changes
 all the given directives or none: it checks every value before it changes one.  If a part of the server cannot apply the
 new values, the old ones are put back.
 """

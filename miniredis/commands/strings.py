@@ -278,7 +278,7 @@ def _increment(db: Database, key: bytes, amount: int) -> int:
     if value is None:
         db.store(key, b"%d" % number)
     else:
-        db.overwrite(key, b"%d" % number)
+        db.values[key] = b"%d" % number  # the look-up has checked the expiry time and stamped the key already
     db.changed(key, "incrby")
     return number
 

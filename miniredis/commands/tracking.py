@@ -1,4 +1,4 @@
-"""CLIENT TRACKING and CLIENT CACHING, by which a client asks for invalidations.  ../tracking.py explains them.
+"""CLIENT TRACKING and CLIENT CACHING, by which a client asks for invalidations.  clients/tracking.py explains them.
 
 Source: Redis 7.2 `networking.c`, clientCommand.
 """
