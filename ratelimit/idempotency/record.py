@@ -59,7 +59,7 @@ class Outcome(NamedTuple):
 
 
 class Record(NamedTuple):
-    """All that is stored for a key.  docs/benchmarks/ratelimit.md gives its size."""
+    """All that is stored for a key."""
 
     state: State
     holder: bytes  # the worker that acquired it last
