@@ -100,7 +100,7 @@ class Coordinator:
         """Find the node that makes the version.  The nodes `tried` have certainly not made one."""
         key, change, quorum, _ = write
         me, preference = self.peers.name, self.preference(key, quorum)
-        on_reply = partial(self._on_placed, write, reply, tried, self.view.version)
+        on_reply = partial(self._on_forwarded, write, reply, tried, self.view.version)
         owners = preference.owners
         if tried or self.peers.down:
             owners = without(owners, (*tried, *self.peers.down))
@@ -115,7 +115,9 @@ class Coordinator:
             self.counts["quorum_failures"] += 1
             reply(Unavailable(refusal))
 
-    def _on_placed(self, write: ClientWrite, reply: Reply, tried: Names, version: int, name: str, result: Any) -> None:
+    def _on_forwarded(
+        self, write: ClientWrite, reply: Reply, tried: Names, version: int, name: str, result: Any
+    ) -> None:
         """Give the client the reply of the node `name`, or try another node if that one has certainly written nothing."""
         if type(result) is bytes:
             reply(result)

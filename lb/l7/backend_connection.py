@@ -152,7 +152,7 @@ class BackendConnection(Leg):
                     if body is None:
                         self._progressed(forward, now)
                     else:
-                        self._answer_read(forward, now)
+                        self._response_read(forward, now)
                     forward.answer_head(head, body, now)
         except BadMessage as error:
             # A backend that speaks HTTP is alive, and its other responses may be good.
@@ -184,10 +184,10 @@ class BackendConnection(Leg):
             if costly:
                 self.give_way()
         else:
-            self._answer_read(forward, now)
+            self._response_read(forward, now)
             forward.answer_end(trailers)
 
-    def _answer_read(self, forward: Forward, now: float) -> None:
+    def _response_read(self, forward: Forward, now: float) -> None:
         """Keep the connection for another request if nothing of this one is left on it, and otherwise close it."""
         self._forward, backend = None, self._backend
         clean = self.reusable and not self._sending and not self._reader.buffer and not self.is_crowded
@@ -211,7 +211,7 @@ class BackendConnection(Leg):
         forward = self._forward
         if forward is not None and self._reader.reads_until_close:
             self.reusable = False
-            self._answer_read(forward, self.now())
+            self._response_read(forward, self.now())
             forward.answer_end(())
         else:
             self._ended("the backend has closed the connection")

@@ -114,9 +114,9 @@ class ClientConnection(ClientLeg):
     def input_ended(self) -> None:
         self._work()
         if not self.closing:
-            self.loop.call_later(FIRST_LOOK_SECONDS, self._look_for_departure, FIRST_LOOK_SECONDS)
+            self.loop.call_later(FIRST_LOOK_SECONDS, self._check_disconnect, FIRST_LOOK_SECONDS)
 
-    def _look_for_departure(self, seconds: float) -> None:
+    def _check_disconnect(self, seconds: float) -> None:
         """Give the request up if the client has closed its socket, and otherwise look again later."""
         if self.closing or self.partner is not None or self.transport.is_closing():
             return
@@ -126,7 +126,7 @@ class ClientConnection(ClientLeg):
         if self._exchange is not None and not self._sent_early and (self._chunked or not self._streaming):
             self._sent_early, seconds = b"0" if self._streaming else b"H", FIRST_LOOK_SECONDS
             self.post(self._sent_early)
-        self.loop.call_later(seconds, self._look_for_departure, min(2 * seconds, LOOK_SECONDS_MAX))
+        self.loop.call_later(seconds, self._check_disconnect, min(2 * seconds, LOOK_SECONDS_MAX))
 
     def _check_input(self) -> None:
         """Stop reading if too much input waits, and give up if the client has ended and more input is needed."""

@@ -54,7 +54,7 @@ BUGS = [
         Change(View.enter, "self.name in ring.members", "False"),
         verdict="lost", needs=under("wipe"), seed=1),
     Bug("write-forwarded-twice", "A write is forwarded to a second node although the first may have executed it.",
-        Change(Coordinator._on_placed, "isinstance(result, Unavailable)", "isinstance(result, (Unavailable, NoAnswer))"),
+        Change(Coordinator._on_forwarded, "isinstance(result, Unavailable)", "isinstance(result, (Unavailable, NoAnswer))"),
         verdict="two siblings", needs=under("pause"), seed=8),
 
     # Versions
