@@ -58,7 +58,7 @@ class Database:
         self.expires: MutableMapping[bytes, int] = {}  # ms since 1970, for keys that have a time to live
         self.touched: MutableMapping[bytes, int] = {}  # LRU: seconds of last use; LFU: see keyspace/eviction.py
         self.weights: MutableMapping[bytes, int] = {}  # bytes of each key, while `maxmemory` is set
-        self.shards: list[Shard] | None = None  # once the database is large; the four dicts above then read from them
+        self.shards: list[Shard] | None = None  # once it is large; the four mappings above are then views of these
         self.keys = Buckets(engine.bucket_seed)  # the keys of `values`, for scans and random picks
         self.expiring = Buckets(engine.bucket_seed)  # the keys of `expires`
         self.expiry_cursor = 0  # where the active cycle goes on
