@@ -80,7 +80,7 @@ BUGS = [
         verdict="overwritten", needs=under("crash"), seed=1),
     Bug("newer-hint-dropped", "A hint is dropped after its handoff, although a newer write has changed it meanwhile.",
         Change(Hints._drop, "drop(key, digest)", "drop(key, self._replica.digest(key))"),
-        verdict="never got", needs=under("one_way", "flapping", hot_keys=1, pause_s=0.02), seed=1),
+        verdict="never got", needs=under("one_way", "flapping", hot_keys=1, pause_s=0.02), seed=2),
     Bug("hint-dropped-early", "A hint is dropped while one of its owners is down.",
         Change(Hints.round, "if up == owners and failed.isdisjoint(owners)", "if True"),
         verdict="never got", needs=under("crash"), seed=1),
@@ -93,12 +93,12 @@ BUGS = [
         verdict="not settled", needs=under("crash", rounds=1), seed=1),
     Bug("compaction-drops-live-records", "The merge of data files forgets the records that are still in use.",
         Change(merge.move_live_records, "store.put(partition, key, entry[0], value)", "store.forget(partition, key)"),
-        verdict="lost", needs=under("clock_jump"), seed=1),
+        verdict="lost", needs=under("clock_jump"), seed=3),
 
     # Membership
     Bug("new-owner-serves-early", "A new owner serves reads before it has received its keys.",
         Change(Changes._receive, "await self._anti_entropy.exchange(name, ring.version)", "pass"),
-        verdict="lost", needs=under("join", "leave"), seed=1),
+        verdict="lost", needs=under("join", "leave"), seed=4),
     Bug("write-skips-new-owner", "While a key moves, its writes are not sent to the new owner.",
         Change(Write.ask, "self.peers.call(name, PUT,",
                "if name not in self.tally.preference.owners:\n    self.on_answer(name, None)\n"

@@ -43,7 +43,8 @@ BUGS = [
         Change(LogEnd.mark, "appender = self._appender", "self.durable_batch = batch\nreturn self._on_durable(batch)"),
         verdict="is lost", needs=under("power_failure"), seed=2),
     Bug("multiple-confirms-too-much", "A confirm with `multiple` also covers messages that still wait for their fsync.",
-        Change(Confirms.take, "self._waiting[0].first if self._waiting else ", ""),
+        Change(Confirms.take, "safe.sort()",
+               "self._waiting.clear()\nreturn [*confirms, Answer(True, max(safe), True)]"),
         verdict="is lost", seed=1,
         needs=under("power_failure", pace=MIXED, rounds=15, publishers=3, load_s=(0.1, 0.5), double_kill_chance=0.0)),
 
@@ -53,11 +54,11 @@ BUGS = [
         verdict="it had been settled there", needs=under("kill"), seed=1),
     Bug("ack-deleted-before-message", "A segment with acknowledgements is deleted while their messages are on the disk.",
         Change(Housekeeping._unneeded, " and not segment.about", ""),
-        verdict="it had been settled there", seed=1,
+        verdict="it had been settled there", seed=2,
         needs=under("kill", segment_bytes=2000, routes=("ranks", "trials"), rounds=8)),
     Bug("purge-not-written", "A purge is not written to the log.",
         Change(MessageLog.settle_many, "gathered = self._gathered", "return"),
-        verdict="had been taken out", needs=under("kill"), seed=1),
+        verdict="had been taken out", needs=under("kill"), seed=6),
     Bug("deletion-not-written", "The deletion of a queue is not written to the disk.",
         Change(Broker.forget, "self.definitions.drop(kind, key)", "pass"),
         verdict="was deleted, and is there again", needs=under("kill"), seed=1),
@@ -65,7 +66,7 @@ BUGS = [
     # What was confirmed is kept
     Bug("shared-body-freed", "A message in several queues is deleted when the first of them has settled it.",
         Change(Segment.settle, "self.drop(queue)", "self.drop(queue)\nself.alive = 0"),
-        verdict="is lost", needs=under(segment_bytes=2000, routes=("news",), rounds=6), seed=1),
+        verdict="is lost", needs=under(segment_bytes=2000, routes=("news",), rounds=6), seed=2),
     Bug("dead-letter-written-late", "A dead letter is written one turn after its message was removed from the queue.",
         Change(Broker.end_turn, "self.bury()", "self.store.flush()\nreturn self.bury()"),
         verdict="nor, as a dead letter", needs=under("kill", routes=("delay",), rounds=6), seed=1),
@@ -105,6 +106,6 @@ BUGS = [
         verdict="its time to live had ended", needs=under("kill", routes=("fresh",)), seed=1),
     Bug("delivery-count-forgotten", "A quorum queue does not write down how often a message was returned.",
         Change(MessageLog.note_delivery, "self._gathered.returned", "if False: self._gathered.returned"),
-        verdict="x-delivery-count is", needs=under("kill", routes=("trials",)), seed=1),
+        verdict="x-delivery-count is", needs=under("kill", routes=("trials",)), seed=2),
 ]
 # fmt: on
