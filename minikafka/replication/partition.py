@@ -194,7 +194,7 @@ class Partition:
             self.leading = False
             self.followers.clear()
         elif new_epoch or not self.leading:
-            self._begin_reign(now_ms)
+            self._begin_leader_epoch(now_ms)
         else:
             self._keep_followers(now_ms)
         if new_epoch:
@@ -203,7 +203,7 @@ class Partition:
             self.advance_high_watermark(now_ms)
             self.expand_isr()
 
-    def _begin_reign(self, now_ms: int) -> None:
+    def _begin_leader_epoch(self, now_ms: int) -> None:
         self.leading = True
         self.log.epochs.assign(self.leader_epoch, self.log.log_end_offset)
         self.reign_start = self.log.log_end_offset

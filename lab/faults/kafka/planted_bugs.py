@@ -144,7 +144,7 @@ BUGS = [
         verdict="timed out after", seed=2,
         needs=under("power_loss", "kill_all", "kill", "power_loss_of_all", flushed=True)),
     Bug("end-offset-goes-back", "A new leader reports its high watermark before that has reached its own epoch.",
-        Change(Partition._begin_reign, "_start = self.log.log_end_offset", "_start = 0"),
+        Change(Partition._begin_leader_epoch, "_start = self.log.log_end_offset", "_start = 0"),
         verdict="went back", needs=under(*KILLS, *CUTS), seed=15),
 
     # Idempotent producers
