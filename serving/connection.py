@@ -328,6 +328,10 @@ class Link(asyncio.BaseProtocol):
             self.give_way()
         return now
 
+    def forget_work(self) -> None:
+        """Count this connection's work from zero again.  Call this only if the others were served since it last worked."""
+        self._worked = 0.0
+
     def give_way(self) -> None:
         """Hold the connection, and stop reading, until the next turn of the loop."""
         self._worked, self._has_given_way = 0.0, True
@@ -354,7 +358,7 @@ class Link(asyncio.BaseProtocol):
     def _from_backlog(self, size: int) -> bytes:
         """Remove the first `size` bytes from the backlog, and return them."""
         assert isinstance(self.backlog, bytearray)
-        piece = bytes(self.backlog[:size])
+        piece = bytes(memoryview(self.backlog)[:size])  # a slice of the bytearray would be a second copy
         del self.backlog[:size]
         return piece
 
