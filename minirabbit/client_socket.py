@@ -24,6 +24,8 @@ PUBLISHES_A_TURN, LATELY_MS = 50, 20
 If such a consumer was served lately, a publisher gives way as soon as one read has brought more than this many messages."""
 CROWDED_BYTES = 1024 * 1024
 SLOW_READER_BYTES = 16 * 1024 * 1024
+LARGE_PIECE_BYTES = 4096
+"""If deliveries are larger than this on average, they are written without being copied into one buffer first."""
 
 
 class ClientHost(Protocol):
@@ -34,6 +36,7 @@ class ClientHost(Protocol):
     clients: dict[Session, Client]
     throttled: dict[Client, None]
     started: bool
+    in_turn: bool
     octets: int  # the bytes received since memory was last checked
 
     def begin_turn(self) -> None: ...
@@ -77,6 +80,8 @@ class Client(Connection):
 
     def data_received(self, data: bytes) -> None:
         if self.held or len(data) > self.unsliced_bytes:
+            if not self.server.in_turn:  # the other clients were served since our last read
+                self.forget_work()
             self.receive_in_slices(data)
             return
         server = self.server
@@ -99,12 +104,16 @@ class Client(Connection):
     def flush_session(self) -> None:
         """Write the session's output, and close the connection if the session has ended."""
         session = self.session
+        delivered_bytes = session.unsent_bytes
         pieces = session.take_output()
-        if pieces:
-            data = pieces[0] if len(pieces) == 1 else b"".join(pieces)
-            self.spoke = True
+        if len(pieces) > 1 and delivered_bytes > len(pieces) * LARGE_PIECE_BYTES:
+            self.octets_out += sum(map(len, pieces))
+            self.write_pieces([*pieces])
+        elif pieces:
+            data = b"".join(pieces)  # a single piece is not copied
             self.octets_out += len(data)
             self.write(data)
+        self.spoke = self.spoke or bool(pieces)
         if session.ended:
             self.close("closed")
         elif session.throttled and not self.is_crowded:

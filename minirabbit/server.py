@@ -2,7 +2,7 @@
 
 Clients rely on the order of the steps in one turn of the event loop:
 
-    1  bytes arrive; each session carries out what its client sent      (engine: no input or output)
+    1  bytes arrive; each session carries out what its client sent       (engine: no input or output)
     2  what that changed goes to the message log in one write            (store)
     3  replies, deliveries and confirms leave, one write for each client (here)
 
@@ -100,7 +100,7 @@ class Server:
         self.started = False  # the broker has restored the state of earlier runs
         self.over = False  # the log is closed, or cannot be relied on: nothing is written or confirmed any more
         self._disk_refuses = False  # the log could not be written at the last check
-        self._in_turn = False
+        self.in_turn = False  # `begin_turn` was called, and `end_turn` is still to come
         self._timer: asyncio.TimerHandle | None = None
         self._timer_ms = 0  # the time at which the timer fires
         self._checks = 0
@@ -198,16 +198,16 @@ class Server:
         """Begin a turn, if none is running.  Call this before changing the broker: `end_turn` writes and sends the
         results.
         """
-        if not self._in_turn:
-            self._in_turn = True
+        if not self.in_turn:
+            self.in_turn = True
             self.broker.begin_turn()
             self.loop.call_soon(self.end_turn)
 
     def end_turn(self) -> None:
         """Write this turn's batch to the log, and only then send each client its output."""
-        if not self._in_turn or self.over:
+        if not self.in_turn or self.over:
             return
-        self._in_turn = False
+        self.in_turn = False
         broker = self.broker
         broker.end_turn()
         to_flush, clients = broker.to_flush, self.clients

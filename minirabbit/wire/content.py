@@ -34,26 +34,31 @@ class Deliveries:
     frame_max      the largest frame that was agreed on, in bytes
     """
 
-    __slots__ = ("_address", "_after", "_before", "_header", "channel", "frame_max", "tag")
+    __slots__ = ("_address", "_before_body", "_before_tag", "_header", "channel", "frame_max", "tag")
 
     def __init__(self, channel: int, consumer_tag: str, frame_max: int) -> None:
         raw = consumer_tag.encode("utf-8", "surrogateescape")
         self.channel = channel
         self.frame_max = frame_max
         self.tag = b"%c%b" % (len(raw), raw)
-        self._address = self._header = b""  # of the last message,
-        self._before = self._after = b""  # and the bytes before the delivery tag, and from there to the body
+        # Consecutive messages often have the same address or the same header, so the bytes around them are kept.
+        self._address = self._before_tag = b""
+        self._header = self._before_body = b""
 
     def frames(self, delivery_tag: int, redelivered: bool, address: bytes, header: bytes, body: bytes) -> bytes:
         """Basic.Deliver with its content; the last three are `Message.address`, `Message.header` and `Message.body`."""
-        if address != self._address or header != self._header:
-            self._address, self._header = address, header
+        if address != self._address:
+            self._address = address
             size = 4 + len(self.tag) + 9 + len(address)
-            self._before = method_start(METHOD, self.channel, size, BasicDeliver.ID) + self.tag
-            self._after = address + _until_body(self.channel, header, len(body), self.frame_max)
+            self._before_tag = method_start(METHOD, self.channel, size, BasicDeliver.ID) + self.tag
+        if header != self._header:
+            self._header = header
+            self._before_body = _until_body(self.channel, header, len(body), self.frame_max)
         if len(body) > self.frame_max - OVERHEAD:
             body = _cut(self.channel, body, self.frame_max)
-        return b"".join((self._before, delivery(delivery_tag, redelivered), self._after, body, b"\xce"))
+        return b"".join(
+            (self._before_tag, delivery(delivery_tag, redelivered), address, self._before_body, body, b"\xce")
+        )
 
 
 def get_ok(

@@ -1,11 +1,13 @@
-"""The shell around the broker: turns, silence, slow readers, alarms, the end."""
+"""The server around the broker: turns, silence, slow readers, alarms, the end."""
 
 import asyncio
 import errno
 import ssl
 from contextlib import AsyncExitStack
 from functools import partial
+from itertools import count
 from random import Random
+from types import SimpleNamespace
 
 import pytest
 
@@ -35,7 +37,7 @@ from minirabbit.wire.methods import (
 )
 from minirabbit.wire.reader import PROTOCOL_HEADER
 from serving.clock import SystemClock
-from serving.fairness import SLICE_BYTES
+from serving.fairness import SLICE_BYTES, TURN_SECONDS
 from serving.listener import Tcp, Unix
 from serving.program import StartError
 from tests.minirabbit.brokers import make_settings
@@ -335,3 +337,35 @@ async def test_a_publisher_gives_way_after_one_slice_while_a_consumer_waits_for_
         connection.data_received(one * 1000)
         assert live.broker.counts.received == SLICE_BYTES // len(one)
         await live.until(lambda: live.broker.counts.received == 1000)
+
+
+async def test_large_deliveries_of_one_turn_arrive_whole_and_are_counted():
+    async with live_server() as live:
+        client = await live.client()
+        await client.call(QueueDeclare(queue="q"))
+        bodies = [bytes([number]) * 10_000 for number in range(5)]
+        for body in bodies:
+            client.publish("q", body)
+        await client.call(QueueDeclare(queue="q"))
+        [served] = live.server.clients.values()
+        before = served.octets_out
+        await client.call(BasicConsume(queue="q", no_ack=True))
+        assert [(await client.next())[1] for _ in bodies] == bodies
+        assert 50_000 < served.octets_out - before < 51_000
+
+
+@pytest.mark.parametrize(("same_turn", "gives_way"), [(True, True), (False, False)])
+async def test_only_the_work_of_one_turn_makes_a_client_give_way(same_turn, gives_way):
+    async with live_server() as live:
+        await live.client()
+        [served] = live.server.clients.values()
+        served.slice_bytes = 4 * SLICE_BYTES
+        times = count(0, 0.6 * TURN_SECONDS)  # each read takes more than half of a turn
+        served.loop = SimpleNamespace(
+            time=times.__next__, call_soon=served.loop.call_soon, call_later=served.loop.call_later
+        )
+        for _ in range(2):
+            served.data_received(publishing("nowhere", bytes(SLICE_BYTES)))
+            if not same_turn:
+                live.server.end_turn()
+        assert served.held is gives_way
