@@ -8,7 +8,7 @@ CREATE_VENV = [ -x $(BIN)/python -a -x $(BIN)/pip ] || $(PYTHON) -m venv $(VENV)
 ROOT   := $(if $(filter 0,$(shell id -u)),,sudo)
 
 .DEFAULT_GOAL := help
-.PHONY: help setup up test check test-java test-redis-node test-page test-newest-python bench simulate format peers plots real-kafka record-kafka bench-kafka \
+.PHONY: help setup up bytecode test test-quick check test-java test-redis-node test-page test-newest-python bench simulate format peers plots real-kafka record-kafka bench-kafka \
         real-rabbit record-rabbit bench-rabbit bench-kv bench-lb clean
 
 help:           ## list what can be made
@@ -42,7 +42,11 @@ up: $(VENV)/.servers  ## start all servers, and print where to connect; Ctrl-C s
 $(VENV)/riak: | $(VENV)/.installed
 	$(BIN)/pip install --quiet --disable-pip-version-check --target $@ riak==2.7.0
 
-test: setup peers $(VENV)/riak  ## all tests, the comparison with the real servers included
+# Tests start hundreds of servers.  Where Python may not write bytecode, each of them would compile its source again.
+bytecode: setup
+	@$(BIN)/python -m compileall -q -j 2 $(filter-out tests/,$(dir $(wildcard */__init__.py)))
+
+test: bytecode peers $(VENV)/riak  ## all tests, the comparison with the real servers included
 	$(BIN)/pytest -q -n 2 --dist loadfile
 
 # Not a part of `make test`: dozens of JVMs, one after the other.  The JDK compiles the program of ours among them.

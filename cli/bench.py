@@ -28,7 +28,7 @@ class Benchmarks(Group):
 
     def invoke(self, ctx: click.Context) -> Any:
         from lab.processes.child import ChildError
-        from lab.processes.redis import PeerMissing
+        from lab.processes.peer import PeerMissing
         from mini_infra.testing import ServerError
 
         try:

@@ -9,7 +9,7 @@ from cli.words import Choice, Group
 from lab.faults import real
 from lab.faults.frame import report_lines
 from lab.processes.child import ChildError
-from lab.processes.redis import PeerMissing
+from lab.processes.peer import PeerMissing
 
 ALL_DRILLS = real.all_drills()
 

@@ -9,7 +9,7 @@ from hashlib import sha256
 from pathlib import Path
 
 from lab.processes.child import ChildError
-from lab.processes.redis import PeerMissing
+from lab.processes.peer import PeerMissing
 
 
 def compiled(source: Path, *headers: Path) -> Path:

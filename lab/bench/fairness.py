@@ -23,11 +23,9 @@ from lab.bench.printer import by_server, heading, table
 from lab.bench.rabbit.load import Preparing, drive
 from lab.bench.runner import Note, collect, may_be_absent
 from lab.faults.rabbit.wire import content, frame, method
-from lab.processes import kafka as kafka_peers
-from lab.processes import lb as lb_peers
-from lab.processes import rabbit as rabbit_peers
-from lab.processes import redis as peers
+from lab.processes import kafka, lb, rabbit, redis
 from lab.processes.child import our_program
+from lab.processes.peer import running
 from mini_infra.testing import KeyValueStore, LoadBalancer, RateLimiter
 
 PROBE_SECONDS = 0.01
@@ -60,7 +58,7 @@ def kv_for_redis_clients() -> Iterator[SimpleNamespace]:
 
 @contextmanager
 def balancer() -> Iterator[LoadBalancer]:
-    demo = peers.running("demo", lambda port, _: our_program("cli.main", "lb", "demo", str(port)), lb_peers.accepts)
+    demo = running("demo", lambda port, _: our_program("cli.main", "lb", "demo", str(port)), lb.accepts)
     with demo as backend, LoadBalancer({"backend": [f"127.0.0.1:{backend.port}"], "access-log": "off"}) as server:
         yield server
 
@@ -88,12 +86,12 @@ AMQP = Protocol(
     amqp_connection,
 )
 
-BROKERS: dict[str, Start] = {"minirabbit": rabbit_peers.mini_rabbit, "RabbitMQ": rabbit_peers.rabbitmq_server}
+BROKERS: dict[str, Start] = {"minirabbit": rabbit.mini_rabbit, "RabbitMQ": rabbit.rabbitmq_server}
 FLOODED: dict[str, tuple[Start, Protocol]] = {
-    "miniredis": (peers.mini_redis, RESP),
-    "redis-server": (peers.redis_server, RESP),
-    "minikafka": (kafka_peers.mini_kafka_cluster, KAFKA),
-    "Kafka": (kafka_peers.kafka_broker, KAFKA),
+    "miniredis": (redis.mini_redis, RESP),
+    "redis-server": (redis.redis_server, RESP),
+    "minikafka": (kafka.mini_kafka_cluster, KAFKA),
+    "Kafka": (kafka.kafka_broker, KAFKA),
     **{name: (start, AMQP) for name, start in BROKERS.items()},
     "kvstore-resp": (kv_for_redis_clients, RESP),
     "kvstore-http": (KeyValueStore, http("/buckets/bucket/keys/key")),

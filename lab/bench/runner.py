@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from typing import TypeVar
 
 from lab.processes.child import ChildError
-from lab.processes.redis import PeerMissing
+from lab.processes.peer import PeerMissing
 
 Row = TypeVar("Row")
 Server = TypeVar("Server")

@@ -12,21 +12,19 @@ from importlib.util import find_spec
 
 from lab.bench.printer import by_server, heading, table
 from lab.bench.runner import Note, collect, may_be_absent
-from lab.processes import kafka as kafka_peers
-from lab.processes import rabbit as rabbit_peers
-from lab.processes import redis as peers
+from lab.processes import kafka, rabbit, redis
 from mini_infra.testing import Kafka, KeyValueStore, Rabbit, RateLimiter, Redis, Server
 
 Start = Callable[[], AbstractContextManager[object]]
 
 COMMANDS: dict[str, Start] = {
-    "mini redis start": peers.mini_redis,
-    "redis-server": peers.redis_server,
-    "fakeredis, as a TCP server": peers.fakeredis_server,
-    "mini kafka start": kafka_peers.mini_kafka_cluster,
-    "Apache Kafka, with formatting": kafka_peers.kafka_broker,
-    "mini rabbit start": rabbit_peers.mini_rabbit,
-    "RabbitMQ": rabbit_peers.rabbitmq_server,
+    "mini redis start": redis.mini_redis,
+    "redis-server": redis.redis_server,
+    "fakeredis, as a TCP server": redis.fakeredis_server,
+    "mini kafka start": kafka.mini_kafka_cluster,
+    "Apache Kafka, with formatting": kafka.kafka_broker,
+    "mini rabbit start": rabbit.mini_rabbit,
+    "RabbitMQ": rabbit.rabbitmq_server,
 }
 
 

@@ -28,13 +28,13 @@ from pathlib import Path
 
 from lab.processes import kafka_nodes
 from lab.processes.child import PORT_TAKEN, ROOT, Child, ChildError, free_port, our_program
-from lab.processes.redis import ATTEMPTS, PeerMissing, how_to_get
+from lab.processes.peer import ATTEMPTS, PeerMissing, how_to_get
 from mini_infra.servers import KAFKA_NODES
 
 CLUSTER_ID = "bWluaS1nb2xkZW4tZmlsZQ"  # any 16 bytes in url-safe base64
 RECORDING = ("-Xms128m", "-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xshare:auto")
 MEASURING = ("-Xms1g", "-Xmx1g", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20")
-LOGGING = f"-Dlog4j2.configurationFile={ROOT / 'lab' / 'kafka' / 'log4j2.properties'}"
+LOGGING = f"-Dlog4j2.configurationFile={ROOT / 'lab/processes/apache_kafka/log4j2.properties'}"
 
 PORT_LOST = ("BindException", "ddress already in use", f"exit code {PORT_TAKEN}\n")
 
@@ -95,7 +95,7 @@ def jars() -> Path:
     """Return the folder of Kafka's jars.  Raises PeerMissing."""
     folder = Path(os.environ.get("REAL_KAFKA", ROOT / ".real-kafka"))
     if not any(folder.glob("kafka_2.13-*.jar")):
-        fetch = f"mvn -f {ROOT}/lab/kafka/pom.xml dependency:copy-dependencies -DoutputDirectory=$REAL_KAFKA"
+        fetch = f"mvn -f {ROOT}/lab/processes/apache_kafka/pom.xml dependency:copy-dependencies -DoutputDirectory=$REAL_KAFKA"
         advice = how_to_get("real-kafka", f"export REAL_KAFKA=$HOME/.cache/mini/kafka; {fetch}")
         raise PeerMissing(f"{folder} holds no Apache Kafka; {advice}")
     return folder
@@ -277,11 +277,9 @@ def wait_formed(kafka: Kafka, deadline_s: float = 60.0) -> None:
 
 
 def _stop(kafka: Kafka) -> None:
-    """Stop all nodes at once.  The last ones wait a few seconds, since no quorum takes over their partitions."""
+    """Kill all nodes.  Their data is thrown away, and without a quorum a clean stop would take seconds."""
     for node in kafka.nodes:
-        node.child.terminate()
-    for node in kafka.nodes:
-        node.child.stop(10.0)
+        node.child.kill()
 
 
 def kafka_command(port: int, directory: Path, number: int) -> list[str]:

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from lab.processes.child import Child, free_port, our_program
-from lab.processes.redis import PeerMissing, how_to_get
+from lab.processes.peer import PeerMissing, how_to_get
 
 NGINX_CONF = """daemon off; master_process off; pid nginx.pid; error_log stderr;
 events {{ worker_connections 1024; }}

@@ -34,7 +34,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from lab.processes.child import Child, ChildError, free_port, our_program
-from lab.processes.redis import ATTEMPTS, Peer, PeerMissing, how_to_get, running
+from lab.processes.peer import ATTEMPTS, Peer, PeerMissing, how_to_get, running
 
 SCRIPTS = Path("/usr/lib/rabbitmq/bin")
 COOKIE = "minirabbit"

@@ -16,37 +16,12 @@ import shutil
 import socket
 import sys
 import tempfile
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
 from pathlib import Path
 
-from lab.processes.child import PORT_TAKEN, ROOT, Child, ChildError, free_port, our_program
-
-ATTEMPTS = 5  # another program can take a free port before the child binds it
-
-
-class PeerMissing(Exception):
-    """A program that is not installed; the text says how to get it."""
-
-
-def how_to_get(target: str, command: str) -> str:
-    """Return advice for a missing program: a target of make in a checkout, and `command` where mini is installed."""
-    return f"`make {target}` installs it" if (ROOT / "Makefile").exists() else f"get it with: {command}"
-
-
-@dataclass(frozen=True)
-class Peer:
-    """A running server: where it listens, what it is, where its files lie."""
-
-    port: int
-    child: Child
-    directory: Path
-
-    def restart(self) -> None:
-        """Start the same program on the same port and files; returns when it answers."""
-        self.child.start()
-        self.child.wait_ready(lambda: redis_answers(self.port))
+from lab.processes.child import our_program
+from lab.processes.peer import Peer, PeerMissing, how_to_get, running
 
 
 def redis_answers(port: int, host: str = "127.0.0.1", patience_s: float = 0.5) -> bool:
@@ -85,49 +60,6 @@ def mini_redis_command(*directives: str) -> list[str]:
 
 
 @contextmanager
-def running(
-    name: str,
-    command: Callable[[int, Path], Sequence[str]],
-    answers: Callable[[int], bool] = redis_answers,
-    deadline_s: float = 20.0,
-) -> Iterator[Peer]:
-    """Run `command(port, directory)` for the length of a block, which begins when the child answers."""
-    with tempfile.TemporaryDirectory(prefix=f"mini-{name}-") as folder:
-        directory = Path(folder)
-        peer = started(name, command, answers, directory, deadline_s)
-        try:
-            yield peer
-        finally:
-            peer.child.stop()
-
-
-def started(
-    name: str,
-    command: Callable[[int, Path], Sequence[str]],
-    answers: Callable[[int], bool],
-    directory: Path,
-    deadline_s: float,
-) -> Peer:
-    """Start a child on a free port, and wait until it answers.  If the port was taken first, try another."""
-    for attempt in range(1, ATTEMPTS + 1):
-        port = free_port()
-        child = Child(name, command(port, directory), directory / f"{name}.log")
-        child.start()
-        try:
-            child.wait_ready(lambda port=port: answers(port), deadline_s)  # type: ignore[misc]
-            return Peer(port, child, directory)
-        except ChildError:
-            lost_the_port = child.exit_code == PORT_TAKEN or "Address already in use" in child.last_lines()
-            child.stop()
-            if not lost_the_port or attempt == ATTEMPTS:
-                raise
-        except BaseException:
-            child.kill()
-            raise
-    raise AssertionError("unreachable")
-
-
-@contextmanager
 def redis_server(*directives: str, save: str = "") -> Iterator[Peer]:
     """Run Debian's redis-server.  It saves snapshots only if `save` names save points."""
     binary = redis_server_binary()
@@ -135,7 +67,7 @@ def redis_server(*directives: str, save: str = "") -> Iterator[Peer]:
     def command(port: int, directory: Path) -> list[str]:
         return [binary, "--port", str(port), "--dir", str(directory), "--save", save, *directives]
 
-    with running("redis-server", command) as peer:
+    with running("redis-server", command, redis_answers) as peer:
         yield peer
 
 
@@ -146,7 +78,7 @@ def mini_redis(*directives: str, save: str = "") -> Iterator[Peer]:
     def command(port: int, directory: Path) -> list[str]:
         return mini_redis_command("--port", str(port), "--dir", str(directory), "--save", save, *directives)
 
-    with running("mini-redis", command) as peer:
+    with running("mini-redis", command, redis_answers) as peer:
         yield peer
 
 
@@ -157,14 +89,14 @@ def fakeredis_server() -> Iterator[Peer]:
         "import sys; from fakeredis import TcpFakeServer; "
         "TcpFakeServer(('127.0.0.1', int(sys.argv[1])), server_type='redis').serve_forever()"
     )
-    with running("fakeredis", lambda port, _: [sys.executable, "-P", "-c", program, str(port)]) as peer:
+    with running("fakeredis", lambda port, _: [sys.executable, "-P", "-c", program, str(port)], redis_answers) as peer:
         yield peer
 
 
 @contextmanager
 def floor_server() -> Iterator[Peer]:
     """Run the floor of the Redis benchmark."""
-    with running("floor", lambda port, _: our_program("lab.bench.redis.floor", str(port))) as peer:
+    with running("floor", lambda port, _: our_program("lab.bench.redis.floor", str(port)), redis_answers) as peer:
         yield peer
 
 

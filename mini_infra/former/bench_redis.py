@@ -2,7 +2,7 @@
 
 from lab.bench.machine import cpu_seconds, memory_mb
 from lab.bench.redis.rows import Figures, Results, rates
-from lab.processes.redis import Peer
+from lab.processes.peer import Peer
 
 
 def cpu_us(peer: Peer) -> float:

@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Any
 
 from aiohttp import web
 
-from minirabbit.definitions import document as definitions_file
+from minirabbit.definitions import document
 from minirabbit.definitions.parameters import COMPONENTS
 from minirabbit.definitions.policies import OPERATOR_POLICY
 from minirabbit.errors import AccessRefused
@@ -213,7 +213,7 @@ class Call:
     def tags(self) -> list[str]:
         """Return the tags of the body, which are a list or one string with commas."""
         try:
-            return definitions_file.tags(self.body.get("tags") or [])
+            return document.tags(self.body.get("tags") or [])
         except ValueError as error:
             raise bad_request(f"tags {error}") from None
 

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from lab.processes.child import Child, free_port, our_program
+from lab.processes.peer import Peer, running
 from lab.processes.rabbit import rabbit_answers
-from lab.processes.redis import Peer, running
 from tests.golden.rabbit.play import STORIES, Story, read_stories
 from tests.golden.rabbit.real import RealWorld
 from tests.golden.rabbit.replay import NEED_A_PROCESS, known_differences, replay, unlike

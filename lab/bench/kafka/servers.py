@@ -22,7 +22,7 @@ from lab.processes.kafka import (
     kafka_cluster,
     mini_kafka_cluster,
 )
-from lab.processes.redis import running
+from lab.processes.peer import running
 
 OVERRIDES = (
     "log.segment.delete.delay.ms=500",

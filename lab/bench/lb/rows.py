@@ -17,7 +17,7 @@ from pathlib import Path
 
 import uvloop
 
-from lab.bench.lb import crowd as lb_crowd
+from lab.bench.lb import crowd
 from lab.bench.machine import with_cpu
 from lab.bench.printer import BY_ROUND, MINI, Line, compared, heading, paragraph, table
 from lab.bench.runner import Note, collect
@@ -150,7 +150,7 @@ def run(wanted: Sequence[str], rounds: int, seconds: int, note: Note) -> Iterato
                 yield from _with_a_slow_backend(folder, backends, seconds, note)
         if "crowd" in wanted:
             note("a crowd, an upload and a reload")
-            yield from paragraph(str(lb_crowd.run(folder, idle=5000, upload_mb=1024)))
+            yield from paragraph(str(crowd.run(folder, idle=5000, upload_mb=1024)))
 
 
 def _compare(folder: Path, row: Row, backends: Sequence[int], rounds: int, seconds: int, note: Note) -> Line:

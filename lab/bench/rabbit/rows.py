@@ -23,8 +23,8 @@ from lab.bench.printer import MINI, Aim, Line, by_figure, compared, heading, jud
 from lab.bench.rabbit.load import Measured, Preparing, binary, drive
 from lab.bench.runner import Note, Samples, may_be_absent, turns
 from lab.processes.child import Child, ChildError, our_program
+from lab.processes.peer import Peer, running
 from lab.processes.rabbit import Rabbit, mini_rabbit, rabbit_answers, rabbitmq_server
-from lab.processes.redis import Peer, running
 
 SETTLE_S = 1.0  # after a start, before memory is read
 POLL_S = 0.002

@@ -21,7 +21,8 @@ from statistics import median
 
 from lab.bench.printer import Line, heading, table
 from lab.bench.runner import Note, collect
-from lab.processes.redis import Peer, redis_server
+from lab.processes.peer import Peer
+from lab.processes.redis import redis_server
 from lab.processes.relays import Relay
 from ratelimit import Ask, Limit
 from ratelimit.stores.redis import RedisStore

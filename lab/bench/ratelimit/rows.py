@@ -28,7 +28,7 @@ from typing import Any
 from lab.bench.machine import facts
 from lab.bench.printer import MINI, Aim, Line, compared, heading, judged, medians, paragraph, table
 from lab.bench.runner import Note, Samples, may_be_absent, turns
-from lab.processes import redis as peers
+from lab.processes import redis
 
 ONE_KEY_LIMIT = (1000, 1)
 """The limit as (hits, seconds).  Most hits are denied."""
@@ -248,8 +248,8 @@ def run(size: Size, note: Note, wanted: Sequence[str] = ()) -> Results:
             results.absent[package] = "not installed: pip install -e '.[bench]'"
     with ExitStack() as held:
         servers = {
-            "redis-server": started(peers.redis_server, held, results),
-            "miniredis": started(peers.mini_redis, held, results),
+            "redis-server": started(redis.redis_server, held, results),
+            "miniredis": started(redis.mini_redis, held, results),
         }
         rows = {
             f"{section}: {contestant.library} {contestant.algorithm} ({job['job']})": (section, contestant, job)

@@ -24,9 +24,9 @@ from lab.bench.printer import MINI, Aim, compared, heading, judged, medians, of_
 from lab.bench.redis import streams as redis_streams
 from lab.bench.runner import Note, Samples, may_be_absent, turns
 from lab.faults.redis.wire import Command, encode
-from lab.processes import redis as peers
+from lab.processes import redis
 from lab.processes.child import ChildError
-from lab.processes.redis import Peer
+from lab.processes.peer import Peer
 
 CLIENTS = 50
 OFF = ("--appendonly", "no")
@@ -55,10 +55,10 @@ class Contestant:
         return self.start(*directives) if self.takes_directives else self.start()
 
 
-REAL = Contestant("redis-server", peers.redis_server, streams=True)
-OURS = Contestant(MINI, peers.mini_redis, streams=True)
-FLOOR = Contestant("floor", peers.floor_server, takes_directives=False)
-FAKE = Contestant("fakeredis", peers.fakeredis_server, share=0.05, pipelines=False, takes_directives=False)
+REAL = Contestant("redis-server", redis.redis_server, streams=True)
+OURS = Contestant(MINI, redis.mini_redis, streams=True)
+FLOOR = Contestant("floor", redis.floor_server, takes_directives=False)
+FAKE = Contestant("fakeredis", redis.fakeredis_server, share=0.05, pipelines=False, takes_directives=False)
 
 
 @dataclass(frozen=True)
@@ -158,7 +158,7 @@ FULL = Size()
 
 def run(size: Size, note: Note = lambda _: None) -> Results:
     """Measure everything.  Raises PeerMissing when redis-benchmark is not installed."""
-    peers.tool("redis-benchmark"), peers.tool("redis-cli")
+    redis.tool("redis-benchmark"), redis.tool("redis-cli")
     results = Results(size.rounds, size.keys)
     measure_rates(results, "off", OFF, (REAL, OURS, FLOOR, FAKE), size, note)
     measure_rates(results, "everysec", EVERYSEC, (REAL, OURS), size, note)
@@ -205,7 +205,7 @@ def measure(peer: Peer, test: Test, depth: int, requests: int) -> tuple[float, f
 
 def redis_benchmark(port: int, *options: str, deadline_s: float | None = BENCHMARK_DEADLINE_S) -> float:
     """Run one test of redis-benchmark, and return its requests a second.  Raises ChildError, PeerMissing."""
-    output = output_of([peers.tool("redis-benchmark"), "-p", str(port), "--csv", *options], deadline_s)
+    output = output_of([redis.tool("redis-benchmark"), "-p", str(port), "--csv", *options], deadline_s)
     if len(lines := [line for line in output.splitlines() if line.startswith('"')]) < 2:
         raise ChildError(f"redis-benchmark {' '.join(options)} has printed no result: {output}")
     return float(lines[-1].split('","')[1])
@@ -234,7 +234,7 @@ def measure_loads(results: Results, contestants: tuple[Contestant, ...], size: S
 def load_once(load: Load, contestant: Contestant, requests: str, keys: int) -> None:
     """Pipe the file `requests` into a new server, and add the figures to `load`."""
     with contestant.started((*OFF, *ALLKEYS_LRU)) as peer, Path(requests).open("rb") as source:
-        command, since = [peers.tool("redis-cli"), "-p", str(peer.port), "--pipe"], time.perf_counter()
+        command, since = [redis.tool("redis-cli"), "-p", str(peer.port), "--pipe"], time.perf_counter()
         finished = subprocess.run(command, stdin=source, capture_output=True, text=True, timeout=BENCHMARK_DEADLINE_S)
         seconds = time.perf_counter() - since
         if f"errors: 0, replies: {keys}" not in finished.stdout:

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from lab.bench.compiler import compiled, output_of
 from lab.faults.redis.wire import Command, encode
-from lab.processes import redis as peers
+from lab.processes import redis
 
 DEADLINE_S = 300
 PIPED_MAX = 20_000  # redis-cli reads replies late, and those that wait would count as memory of the stream
@@ -15,7 +15,7 @@ BATCH = 100  # entries that one request makes pending
 
 def pipe(port: int, commands: Iterable[Command]) -> None:
     """Send commands through `redis-cli --pipe`.  Raises ChildError if one of them fails."""
-    output_of([peers.tool("redis-cli"), "-p", str(port), "--pipe"], DEADLINE_S, b"".join(map(encode, commands)))
+    output_of([redis.tool("redis-cli"), "-p", str(port), "--pipe"], DEADLINE_S, b"".join(map(encode, commands)))
 
 
 def fill(port: int, entries: int) -> None:
@@ -33,7 +33,7 @@ def make_pending(port: int, entries: int) -> None:
     """Deliver entries to a consumer that never acknowledges them."""
     read = (b"XREADGROUP", b"GROUP", b"workers", b"idler", b"COUNT", b"%d" % BATCH, b"STREAMS", b"events", b">")
     output_of(
-        [peers.tool("redis-cli"), "-p", str(port), "-r", str(entries // BATCH), *map(bytes.decode, read)], DEADLINE_S
+        [redis.tool("redis-cli"), "-p", str(port), "-r", str(entries // BATCH), *map(bytes.decode, read)], DEADLINE_S
     )
 
 

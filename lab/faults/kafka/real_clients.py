@@ -32,7 +32,7 @@ from typing import Any
 from lab.faults.frame import Violated
 from lab.faults.kafka.checker import History, Sent
 from lab.faults.kafka.wire import Stored
-from lab.processes.redis import PeerMissing
+from lab.processes.peer import PeerMissing
 
 CLIENT: dict[str, Any] = {
     "log_level": 0,  # lost connections are expected here

@@ -10,7 +10,7 @@ from lab.bench.kafka import rows as kafka
 from lab.bench.kafka.driver import Measured
 from lab.bench.kafka.rows import ROWS, Figures, Results, Size
 from lab.bench.kafka.servers import FLOOR, OURS, REAL, Contestant
-from lab.processes import redis as peers
+from lab.processes.peer import running
 
 TINY = Size(rounds=1, seconds=0.1)
 BY_KEY = {row.key: row for row in ROWS}
@@ -31,7 +31,7 @@ def test_every_row_of_one_broker_is_measured_on_the_floor(monkeypatch):
 
 
 def test_a_server_that_does_not_start_is_named_and_the_rest_goes_on():
-    lost = Contestant("lost", lambda size: peers.running("lost", lambda *_: ["/nonexistent/server"]), sizes=(1,))
+    lost = Contestant("lost", lambda size: running("lost", lambda *_: ["/nonexistent/server"], bool), sizes=(1,))
     results = kafka.run(TINY, [BY_KEY["1"]], [lost, FLOOR])
     assert "lost cannot be started" in results.absent["lost, one broker"]
     assert set(results.figures) == {("1", "floor")}

@@ -9,8 +9,8 @@ from cli.main import main
 from lab.bench.rabbit import rows as rabbit
 from lab.bench.rabbit.load import Preparing, drive
 from lab.bench.rabbit.rows import FLOOR, OURS, ROWS, Contestant, Figures, Results, Size
-from lab.processes import redis as peers
 from lab.processes.child import ChildError
+from lab.processes.peer import running
 from lab.processes.rabbit import mini_rabbit
 
 TINY = Size(rounds=1, seconds=0.1, drained=500, restarted=500)
@@ -35,7 +35,7 @@ def test_ours_has_all_messages_after_a_kill(monkeypatch):
 
 
 def test_a_broker_that_does_not_start_is_named_and_the_rest_goes_on():
-    lost = Contestant("lost", lambda: peers.running("lost", lambda *_: ["/nonexistent/server"]))
+    lost = Contestant("lost", lambda: running("lost", lambda *_: ["/nonexistent/server"], bool))
     results = rabbit.run(TINY, [BY_KEY["transient"]], [lost, FLOOR])
     assert "lost cannot be started" in results.absent["lost"]
     assert set(results.figures) == {("transient", "floor")}

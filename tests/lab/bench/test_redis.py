@@ -7,6 +7,7 @@ from click.testing import CliRunner
 from cli.main import main
 from lab.bench.redis import rows as redis
 from lab.bench.redis.rows import FLOOR, OURS, REAL, Figures, Load, Results, Size
+from lab.processes.peer import running
 
 TINY = Size(rounds=1, requests=500, keys=2000, load_rounds=1)
 BY_NAME = {test.name: test for test in redis.TESTS}
@@ -25,9 +26,8 @@ def test_each_test_runs_on_the_real_server_and_on_the_floor():
 
 
 def test_a_server_that_does_not_start_is_named_and_the_rest_goes_on():
-    import lab.processes.redis
 
-    lost = redis.Contestant("lost", lambda *_: lab.processes.redis.running("lost", lambda *_: ["/nonexistent/server"]))
+    lost = redis.Contestant("lost", lambda *_: running("lost", lambda *_: ["/nonexistent/server"], bool))
     results = Results(1, TINY.keys)
     redis.measure_rates(results, "off", (), (lost,), TINY, lambda _: None)
     assert "lost cannot be started" in results.absent["lost"]

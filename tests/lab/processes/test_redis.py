@@ -6,6 +6,7 @@ import socket
 import pytest
 
 from lab.processes import redis as peers
+from lab.processes.child import ChildError
 
 
 def test_redis_server_answers_and_is_gone_afterwards():
@@ -55,7 +56,7 @@ def test_a_missing_server_is_named_with_the_remedy(monkeypatch, tmp_path):
 
 def test_a_wrong_directive_is_reported_in_the_servers_own_words():
     with (
-        pytest.raises(peers.ChildError, match="no-such-directive"),
+        pytest.raises(ChildError, match="no-such-directive"),
         peers.redis_server("--no-such-directive", "1"),
     ):
         pass

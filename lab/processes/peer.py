@@ -1,0 +1,78 @@
+"""Any server as a child process for the length of a block, on a free port and in a temporary folder."""
+
+import tempfile
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+
+from lab.processes.child import PORT_TAKEN, ROOT, Child, ChildError, free_port
+
+ATTEMPTS = 5  # another program can take a free port before the child binds it
+
+
+class PeerMissing(Exception):
+    """A program that is not installed; the text says how to get it."""
+
+
+def how_to_get(target: str, command: str) -> str:
+    """Return advice for a missing program: a target of make in a checkout, and `command` where mini is installed."""
+    return f"`make {target}` installs it" if (ROOT / "Makefile").exists() else f"get it with: {command}"
+
+
+@dataclass(frozen=True)
+class Peer:
+    """A running server: where it listens, what it is, where its files lie."""
+
+    port: int
+    child: Child
+    directory: Path
+    answers: Callable[[int], bool]  # port -> whether the server is ready for clients
+
+    def restart(self) -> None:
+        """Start the same program on the same port and files; returns when it answers."""
+        self.child.start()
+        self.child.wait_ready(lambda: self.answers(self.port))
+
+
+@contextmanager
+def running(
+    name: str,
+    command: Callable[[int, Path], Sequence[str]],
+    answers: Callable[[int], bool],
+    deadline_s: float = 20.0,
+) -> Iterator[Peer]:
+    """Run `command(port, directory)` for the length of a block, which begins when the child answers."""
+    with tempfile.TemporaryDirectory(prefix=f"mini-{name}-") as folder:
+        directory = Path(folder)
+        peer = started(name, command, answers, directory, deadline_s)
+        try:
+            yield peer
+        finally:
+            peer.child.stop()
+
+
+def started(
+    name: str,
+    command: Callable[[int, Path], Sequence[str]],
+    answers: Callable[[int], bool],
+    directory: Path,
+    deadline_s: float,
+) -> Peer:
+    """Start a child on a free port, and wait until it answers.  If the port was taken first, try another."""
+    for attempt in range(1, ATTEMPTS + 1):
+        port = free_port()
+        child = Child(name, command(port, directory), directory / f"{name}.log")
+        child.start()
+        try:
+            child.wait_ready(lambda port=port: answers(port), deadline_s)  # type: ignore[misc]
+            return Peer(port, child, directory, answers)
+        except ChildError:
+            lost_the_port = child.exit_code == PORT_TAKEN or "Address already in use" in child.last_lines()
+            child.stop()
+            if not lost_the_port or attempt == ATTEMPTS:
+                raise
+        except BaseException:
+            child.kill()
+            raise
+    raise AssertionError("unreachable")
