@@ -79,7 +79,7 @@ BUGS = [
         verdict="no order explains", needs=judge_raft, seed=3),
     Bug("read-without-quorum", "A leader serves a read without asking whether it still leads.",
         Change(Driver.read, "self._asked.append(future)",
-               "future.set_result(None) if self.node.role is Role.LEADER else self._asked.append(future)"),
+               "if self.node.role is not Role.LEADER:\n    raise OutcomeUnknown\nfuture.set_result(None)\nreturn future"),
         verdict="no order explains", needs=under("pause", "cut_off", "clock_rate"), seed=7),
     Bug("read-before-apply", "A read does not wait until all committed entries are applied.",
         Change(Driver._finish, "(read.index, waiting)", "(0, waiting)"),

@@ -143,9 +143,9 @@ BUGS = [
         verdict="of the library", needs=STREAMS, seed=1),
     Bug("busy-function-logged-early", "Another client's command writes the first half of a busy function to the log.",
         Change(Engine.end_unit, "if self.interrupted:", "if False:"),
-        verdict="only half", needs=STREAMS, seed=1),
+        verdict="only half", needs=STREAMS, seed=27),
     Bug("half-a-function", "A shutdown in the middle of a function logs the first half of its writes.",
         Change(Engine.abandon_unit, "self.pending = []", "return self.stop_scripts()"),
-        verdict="only half of a function", needs=STREAMS, seed=1),
+        verdict="only half of a function", needs=STREAMS, seed=9),
 ]
 # fmt: on
