@@ -17,7 +17,7 @@ from lb.pool import Pool
 
 NAMES = "abcd"
 SECONDS, RATE, CLIENTS = 20, 400, 1000
-WORKERS, WORK_SECONDS = 4, 0.02  # for each unit of weight, so a backend of weight 1 can answer 200 requests a second
+WORKERS, WORK_SECONDS = 4, 0.02  # for each unit of weight, so a backend of weight 1 can serve 200 requests a second
 
 logging.getLogger("lb").addHandler(logging.NullHandler())  # ejections are in the picture, and not for the terminal
 
@@ -73,7 +73,7 @@ def play(algorithm: str, scene: Scene, seed: int) -> Outcome:
     in_flight: list[tuple[float, float, Backend]] = []
     random, now, latencies = Random(seed), 0.0, []
     while (now := now + random.expovariate(RATE)) < SECONDS:
-        # The answers that have come since the last arrival.
+        # The responses that have come since the last arrival.
         while in_flight and in_flight[0][0] <= now:
             ended, began, answerer = heapq.heappop(in_flight)
             answerer.active -= 1

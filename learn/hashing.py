@@ -24,9 +24,9 @@ def _by_ring(nodes: int, points: int = 256) -> list[str]:
     return [ring.owners(key, 1)[0] for key in KEYS]
 
 
-def _moves(place: Callable[[int], Iterable[str]]) -> Iterator[str]:
+def _moves(owners: Callable[[int], Iterable[str]]) -> Iterator[str]:
     for nodes in (2, 5, 10, 20):
-        moved = sum(old != new for old, new in zip(place(nodes - 1), place(nodes), strict=True))
+        moved = sum(old != new for old, new in zip(owners(nodes - 1), owners(nodes), strict=True))
         yield bar(f"from {nodes - 1} to {nodes} nodes", moved / len(KEYS))
 
 

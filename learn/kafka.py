@@ -107,7 +107,7 @@ class Stage:
             connection.close()
 
     async def produce(self, value: str, acks: int = EVERYBODY) -> None:
-        """Send one record to the leader, and add a line for the request and one for the answer."""
+        """Send one record to the leader, and add a line for the request and one for the response."""
         leader = self.leader()
         assert leader is not None
         batch = wire.batch_of([value.encode()], 0)

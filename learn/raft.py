@@ -176,8 +176,8 @@ class Stage:
     def _is_worth_showing(self, message: Message) -> bool:
         """Return False for heartbeats, for appends that only move the commit index, and for repeated replies."""
         if isinstance(message, AppendReply):
-            answer = (message.sender, message.term, message.agreed, message.index)
-            told, self._told = answer in self._told, self._told | {answer}
+            reply = (message.sender, message.term, message.agreed, message.index)
+            told, self._told = reply in self._told, self._told | {reply}
             return not told
         return type(message) in WORDS and (not isinstance(message, AppendEntries) or bool(message.entries))
 
@@ -211,17 +211,17 @@ class Stage:
     def _draw_arrows(self, messages: list[Message], text: str) -> None:
         row = self._bars()
         source = messages[0].sender
-        place = self._place(source)
+        origin = self._column(source)
         lost = all(map(self._is_cut, messages))
         nearest = min(messages, key=lambda each: abs(each.to - source))
         for message in [nearest] if lost else sorted(messages, key=lambda each: -abs(each.to - source)):
-            target = self._place(message.to)
-            step = 1 if target > place else -1
+            target = self._column(message.to)
+            step = 1 if target > origin else -1
             stop = target - step * LANE // 2 if self._is_cut(message) else target
-            for column in range(place + step, stop, step):
+            for column in range(origin + step, stop, step):
                 row[column] = "┼" if row[column] in BARS.values() else "─" if row[column] == " " else row[column]
             row[stop - step if stop == target else stop] = ("▶" if step > 0 else "◀") if stop == target else "╳"
-        row[place] = "●"
+        row[origin] = "●"
 
         # A long text continues on further lines, beside empty lanes.
         first, *rest = (line for part in text.splitlines() for line in wrap(part, WIDTH - len(row) - NAME))
@@ -232,23 +232,23 @@ class Stage:
     def _draw(self, marks: dict[int, str], text: str, **style: Any) -> None:
         row = self._bars()
         for id, mark in marks.items():
-            row[self._place(id)] = mark
+            row[self._column(id)] = mark
         self._add(row, click.style(text, **style))
 
     def _bars(self) -> list[str]:
-        row = [" "] * (self._place(len(self.nodes)) + RIGHT)
+        row = [" "] * (self._column(len(self.nodes)) + RIGHT)
         for id, role in self._roles.items():
-            row[self._place(id)] = BARS[role]
+            row[self._column(id)] = BARS[role]
         return row
 
     @staticmethod
-    def _place(id: int) -> int:
+    def _column(id: int) -> int:
         return LEFT + (id - 1) * LANE
 
     def _add(self, row: list[str], words: str, timed: bool = True) -> None:
         colored = list(row)
         for id, role in self._roles.items():
-            colored[self._place(id)] = click.style(row[self._place(id)], fg=COLORS[role])
+            colored[self._column(id)] = click.style(row[self._column(id)], fg=COLORS[role])
         time = click.style(f"{self.ms:6} ms", dim=True) if timed else " " * 9
         self.lines.append(Line(self.ms, time + "".join(colored[9:]) + words))
 

@@ -105,10 +105,10 @@ class Inode:
 
     def forget_dirty(self, end: int, random: Random) -> None:
         """Lose a random part of the pending appends before change number `end`, as a failed fsync does."""
-        for place in range(max(0, end - self.first_pending)):
-            change = self.pending[place]
+        for index in range(max(0, end - self.first_pending)):
+            change = self.pending[index]
             if isinstance(change, bytes) and random.random() < 0.5:
-                self.pending[place] = Hole(len(change))
+                self.pending[index] = Hole(len(change))
 
     def power_loss(self, random: Random, garbage: float) -> None:
         survivors = random.randint(0, len(self.pending))

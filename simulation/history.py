@@ -1,15 +1,15 @@
 """What clients saw, and whether one order of all calls explains it.
 
-A client calls at one moment and has its answer at a later one; in between, at one single point, its call must have
+A client calls at one moment and has its reply at a later one; in between, at one single point, its call must have
 taken effect.  When such points can be found for all calls of a history, it is *linearizable*: as if there were one copy
-of the data and one call at a time.  A call without an answer (the connection broke) may have taken effect at any later
+of the data and one call at a time.  A call without a reply (the connection broke) may have taken effect at any later
 time, or never.
 
     A  |--set 1--|          |--get → 1--|
     B       |----set 2----|                 explained by: set 2, set 1, get → 1
 
 The search picks a call that may come next: one that began before any remaining call had ended.  It applies the call to
-the model and goes on.  If no call gets the answer that its client saw, it takes its last choice back.  It remembers
+the model and goes on.  If no call gets the reply that its client saw, it takes its last choice back.  It remembers
 each set of applied calls with the resulting state, so it explores nothing twice.  It is still exponential, so keys are
 searched one by one.  After `step_limit` steps the verdict is UNKNOWN, which is not OK.
 
@@ -25,7 +25,7 @@ from typing import Any
 State = Hashable
 Operation = tuple[Any, ...]
 Apply = Callable[[State, Operation], tuple[State, Any]]
-"""A model.  It takes a state and a call, and returns the next state and the answer.  States must be hashable."""
+"""A model.  It takes a state and a call, and returns the next state and the reply.  States must be hashable."""
 
 STEP_LIMIT = 1_000_000
 
@@ -38,7 +38,7 @@ class Verdict(Enum):
 
 @dataclass(eq=False)
 class Call:
-    """One call of one client.  `invoked` and `completed` are event numbers; `completed` is None if no answer came."""
+    """One call of one client.  `invoked` and `completed` are event numbers; `completed` is None if no reply came."""
 
     client: str
     key: Hashable
@@ -67,7 +67,7 @@ class History:
         return call
 
     def complete(self, call: Call, result: Any) -> None:
-        """Record the answer to `call`."""
+        """Record the reply to `call`."""
         call.result, call.completed = result, self._next()
 
     def refuse(self, call: Call) -> None:
@@ -86,7 +86,7 @@ class History:
 
 
 class NotLinearizable(AssertionError):
-    """No order of the calls explains the answers; the text shows the calls of the key."""
+    """No order of the calls explains the replies; the text shows the calls of the key."""
 
 
 def check(history: History, apply: Apply, initial: State = None, step_limit: int = STEP_LIMIT) -> Verdict:
@@ -220,11 +220,11 @@ INTEGERS = range(-(2**63), 2**63)
 
 
 def redis_string(state: Any, operation: Operation) -> tuple[State, Any]:
-    """Model one Redis string.  The state is its bytes, or None if the key is absent.  The answers are Redis's.
+    """Model one Redis string.  The state is its bytes, or None if the key is absent.  The replies are Redis's.
 
     ("SET", value) → b"OK"; ("SETNX", value), ("APPEND", value), ("STRLEN",), ("DEL",), ("EXISTS",) → int;
     ("GET",), ("GETDEL",), ("GETSET", value) → bytes or None; ("INCR",), ("INCRBY", n) → int, or NOT_AN_INTEGER for any
-    error answer
+    error reply
     """
     match operation:
         case ("GET",):

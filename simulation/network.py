@@ -69,7 +69,7 @@ class NetworkOptions:
 
 
 Place = tuple[str, int, int]
-"""Where one can listen: host, family (4 or 6), port."""
+"""An endpoint at which a server can listen: host, family (4 or 6), port."""
 
 
 class SimulatedServer(asyncio.AbstractServer):
@@ -261,7 +261,7 @@ class Network:
                     end.fail_soon(errno.ECONNRESET)
 
     def power(self, host: str, on: bool) -> None:
-        """Switch a machine's power.  Without power it answers nothing, and its peers notice only by their timeouts."""
+        """Switch a machine's power.  Without power it sends nothing, and its peers notice only by their timeouts."""
         if on:
             self.down.discard(host)
             self._unblocked()
@@ -300,28 +300,28 @@ class Network:
         name = running_host()
         wanted = list(host) if isinstance(host, list | tuple) else [host]
         port = port or next(port for port in self._ports if not self._listening(name, None, port))
-        places: dict[Place, bool] = {}
+        endpoints: dict[Place, bool] = {}
         for address in wanted:
             if address not in (*FAMILIES, name):
                 raise OSError(errno.EADDRNOTAVAIL, f"could not bind on any interface, {address!r} is not {name!r}")
             for family in FAMILIES.get(address, (4,)):
-                places[name, family, port] = address in LOOPBACK
-        if any(place in self._listeners for place in places):
+                endpoints[name, family, port] = address in LOOPBACK
+        if any(endpoint in self._listeners for endpoint in endpoints):
             raise OSError(errno.EADDRINUSE, f"error while attempting to bind on address {(name, port)}: in use")
-        server = SimulatedServer(self, factory, list(places))
-        for place, loopback_only in places.items():
-            self._listeners[place] = server, loopback_only
+        server = SimulatedServer(self, factory, list(endpoints))
+        for endpoint, loopback_only in endpoints.items():
+            self._listeners[endpoint] = server, loopback_only
         return server
 
     def unlisten(self, server: SimulatedServer) -> None:
-        for place in server.places:
-            if self._listeners.get(place, (None,))[0] is server:
-                del self._listeners[place]
+        for endpoint in server.places:
+            if self._listeners.get(endpoint, (None,))[0] is server:
+                del self._listeners[endpoint]
 
     def _listening(self, host: str, name: str | None, port: int) -> list[tuple[SimulatedServer, bool]]:
         """Return the servers that the address `name` reaches on this host and port, each with its loopback-only flag."""
-        places = [(host, family, port) for family in FAMILIES.get(name, (4, 6))]
-        return [self._listeners[place] for place in places if place in self._listeners]
+        endpoints = [(host, family, port) for family in FAMILIES.get(name, (4, 6))]
+        return [self._listeners[endpoint] for endpoint in endpoints if endpoint in self._listeners]
 
     async def connect(
         self, factory: Callable[[], asyncio.BaseProtocol], host: str, port: int

@@ -78,10 +78,9 @@ def run_bug(
     first_seed  if None, it is the seed that is known to catch the bug
     """
     name = f"{server} --bug {bug.name}"
-    print(
-        f"The bug: {bug.mistake}", *("\n" + indent("\n".join(each.shown()), "    ") for each in bug.changes), sep="\n"
-    )
-    print(flush=True)
+    print(f"The bug: {bug.mistake}\n")
+    for change in bug.changes:
+        print(indent("\n".join(change.shown()), "    ") + "\n", flush=True)
     if replay is not None:
         return _conclude(name, bug, [runner.replay(bug.judge, replay, until=until)])
     campaign = Campaign(resume, name, commit()) if resume else None

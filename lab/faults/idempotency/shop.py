@@ -3,7 +3,7 @@
     HTTP/1.1, one request a connection ─▶ ASGI ─▶ IdempotencyMiddleware ─▶ Shop ─▶ ledger
 
 Any ASGI server would do, but none of them runs on virtual time.  The shop sleeps, may check that it still holds the
-key, writes the order into the ledger, and sleeps again.  So a fault may strike before or after the deed.  No fault
+key, writes the order into the ledger, and sleeps again.  So a fault may strike before or after that write.  No fault
 changes the ledger, which models a database with transactions.
 """
 
@@ -50,9 +50,9 @@ class Ledger:
 class Shop:
     """An ASGI application.
 
-    think_s   longest time before the deed, and after it
+    think_s   longest time before the order is executed, and after it
     failing   chance of a 500, before anything is done
-    looks     whether it asks the store once more, right before the deed
+    looks     whether it asks the store once more, right before it executes the order
     """
 
     ledger: Ledger
@@ -88,7 +88,7 @@ async def serve(app: Application, host: str | None, port: int) -> asyncio.Server
 
 
 async def answer_one(app: Application, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """Answer one request of a well-behaved client, and close the connection."""
+    """Serve one request of a well-behaved client, and close the connection."""
 
     async def send(message: Message) -> None:
         if message["type"] == "http.response.start":

@@ -76,7 +76,7 @@ def drawn_plan(random: Random) -> scenario.Plan:
 
 
 async def worker(number: int, host: Host, plan: scenario.Plan, ledger: Ledger, dice: Random) -> None:
-    """Run one worker, which does not know that it is simulated.  All workers draw the same settings from `dice`."""
+    """Run one worker, which does not know that it is simulated.  `dice` gives all workers the same random settings."""
     link = RedisLink(f"redis://{STORE}:{STORE_PORT}", timeout_ms=dice.choice((500, 2000)), random=host.random)
     policy = Policy(lease_ms=round(plan.lease_s * 1000), hold_ms=round(plan.lease_s * 20_000), takeover=plan.takeover)
     shop = Shop(

@@ -130,7 +130,7 @@ BUGS = [
     # Leader epochs
     Bug("leader-epoch-reused", "A new leader gets the leader epoch of the old one.",
         Change(image.Partition.merge, " if same_leader else self.leader_epoch + 1", ""),
-        verdict="one", needs=under(*KILLS), seed=1),
+        verdict="one registrar", needs=under(*KILLS), seed=1),
     Bug("leader-epoch-not-recorded", "A log does not record at which offset each leader epoch begins.",
         Change(LeaderEpochs.assign, "epoch == self.latest or epoch < 0", "True"),
         verdict="not the same", needs=under(*KILLS, *CUTS), seed=11),

@@ -42,7 +42,7 @@ class SimulatedCluster(Stage):
         self.exit_codes: dict[str, int] = {}
         self._serving: set[str] = set()
 
-        # By default a node is called like its host, its folder's location (`places`) is the host's name, and it has `seeds`.
+        # By default a node's name and its folder's location (`places`) are the host's name, and it joins `seeds`.
         self.member_names: dict[str, str] = {}
         self.places: dict[str, str] = {}
         self.own_seeds: dict[str, list[str]] = {}

@@ -146,6 +146,6 @@ BUGS = [
         verdict="only half", needs=STREAMS, seed=27),
     Bug("half-a-function", "A shutdown in the middle of a function logs the first half of its writes.",
         Change(Engine.abandon_unit, "self.pending = []", "return self.stop_scripts()"),
-        verdict="only half of a function", needs=STREAMS, seed=9),
+        verdict="only half of a function", needs=STREAMS, seed=10),
 ]
 # fmt: on

@@ -67,7 +67,7 @@ async def judge_transactions(world: World, faults: tuple[str, ...] = (), min_isr
     }
     # Draw the faults and the pace of the clients.
     drawn = random.sample(FAULTS + FLUSHED_FAULTS if flushed else FAULTS, random.randint(2, 5))
-    weather = Weather(
+    nemesis = Weather(
         faults=faults or ("crash_in_swap", *drawn),
         flushed=flushed,
         strikes=random.randint(3, 7),
@@ -78,7 +78,7 @@ async def judge_transactions(world: World, faults: tuple[str, ...] = (), min_isr
         min_isr=min_isr,
     )
     pace = Pace(think_s=random.choice(((0.02, 0.1), (0.05, 0.3))), fetch_wait_ms=500)
-    world.note(f"plan {weather} {pace}")
+    world.note(f"plan {nemesis} {pace}")
 
     # Run the scenario.  The invariants of replication are watched here too.
     cluster = CleanedCluster(world, shape)
@@ -89,7 +89,7 @@ async def judge_transactions(world: World, faults: tuple[str, ...] = (), min_isr
     try:
         async with asyncio.TaskGroup() as tasks:
             watching = [tasks.create_task(each) for each in (watch(cluster, WATCH_S), watch_decisions(cluster))]
-            counts = await Run(cluster, weather, pace, random).run()
+            counts = await Run(cluster, nemesis, pace, random).run()
             for task in watching:
                 task.cancel()
     except ExceptionGroup as failures:
