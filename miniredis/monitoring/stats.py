@@ -2,9 +2,8 @@
 
 from bisect import bisect_left
 from collections import Counter, defaultdict, deque
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from dataclasses import dataclass, field, fields
-from functools import partial
 from itertools import accumulate
 
 EXACT_US = 1000
@@ -63,15 +62,19 @@ def highest_equivalent_ns(duration_ns: int) -> int:
     return ((duration_ns >> cut) + 1 << cut) - 1
 
 
-CommandCounters: Callable[[], dict[str, CommandStats]] = partial(defaultdict, CommandStats)
-"""Returns an empty dict for the statistics of each command by its name.  An entry is created on first use."""
+class CommandCounters(dict[str, CommandStats]):
+    """The statistics of each command by its name, created on first use."""
+
+    def __missing__(self, name: str) -> CommandStats:
+        counters = self[name] = CommandStats()
+        return counters
 
 
 @dataclass(slots=True)
 class Stats:
     """Counters since the start, or since CONFIG RESETSTAT."""
 
-    commands: dict[str, CommandStats] = field(default_factory=CommandCounters)
+    commands: CommandCounters = field(default_factory=CommandCounters)
     errors: dict[str, int] = field(default_factory=dict)  # by code: ERR, WRONGTYPE, ...
     error_replies: int = 0
     connections_received: int = 0
