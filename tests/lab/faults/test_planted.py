@@ -1,5 +1,7 @@
 """Planting a bug.  These tests run no seed, so they are the quick check after a change of a server's source."""
 
+import builtins
+import dis
 from importlib import import_module
 from pathlib import Path
 
@@ -44,6 +46,15 @@ def test_a_verdict_is_sought_neither_in_the_traceback_nor_in_the_trace():
     assert error_of(failure) == "Violated: late\n  twice"
 
 
+def unknown_names(change):
+    """Return the undefined variables of an applied change.  Renaming a local variable of the server leaves one behind."""
+    if isinstance(change.where, Path):
+        return set()
+    function = getattr(change.where, "fget", change.where)
+    used = {step.argval for step in dis.get_instructions(function) if step.opname == "LOAD_GLOBAL"}
+    return used - function.__globals__.keys() - vars(builtins).keys()
+
+
 @pytest.mark.parametrize("server", simulate.commands)
 def test_every_bug_fits_the_source_and_has_a_name_of_its_own_and_a_test(server):
     bugs = bugs_of(server)
@@ -56,3 +67,4 @@ def test_every_bug_fits_the_source_and_has_a_name_of_its_own_and_a_test(server):
         for change in bug.changes:
             with change.applied():
                 assert len(change.shown()) > 1
+                assert unknown_names(change) == set(), bug.name
