@@ -297,7 +297,8 @@ def loads(results: Results) -> list[str]:
         title: compared(results.loads, figure, REAL.name) | judged(results.loads, *aims.get(figure, ()))
         for figure, title in titles.items()
     }
-    return table(f"{results.keys_loaded:,} SETs by `redis-cli --pipe` into an empty server with allkeys-lru.", found)
+    rounds = max((len(load.rates) for load in results.loads.values()), default=0)
+    return table(f"{results.keys_loaded:,} SETs by `redis-cli --pipe`, with allkeys-lru. Rounds: {rounds}.", found)
 
 
 def stream_memory(results: Results) -> list[str]:
