@@ -8,6 +8,7 @@ simulation touch the real disk.  These tests find both mistakes.
 
 import ast
 from collections.abc import Iterator
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -108,21 +109,28 @@ def sources(*packages: str) -> list[Path]:
     return [path for package in packages for path in sorted((ROOT / package).rglob("*.py"))]
 
 
-def imports(path: Path) -> Iterator[tuple[str, bool]]:
+@cache
+def parsed(path: Path) -> ast.Module:
+    return ast.parse(path.read_text())
+
+
+@cache
+def imports(path: Path) -> list[tuple[str, bool]]:
     """List each import in a file: the module, and whether only type checkers import it."""
-    tree = ast.parse(path.read_text())
+    tree = parsed(path)
     for_types = {
         id(inner)
         for node in ast.walk(tree)
         if isinstance(node, ast.If) and ast.unparse(node.test) == "TYPE_CHECKING"
         for inner in ast.walk(node)
     }
+    found = []
     for node in ast.walk(tree):
         if isinstance(node, ast.ImportFrom) and node.module and not node.level:
-            yield node.module, id(node) in for_types
+            found.append((node.module, id(node) in for_types))
         elif isinstance(node, ast.Import):
-            for alias in node.names:
-                yield alias.name, id(node) in for_types
+            found += [(alias.name, id(node) in for_types) for alias in node.names]
+    return found
 
 
 def name_of(path: Path) -> str:
@@ -248,7 +256,7 @@ def test_the_stores_codecs_and_algorithms_know_no_socket_and_no_clock(path):
 
 def calls(path: Path) -> Iterator[str]:
     """Dotted names of what a file calls, as they are written."""
-    for node in ast.walk(ast.parse(path.read_text())):
+    for node in ast.walk(parsed(path)):
         if isinstance(node, ast.Call):
             yield ast.unparse(node.func)
 
@@ -264,7 +272,7 @@ def test_server_code_can_be_simulated(path):
     """Only the modules in MEETS_THE_MACHINE use a clock, random generator, file or thread that was not handed in."""
     if name_of(path) in MEETS_THE_MACHINE:
         return
-    tree = ast.parse(path.read_text())
+    tree = parsed(path)
     named = {alias.name for node in ast.walk(tree) if isinstance(node, ast.Import) for alias in node.names}
     known = {"open", *(call for call in FORBIDDEN_CALLS if call.partition(".")[0] in named | {"datetime", "Path"})}
     assert [call for call in calls(path) if call in known] == []
@@ -280,6 +288,6 @@ def test_every_module_says_what_it_is():
     silent = [
         name_of(path)
         for path in sources(*PACKAGES)
-        if path.stat().st_size and ast.get_docstring(ast.parse(path.read_text())) is None
+        if path.stat().st_size and ast.get_docstring(parsed(path)) is None
     ]
     assert silent == []

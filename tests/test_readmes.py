@@ -22,7 +22,6 @@ from pathlib import Path
 
 import pytest
 
-from cli.up import SERVER_NAMES
 from tests.test_layers import PACKAGES
 
 ROOT = Path(__file__).parent.parent
@@ -90,12 +89,14 @@ def test_every_link_leads_to_a_file_a_heading_or_the_function_it_names(page):
 def test_every_test_it_names_is_there(page):
     text = page.read_text()
     missing = [path for path in re.findall(r"\btests/[\w/]+\.py\b", text) if not (ROOT / path).exists()]
-    tests = {name for path in (ROOT / "tests").rglob("test_*.py") for name in TEST_NAME.findall(path.read_text())}
-    missing += [name for name in re.findall(r"`(test_\w+)`", text) if name not in tests]
+    missing += [name for name in re.findall(r"`(test_\w+)`", text) if name not in names_of_tests()]
     assert missing == []
 
 
-TEST_NAME = re.compile(r"^(?:async )?def (test_\w+)", re.M)
+@cache
+def names_of_tests() -> set[str]:
+    texts = (path.read_text() for path in (ROOT / "tests").rglob("test_*.py"))
+    return {name for text in texts for name in re.findall(r"^(?:async )?def (test_\w+)", text, re.M)}
 
 
 @pytest.mark.parametrize("package", PACKAGES)
@@ -151,8 +152,8 @@ def test_a_program_prints_what_is_shown(code, printed, tmp_path):
 
 @pytest.fixture
 def stack(tmp_path) -> Iterator[int]:
-    """Run `mini up` in a new folder, and yield the port of its Redis."""
-    command = [sys.executable, "-m", "cli.main", "up", *(f"--port={name}=0" for name in SERVER_NAMES)]
+    """Run `mini up` in a new folder, and yield the port of its Redis.  The sessions use no other server."""
+    command = [sys.executable, "-m", "cli.main", "up", "redis", "--port=redis=0"]
     up = subprocess.Popen(
         command, cwd=tmp_path, env=environment(), stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
     )

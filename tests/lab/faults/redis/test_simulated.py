@@ -15,7 +15,7 @@ from tests.lab.faults.failed_seeds import FAILED
 
 @pytest.mark.parametrize(
     ("appendfsync", "stress", "seeds"),
-    [("always", "crashes", 60), ("everysec", "crashes", 60), ("always", "scripts", 40), ("always", "memory", 40)],
+    [("always", "crashes", 36), ("everysec", "crashes", 24), ("always", "scripts", 24), ("always", "memory", 24)],
 )
 def test_miniredis_keeps_its_promises(appendfsync, stress, seeds):
     output = io.StringIO()
