@@ -89,6 +89,9 @@ class Client(Connection):
         if self.engine.to_flush:
             self.server.flush_sessions()
 
+    def awaited_bytes(self) -> int:
+        return self.reader.missing
+
     def backlog_grew(self, size: int) -> None:
         """Go on reading the socket of a client that waits, up to the limit of the query buffer.
 

@@ -554,12 +554,16 @@ class Connection(Link, asyncio.Protocol):
         """Call `data_received` with one slice of `data` after the other.  Keep what is left when the connection is held."""
         start = 0
         while start < len(data) and not self.held:
-            piece = data[start : start + self.slice_bytes]
+            piece = data[start : start + self.awaited_bytes() + self.slice_bytes]
             start += len(piece)
             self._receive_slice(piece)
         if start < len(data) and not self.closing:
             self._keep_for_later(memoryview(data)[start:])
             self.backlog_grew(len(data) - start)
+
+    def awaited_bytes(self) -> int:
+        """Return how many bytes the unfinished request still lacks.  They begin no request, so they are not cut up."""
+        return 0
 
     def _receive_slice(self, piece: bytes) -> None:
         began = self.loop.time()
@@ -570,7 +574,7 @@ class Connection(Link, asyncio.Protocol):
         seconds = self.count_work(began) - began
         if was_held or seconds >= TURN_SECONDS:
             self.slice_bytes = max(SLICE_BYTES, self.slice_bytes // 4)
-        elif seconds < TURN_SECONDS / 4 and len(piece) == self.slice_bytes:
+        elif seconds < TURN_SECONDS / 4 and len(piece) >= self.slice_bytes:
             self.slice_bytes = min(self.slice_bytes_max, self.slice_bytes * 2)
 
     def backlog_grew(self, size: int) -> None:
@@ -579,7 +583,7 @@ class Connection(Link, asyncio.Protocol):
 
     def _work_off_backlog(self) -> None:
         while self.backlog and not self.held:
-            self._receive_slice(self._from_backlog(self.slice_bytes))
+            self._receive_slice(self._from_backlog(self.awaited_bytes() + self.slice_bytes))
 
     def _next_turn(self) -> None:
         super()._next_turn()

@@ -19,9 +19,9 @@ Redis reads 16 KB from each client in a turn (networking.c, PROTO_IOBUF_LEN).
 
 import asyncio
 
-SLICE_BYTES = 16 * 1024
+SLICE_BYTES = 32 * 1024
 """The size of a connection's first slice.  Even the smallest requests of this much input take only milliseconds."""
-TURN_SECONDS = 0.002
+TURN_SECONDS = 0.004
 """How long one connection may work before it gives way.  Shorter turns would make the batches of a log too small."""
 SLICE_BYTES_MAX = 128 * 1024
 """The size of the largest slice.  Cutting large values into small slices would halve their rate.  The price is one

@@ -31,7 +31,7 @@ Answer = Callable[[Request], Awaitable[web.StreamResponse]]
 READING = frozenset({"GET", "HEAD", "OPTIONS"})
 BACKLOG = 511
 REQUESTS_PER_TURN = 32
-"""From Python 3.12 on, aiohttp answers pipelined requests without a pause.  After so many, the site lets others run."""
+"""From Python 3.12 on, aiohttp answers pipelined requests without a pause.  After so many in a row, others may run."""
 
 
 def is_clients_mistake(record: logging.LogRecord) -> bool:
@@ -135,7 +135,8 @@ class Site:
         self._answer, self._guard, self._drain_seconds = answer, guard, drain_seconds
         self._options = {"logger": logger, "access_log": None, **options}
         self._runner: web.AppRunner | web.ServerRunner | None = None
-        self._requests = 0
+        self._last_client: object = None
+        self._requests = 0  # in a row, of that client
         self.addresses: list[tuple[str, int]] = []
 
     async def start(self, host: str, port: int, purpose: str = "") -> None:
@@ -172,7 +173,9 @@ class Site:
 
     def _guarded(self, request: Request) -> Awaitable[web.StreamResponse]:
         """Begin to serve a request.  Most need neither a pause nor the guard, and are spared a further coroutine."""
-        self._requests += 1
+        client = request.protocol
+        self._requests = self._requests + 1 if client is self._last_client else 1
+        self._last_client = client
         if self._requests % REQUESTS_PER_TURN and not _may_be_browser(request):
             return self._handle(request)
         return self._pause_and_check(request)

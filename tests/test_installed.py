@@ -46,7 +46,9 @@ def wheel(source):
 
 def environment_with(folder, *packages):
     succeed(sys.executable, "-m", "venv", "--without-pip", folder)
-    succeed(sys.executable, "-m", "pip", "--python", folder / "bin/python", "install", "--no-compile", *packages, cwd=folder)
+    succeed(
+        sys.executable, "-m", "pip", "--python", folder / "bin/python", "install", "--no-compile", *packages, cwd=folder
+    )
     return folder
 
 

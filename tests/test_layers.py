@@ -286,8 +286,6 @@ def test_the_rooms_that_may_touch_the_machine_exist():
 
 def test_every_module_says_what_it_is():
     silent = [
-        name_of(path)
-        for path in sources(*PACKAGES)
-        if path.stat().st_size and ast.get_docstring(parsed(path)) is None
+        name_of(path) for path in sources(*PACKAGES) if path.stat().st_size and ast.get_docstring(parsed(path)) is None
     ]
     assert silent == []

@@ -70,6 +70,11 @@ class RequestReader:
         """Bytes of the unfinished request, which `client-query-buffer-limit` bounds."""
         return self._pending
 
+    @property
+    def missing(self) -> int:
+        """Bytes that are known to be still missing from the unfinished request."""
+        return max(self._missing, 0) if self._pieces else 0
+
     def receive(self, data: bytes) -> list[Request]:
         """Return the requests that `data` completes, in order."""
         tokens = None

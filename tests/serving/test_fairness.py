@@ -155,3 +155,15 @@ async def test_a_bug_in_a_later_turn_ends_the_connection(kind):
         writer.write(requests(*range(5000), FAIL, 1))
         assert await within(served.over) == 5000
     assert errors == ["a bug in the server"]
+
+
+def test_the_rest_of_a_large_request_is_not_cut_into_slices():
+    pieces = []
+    connection = SimpleNamespace(
+        held=False,
+        slice_bytes=SLICE_BYTES,
+        awaited_bytes=lambda: 0 if pieces else 100_000,
+        _receive_slice=pieces.append,
+    )
+    Connection.receive_in_slices(connection, bytes(100_000 + 2 * SLICE_BYTES))
+    assert [len(piece) for piece in pieces] == [100_000 + SLICE_BYTES, SLICE_BYTES]

@@ -165,3 +165,11 @@ def test_what_a_page_hides_in_the_greeting_of_tls_is_no_command():
     assert reader.receive(greeting + b"ticket\r\nSET from_a_page 1\r\n") == []
     assert reader.receive(b"SET from_a_page 2\r\n" * 4000) == []
     assert str(reader.error) == "too big inline request"
+
+
+def test_the_reader_knows_how_much_of_a_large_value_is_missing():
+    reader, missing = RequestReader(), []
+    for data in (b"*2\r\n$4\r\nECHO\r\n$1000\r\n", bytes(600), bytes(400) + b"\r\n"):
+        reader.receive(data)
+        missing.append(reader.missing)
+    assert missing == [1002, 402, 0]
