@@ -50,6 +50,8 @@ class Client(Connection):
     octets_in, octets_out  how many bytes were received and sent
     """
 
+    unsliced_bytes = slice_bytes = slice_bytes_min = 16 * 1024
+    """Less than in other servers: the slice is a publisher's share of a turn, beside consumers that acknowledge."""
     slice_bytes_max = 256 * 1024
     """A whole read, so that large messages are not copied into slices.  AMQP has no requests as tiny as those of Redis."""
 

@@ -548,7 +548,7 @@ class Connection(Link, asyncio.Protocol):
     """The most input that `data_received` may work on without calling `receive_in_slices`."""
     slice_bytes = SLICE_BYTES
     """The size of the next slice.  It grows while slices take little time, as those of large values do."""
-    slice_bytes_max = SLICE_BYTES_MAX
+    slice_bytes_min, slice_bytes_max = SLICE_BYTES, SLICE_BYTES_MAX
 
     def receive_in_slices(self, data: bytes) -> None:
         """Call `data_received` with one slice of `data` after the other.  Keep what is left when the connection is held."""
@@ -569,11 +569,11 @@ class Connection(Link, asyncio.Protocol):
         began = self.loop.time()
         self.unsliced_bytes = len(piece)
         self.data_received(piece)
-        self.unsliced_bytes = SLICE_BYTES
+        self.unsliced_bytes = self.slice_bytes_min
         was_held = self.held
         seconds = self.count_work(began) - began
         if was_held or seconds >= TURN_SECONDS:
-            self.slice_bytes = max(SLICE_BYTES, self.slice_bytes // 4)
+            self.slice_bytes = max(self.slice_bytes_min, self.slice_bytes // 4)
         elif seconds < TURN_SECONDS / 4 and len(piece) >= self.slice_bytes:
             self.slice_bytes = min(self.slice_bytes_max, self.slice_bytes * 2)
 

@@ -13,6 +13,7 @@ import pytest
 
 from durable.disk import DiskError
 from durable.real_disk import RealDisk
+from minirabbit.client_socket import Client as ServedClient
 from minirabbit.resources.alarms import Alarms
 from minirabbit.server import Server
 from minirabbit.settings.listening import listening_on, tls_of
@@ -37,7 +38,7 @@ from minirabbit.wire.methods import (
 )
 from minirabbit.wire.reader import PROTOCOL_HEADER
 from serving.clock import SystemClock
-from serving.fairness import SLICE_BYTES, TURN_SECONDS
+from serving.fairness import TURN_SECONDS
 from serving.listener import Tcp, Unix
 from serving.program import StartError
 from tests.minirabbit.brokers import make_settings
@@ -335,7 +336,7 @@ async def test_a_publisher_gives_way_after_one_slice_while_a_consumer_waits_for_
         live.broker.consumer_woken_ms = live.broker.now_ms + 60_000
         one = publishing("q", bytes(100))
         connection.data_received(one * 1000)
-        assert live.broker.counts.received == SLICE_BYTES // len(one)
+        assert live.broker.counts.received == ServedClient.slice_bytes_min // len(one)
         await live.until(lambda: live.broker.counts.received == 1000)
 
 
@@ -359,13 +360,13 @@ async def test_only_the_work_of_one_turn_makes_a_client_give_way(same_turn, give
     async with live_server() as live:
         await live.client()
         [served] = live.server.clients.values()
-        served.slice_bytes = 4 * SLICE_BYTES
+        served.slice_bytes = 4 * ServedClient.slice_bytes_min
         times = count(0, 0.6 * TURN_SECONDS)  # each read takes more than half of a turn
         served.loop = SimpleNamespace(
             time=times.__next__, call_soon=served.loop.call_soon, call_later=served.loop.call_later
         )
         for _ in range(2):
-            served.data_received(publishing("nowhere", bytes(SLICE_BYTES)))
+            served.data_received(publishing("nowhere", bytes(ServedClient.slice_bytes_min)))
             if not same_turn:
                 live.server.end_turn()
         assert served.held is gives_way
