@@ -47,7 +47,7 @@ bytecode: setup
 	@$(BIN)/python -m compileall -q -j 2 $(filter-out tests/,$(dir $(wildcard */__init__.py)))
 
 test: bytecode peers $(VENV)/riak  ## all tests, the comparison with the real servers included
-	$(BIN)/pytest -q -n 3 --dist loadfile  # three workers on two cores, since many tests wait for processes
+	$(BIN)/pytest -q -n 2 --dist loadfile
 
 UNITS := $(addprefix tests/,durable hashring kvstore lb minikafka minirabbit miniredis raft ratelimit serving simulation)
 STARTS_PROCESSES := subprocess|lab\.processes|mini_infra\.testing|live_broker|real_redis

@@ -50,5 +50,5 @@ def test_a_crowd_loses_nothing_and_an_upload_takes_no_memory(tmp_path):
 
 
 def test_every_contestant_of_the_benchmark_answers():
-    *_, row = lb.run(["tls"], rounds=1, seconds=1, note=print)
+    *_, row = lb.run(["small"], rounds=1, seconds=1, note=print)
     assert len([float(cell) for cell in row.replace(",", "").split("|")[2:-1]]) == len(lb.CONTESTANTS) + 2
