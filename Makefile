@@ -50,9 +50,9 @@ test: bytecode peers $(VENV)/riak  ## all tests, the comparison with the real se
 	$(BIN)/pytest -q -n 2 --dist loadfile
 
 UNITS := $(addprefix tests/,durable hashring kvstore lb minikafka minirabbit miniredis raft ratelimit serving simulation)
-STARTS_PROCESSES := subprocess|lab\.processes|mini_infra\.testing|live_broker|real_redis
-test-quick: setup  ## the tests of the servers and their parts that start no process
-	@$(BIN)/pytest -q -n 2 --dist loadfile $$(grep -rLwE '$(STARTS_PROCESSES)' --include='test_*.py' $(UNITS))
+SLOW := hypothesis|lab\.faults|subprocess|lab\.processes|mini_infra\.testing|live_broker|real_redis
+test-quick: setup  ## the tests of the servers and their parts, without processes and random input
+	@$(BIN)/pytest -q -n 2 --dist loadfile $$(grep -rLwE '$(SLOW)' --include='test_*.py' $(UNITS))
 
 # Not a part of `make test`: dozens of JVMs, one after the other.  The JDK compiles the program of ours among them.
 FETCHED := tests/java/kafkajs/node_modules tests/java/amqplib/node_modules tests/java/amqp-client/jars \
