@@ -32,7 +32,7 @@ class Output(Protocol):
 
 
 class ChannelHost(Output, QueueOwner, Protocol):
-    """Who the client is, what the session does after each read, and the two ways in which a channel ends."""
+    """The part of a session that its channels may use.  It identifies the client, and it can end a channel."""
 
     broker: Broker
     name: str
