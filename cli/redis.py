@@ -8,7 +8,7 @@ import sys
 
 import click
 
-from cli.words import Group, import_server
+from cli.words import PASS_ALL, Group, import_server
 
 
 @click.group(cls=Group)
@@ -17,11 +17,7 @@ def redis() -> None:
 
 
 @redis.command(
-    context_settings={
-        "ignore_unknown_options": True,
-        "allow_extra_args": True,
-        "allow_interspersed_args": False,
-    },
+    context_settings=PASS_ALL,
     add_help_option=False,
     options_metavar="[redis.conf] [--directive value ...]",
 )

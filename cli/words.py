@@ -14,6 +14,9 @@ import click
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
 
+PASS_ALL = {"ignore_unknown_options": True, "allow_extra_args": True, "allow_interspersed_args": False}
+"""The context settings of a command that passes all its arguments to a server, which reads them itself."""
+
 
 @dataclass(frozen=True)
 class Word:

@@ -7,7 +7,7 @@ import sys
 
 import click
 
-from cli.words import Word, Words, import_server
+from cli.words import PASS_ALL, Word, Words, import_server
 
 EPILOG = """
 \b
@@ -40,13 +40,7 @@ def kafka() -> None:
 
 
 @click.command(
-    context_settings={
-        "ignore_unknown_options": True,
-        "allow_extra_args": True,
-        "allow_interspersed_args": False,
-    },
-    add_help_option=False,
-    options_metavar="[server.properties] [--override key=value ...]",
+    context_settings=PASS_ALL, add_help_option=False, options_metavar="[server.properties] [--override key=value ...]"
 )
 @click.argument("argv", nargs=-1, type=click.UNPROCESSED, metavar="")
 def start(argv: tuple[str, ...]) -> None:

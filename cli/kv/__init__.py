@@ -7,7 +7,7 @@ from pathlib import Path
 
 import click
 
-from cli.words import Word, Words
+from cli.words import PASS_ALL, Word, Words
 
 EPILOG = """
 \b
@@ -40,9 +40,7 @@ def kv() -> None:
     """A key-value store after Amazon's Dynamo, for curl, Riak clients and Redis clients."""
 
 
-@click.command(
-    context_settings={"ignore_unknown_options": True, "allow_interspersed_args": False}, add_help_option=False
-)
+@click.command(context_settings=PASS_ALL, add_help_option=False)
 @click.argument("argv", nargs=-1, type=click.UNPROCESSED)
 def start(argv: tuple[str, ...]) -> None:
     """Run one node.  Its own table of options reads what follows, `--help` included."""

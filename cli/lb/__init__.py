@@ -6,7 +6,7 @@ from pathlib import Path
 
 import click
 
-from cli.words import Word, Words
+from cli.words import PASS_ALL, Word, Words
 
 EPILOG = """
 \b
@@ -39,9 +39,7 @@ def lb() -> None:
     """A load balancer for HTTP, TCP and UDP."""
 
 
-@click.command(
-    context_settings={"ignore_unknown_options": True, "allow_interspersed_args": False}, add_help_option=False
-)
+@click.command(context_settings=PASS_ALL, add_help_option=False)
 @click.argument("argv", nargs=-1, type=click.UNPROCESSED)
 def start(argv: tuple[str, ...]) -> None:
     """Run the balancer.  Its own table of options reads what follows, `--help` included."""

@@ -5,7 +5,7 @@ from importlib import import_module, resources
 
 import click
 
-from cli.words import Word, Words
+from cli.words import PASS_ALL, Word, Words
 
 EPILOG = """
 \b
@@ -33,13 +33,7 @@ def ratelimit() -> None:
 
 
 @click.command(
-    context_settings={
-        "ignore_unknown_options": True,
-        "allow_extra_args": True,
-        "allow_interspersed_args": False,
-    },
-    add_help_option=False,
-    options_metavar="rules.toml [--override key=value ...]",
+    context_settings=PASS_ALL, add_help_option=False, options_metavar="rules.toml [--override key=value ...]"
 )
 @click.argument("argv", nargs=-1, type=click.UNPROCESSED, metavar="")
 def start(argv: tuple[str, ...]) -> None:

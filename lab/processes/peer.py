@@ -4,6 +4,7 @@ import tempfile
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from lab.processes.child import PORT_TAKEN, ROOT, Child, ChildError, free_port
@@ -65,7 +66,7 @@ def started(
         child = Child(name, command(port, directory), directory / f"{name}.log")
         child.start()
         try:
-            child.wait_ready(lambda port=port: answers(port), deadline_s)  # type: ignore[misc]
+            child.wait_ready(partial(answers, port), deadline_s)
             return Peer(port, child, directory, answers)
         except ChildError:
             lost_the_port = child.exit_code == PORT_TAKEN or "Address already in use" in child.last_lines()

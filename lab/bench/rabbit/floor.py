@@ -196,22 +196,23 @@ class Client(asyncio.Protocol):
         reader = Octets(payload)
         name = NAMES[reader.number("H"), reader.number("H")]
         # The usual reply is the method's "-ok" without arguments.  The handshake needs more.
-        floor, reply = self.floor, (f"{name}-ok",)
+        floor = self.floor
+        reply: tuple[str, *tuple[str | int, ...]] = (f"{name}-ok",)
         if name == "connection.start-ok":
-            reply = ("connection.tune", 2047, 131072, 0)  # type: ignore[assignment]
+            reply = ("connection.tune", 2047, 131072, 0)
         elif name in ("connection.open", "channel.open"):
-            reply = (f"{name}-ok", "")  # type: ignore[assignment]
+            reply = (f"{name}-ok", "")
         # Queues and bindings.
         elif name == "queue.declare":
             reader.number("H")
             queue = reader.value("s")
-            reply = (f"{name}-ok", queue, len(floor.queues.setdefault(queue, Queue()).messages), 0)  # type: ignore[assignment]
+            reply = (f"{name}-ok", queue, len(floor.queues.setdefault(queue, Queue()).messages), 0)
         elif name == "queue.delete":
             reader.number("H")
             floor.queues.pop(reader.value("s"), None)
             floor.bindings.clear()
             floor.routes.clear()
-            reply = (f"{name}-ok", 0)  # type: ignore[assignment]
+            reply = (f"{name}-ok", 0)
         elif name == "queue.bind":
             reader.number("H")
             queue, exchange, key = (reader.value("s") for _ in range(3))
