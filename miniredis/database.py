@@ -171,7 +171,7 @@ class Database:
         value = self.find_to_write(key)
         if value is None:
             value = kind()
-            self._add(key, value, self.shards[hash_bytes(key)[0]] if self.shards else self)
+            self.store(key, value)
             return value
         if type(value) is kind:
             return value
@@ -206,29 +206,23 @@ class Database:
         value: the command does that by calling `changed` with the name of its event.
         """
         shard = self.shards[hash_bytes(key)[0]] if self.shards else self
+        values, engine = shard.values, self.engine
         if key in shard.expires and (self._has_expired(key, shard) or not keep_ttl):
             self.persist(key)
-        if key in shard.values:
-            shard.values[key] = value
-            engine = self.engine
+        if self.blocked and key in self.blocked:
+            engine.ready.append((self, key))
+        if key in values:
+            values[key] = value
             if engine.touching:
                 shard.touched[key] = (
                     engine.stamp(shard.touched.get(key, 0)) if engine.counting_uses else engine.first_stamp
                 )
-            if self.blocked and key in self.blocked:
-                engine.ready.append((self, key))
-        else:
-            self._add(key, value, shard)
-
-    def _add(self, key: bytes, value: Value, shard: Shard | Database) -> None:
-        engine = self.engine
-        shard.values[key] = value
+            return
+        values[key] = value
         shard.touched[key] = engine.first_stamp
         self.keys.add(key)
         if shard is self and self.keys.count > SPLIT_KEYS:
             self._split()
-        if self.blocked and key in self.blocked:
-            engine.ready.append((self, key))
         if engine.notifying:
             engine.notify("new", key, self.index)
 

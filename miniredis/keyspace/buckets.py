@@ -59,12 +59,12 @@ class Buckets:
     def _split_next(self) -> None:
         bit = self._mask + 1
         seed = self._seed
-        stay: list[bytes] = []
+        stay = self._buckets[self._split]  # the garbage collector would have to scan a new list
         move: list[bytes] = []
-        bucket = self._buckets[self._split]
-        for key in bucket:
+        keys = stay.copy()  # this also fetches all keys into the processor's cache at once
+        stay.clear()
+        for key in keys:
             (move if xxh3_64_intdigest(key, seed) & bit else stay).append(key)
-        bucket[:] = stay  # the garbage collector would have to scan a new list
         self._buckets.append(move)
         self._full += LOAD
         self._split += 1
