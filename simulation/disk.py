@@ -50,6 +50,8 @@ class Hole:
 
 
 Change = Append | Truncate | Hole
+Image = dict[str, bytes | None]
+"""All that is on a disk, by path: the content of each file, and None for each folder."""
 
 
 @dataclass
@@ -269,6 +271,34 @@ class SimulatedDisk:
             self.mkdir(dirname(name))
         for inode in self._names.values():
             inode.power_loss(self.random, self.options.garbage)
+
+    def image(self, survives: Callable[[Change | NameChange], bool], torn: bool = False) -> Image:
+        """Return what a power failure would leave now, without causing one.
+
+        survives  says which pending changes reach the disk; in a file, nothing survives after the first that is lost
+        torn      whether half of that lost change reaches the disk, if it is an append
+        """
+        names = dict(self._durable_names)
+        for renaming in filter(survives, self._pending_names):
+            renaming.apply(names)
+        image: Image = dict.fromkeys(sorted(self._folders - {".", "/", ""}))
+        for name, inode in sorted(names.items()):
+            content = bytearray(inode.durable)
+            for change in inode.pending:
+                if not survives(change):
+                    content += change[: len(change) // 2] if torn and isinstance(change, bytes) else b""
+                    break
+                apply(content, change)
+            image[name] = bytes(content)
+        return image
+
+    def restore(self, image: Image) -> None:
+        """Put the folders and files of `image` on this disk, durably."""
+        for name, content in image.items():
+            self.mkdir(name if content is None else dirname(name))
+            if content is not None:
+                inode = self._names[name] = self._durable_names[name] = Inode()
+                inode.written, inode.durable = bytearray(content), bytearray(content)
 
     def fail_next(self, operation: Operation, error: int = errno.EIO, path: str = "") -> None:
         """Make the next `operation` on a file whose path contains `path` raise this errno.  Each call plans one failure."""

@@ -119,6 +119,10 @@ class SimulatedLoop(asyncio.BaseEventLoop):
             return self._time
         return process.oscillator.read(self._time)
 
+    def spend(self, seconds: float) -> None:
+        """Let time pass while a callback runs, as if computing took time.  All hosts then share one processor."""
+        self._time += seconds
+
     def _run_once(self) -> None:
         """Run one turn.  If nothing is ready, the clock first jumps to the next timer."""
         runnable, timers = self._runnable, self._timers

@@ -12,19 +12,22 @@ import os
 import sys
 import time
 import traceback
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import FIRST_COMPLETED, BrokenExecutor, Future, ProcessPoolExecutor, wait
 from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import islice
+from textwrap import fill
 from typing import TextIO
 
 from simulation.trace import first_difference
-from simulation.world import Scenario, World
+from simulation.world import Met, Scenario, World
 
 UNTIL_S = 600.0
 PROGRESS_S = 0.5
 QUEUED_PER_WORKER = 2
+WIDTH = 120
 TRACE_HEADING = "the last lines of the trace (time, callbacks, event):"
 
 
@@ -41,11 +44,12 @@ class SeedResult:
     events: int
     virtual_s: float
     trace_hash: str
+    met: Met = field(default_factory=dict, compare=False)
 
 
 @dataclass
 class Summary:
-    """The results of all seeds together."""
+    """The results of all seeds together.  `met` counts the seeds that have met each shape and each fault."""
 
     seeds: int = 0
     events: int = 0
@@ -53,6 +57,27 @@ class Summary:
     wall_s: float = 0.0
     failures: list[SeedResult] = field(default_factory=list)
     interrupted: bool = False
+    met: dict[str, Counter[str]] = field(default_factory=dict)
+
+    def count_met(self, met: Met) -> None:
+        for what, values in met.items():
+            self.met.setdefault(what, Counter()).update({value: int(seen) for value, seen in values.items()})
+
+    def never_met(self) -> list[str]:
+        """Return the shapes and faults that were possible, and that no seed has met."""
+        return [f"{what} {value}" for what, seeds in self.met.items() for value, count in seeds.items() if not count]
+
+    def met_lines(self) -> list[str]:
+        """Return a table of the shapes and faults, with the number of seeds that have met each."""
+        if not self.met:
+            return []
+        width, lines = max(map(len, self.met)) + 2, ["Shapes and faults, with the number of seeds that met them:"]
+        for what, seeds in sorted(self.met.items()):
+            # The spaces within one entry are protected, so that a line breaks only between two entries.
+            counts = ", ".join(f"{value} ({count})".replace(" ", "\xa0") for value, count in seeds.items())
+            text = fill(counts, WIDTH, initial_indent=f"  {what:{width}}", subsequent_indent=" " * (width + 2))
+            lines.append(text.replace("\xa0", " "))
+        return [*lines, f"Never met: {', '.join(self.never_met()) or 'none'}"]
 
     def __str__(self) -> str:
         return (
@@ -72,7 +97,7 @@ def run_seed(
         failure = _failure(again, scenario, until)
         if again.trace.hash() != world.trace.hash():
             failure = _how_they_part(scenario, seed, until)
-    return SeedResult(seed, failure, world.loop.events, world.loop.time(), world.trace.hash())
+    return SeedResult(seed, failure, world.loop.events, world.loop.time(), world.trace.hash(), world.met)
 
 
 def _failure(world: World, scenario: Scenario[object], until: float) -> str | None:
@@ -107,7 +132,7 @@ def replay(
     for line in world.trace.lines:
         print(line, file=output)
     print(failure or f"seed {seed} is fine; trace hash {world.trace.hash()}", file=output)
-    return SeedResult(seed, failure, world.loop.events, world.loop.time(), world.trace.hash())
+    return SeedResult(seed, failure, world.loop.events, world.loop.time(), world.trace.hash(), world.met)
 
 
 def run_seeds(
@@ -183,6 +208,7 @@ def _count(summary: Summary, result: SeedResult, progress: "Progress", replay_co
     summary.seeds += 1
     summary.events += result.events
     summary.virtual_s += result.virtual_s
+    summary.count_met(result.met)
     if result.failure is not None:
         summary.failures.append(result)
         progress.say(f"seed {result.seed} failed:\n{result.failure}\nreplay it: {replay_command(result.seed)}")
@@ -217,6 +243,7 @@ class Progress:
 
     def end(self, summary: Summary) -> None:
         self._clear()
+        self._output.writelines(f"{line}\n" for line in summary.met_lines())
         self._output.write(f"{summary}{', interrupted' if summary.interrupted else ''}\n")
         self._output.flush()
 

@@ -21,7 +21,7 @@ that does not end raises Deadlock, OutOfEvents or OutOfTime.  Next: runner.py ru
 import asyncio
 import gc
 import signal as signals
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Iterable, Sequence
 from contextlib import suppress
 from random import Random
 from typing import Any, TypeVar
@@ -37,6 +37,8 @@ from simulation.trace import Trace
 T = TypeVar("T")
 Software = Callable[["Host"], Coroutine[Any, Any, object]]
 Scenario = Callable[["World"], Coroutine[Any, Any, T]]
+Met = dict[str, dict[str, bool]]
+"""For each part of a shape, and each kind of fault: its possible values, and whether one run has met them."""
 CLOSE_ATTEMPTS = 10
 
 
@@ -92,6 +94,7 @@ class World:
         options = network or NetworkOptions.drawn(self.random("weather"))
         self.network = Network(self.loop, self.random("network"), options, self.trace.note)
         self.hosts: dict[str, Host] = {}
+        self.met: Met = {}
         self._disk_options = disk
         self._expected: list[tuple[type[BaseException], str | None]] = []
         self._over = False
@@ -99,6 +102,19 @@ class World:
     def random(self, concern: str) -> Random:
         """Return a random generator for `concern`.  The same name gives the same sequence."""
         return Random(f"{self.seed}/{concern}")
+
+    def draw(self, what: str, choices: Sequence[T]) -> T:
+        """Return this seed's choice for one part of the shape, such as "nodes".  A repeated choice is drawn more often."""
+        choice = self.random(f"shape: {what}").choice(choices)
+        self.meet(what, choice, among=choices)
+        return choice
+
+    def meet(self, what: str, value: object, among: Iterable[object] = ()) -> None:
+        """Record that this run has met a shape or a fault.  `among` are the values that other runs may meet."""
+        seen = self.met.setdefault(what, {})
+        for each in among:
+            seen.setdefault(str(each), False)
+        seen[str(value)] = True
 
     def disk_options(self, name: str) -> DiskOptions:
         return self._disk_options or DiskOptions.drawn(self.random(f"weather of the disk of {name}"))

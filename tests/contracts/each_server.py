@@ -1,4 +1,10 @@
-"""Runs a contract for each row of the table of servers, so that a new server cannot skip it."""
+"""Runs a contract for each row of the table of servers, so that a new server cannot skip it.
+
+What a contract must know about one server is in servers/NAME.py, under the contract's name in capitals.  That is a
+dictionary of cases, or an `Exempt` (cases.py) that says why the contract does not apply.
+"""
+
+from importlib import import_module
 
 import pytest
 
@@ -7,9 +13,33 @@ from mini_infra.servers import TABLE
 REQUIRED = {"lb": {"backend": "127.0.0.1:1"}}
 """The settings without which a server does not start."""
 
-each_server = pytest.mark.parametrize("row", [row for row in TABLE if row.fixture], ids=lambda row: row.name)
+ROWS = [row for row in TABLE if row.fixture]
+each_server = pytest.mark.parametrize("row", ROWS, ids=lambda row: row.name)
 
 
 def started(row, settings):
     """Return the context manager that runs the server of `row` with these settings."""
     return row.fixture({**REQUIRED.get(row.name, {}), **settings})
+
+
+def declared(row, name):
+    """Return what servers/NAME.py has under `name`, or None."""
+    module = f"tests.contracts.servers.{row.name}"
+    try:
+        return getattr(import_module(module), name, None)
+    except ModuleNotFoundError as error:
+        if error.name != module:
+            raise
+        return None
+
+
+def cases_of(row, contract):
+    """Return the cases that a server has for a contract, by name.  test_table.py demands cases or an exemption."""
+    cases = declared(row, contract)
+    return cases if isinstance(cases, dict) else {}
+
+
+def each_case(contract):
+    """Return the mark that runs a test with each case of each server."""
+    cases = {f"{row.name}: {name}": case for row in ROWS for name, case in cases_of(row, contract).items()}
+    return pytest.mark.parametrize("case", cases.values(), ids=cases)

@@ -1,0 +1,69 @@
+"""The forms in which servers/NAME.py declares its cases.  `subject` is always a subclass of Subject."""
+
+from dataclasses import dataclass, field
+
+
+@dataclass(frozen=True)
+class Exempt:
+    """Stands in place of a server's cases if the contract does not apply to it."""
+
+    reason: str
+
+
+async def write_and_delete(subject, first):
+    await subject.put(range(first, first + 15))
+    await subject.put(range(first + 15, first + 30))
+    oldest = sorted(int(item.split()[1]) for item in subject.owed)[:5]
+    await subject.remove(oldest)
+
+
+@dataclass(frozen=True)
+class Folder:
+    """A case of FOLDERS.  The folder of the subject's first host is harmed.  A cluster must still return all items.
+
+    says_loss   a pattern for the lines in which the server's log says that data is lost
+    run         what happens in each of the two runs; it gets the subject and the number of its first item
+    unseen      the harms that the server cannot see, with the reasons: {("data/*.rdb", "missing older"): reason}
+    """
+
+    subject: type
+    says_loss: str
+    run: object = write_and_delete
+    unseen: dict = field(default_factory=dict)
+
+
+@dataclass(frozen=True)
+class Procedure:
+    """A case of POWER.  Both functions get the subject, which has been started.  The power fails only during `run`."""
+
+    subject: type
+    prepare: object
+    run: object
+
+
+@dataclass(frozen=True)
+class Job:
+    """A case of FAIRNESS.  Both functions get the subject, which has been started.  Lines are counted only during `run`.
+
+    The subject needs a method `prober`, which connects, and returns a function that asks once and awaits the answer.
+
+    constant   the job takes few lines however much data there is, so it need not be larger than the limit
+    """
+
+    subject: type
+    prepare: object
+    run: object
+    constant: bool = False
+
+
+@dataclass(frozen=True)
+class Limit:
+    """A case of FULL_DISK or MEMORY_LIMIT.
+
+    disk_bytes   the size of the disk; None if the subject's settings limit its memory instead
+    needs_room   the reason why this server cannot delete on a full disk; somebody else then frees some space
+    """
+
+    subject: type
+    disk_bytes: int | None = None
+    needs_room: str = ""

@@ -1,0 +1,29 @@
+"""Each contract fails when a fault is put back into a server.  So its cases do reach the code that protects.
+
+PUT_BACK in servers/NAME.py has a row for each contract: the name of a case, and the changes that plant the fault.
+"""
+
+from contextlib import ExitStack
+
+import pytest
+
+from tests.contracts import test_fairness, test_folders, test_power, test_way_out
+from tests.contracts.each_server import ROWS, cases_of, declared
+
+CONTRACTS = {
+    "FOLDERS": test_folders,
+    "POWER": test_power,
+    "FAIRNESS": test_fairness,
+    "FULL_DISK": test_way_out,
+    "MEMORY_LIMIT": test_way_out,
+}
+KEPT = {f"{row.name}: {name}": (row, name) for row in ROWS for name in CONTRACTS if cases_of(row, name)}
+
+
+@pytest.mark.parametrize(("row", "contract"), KEPT.values(), ids=KEPT)
+def test_a_contract_notices_a_fault_that_is_put_back(row, contract):
+    case, *changes = declared(row, "PUT_BACK")[contract]
+    with ExitStack() as stack:
+        for change in changes:
+            stack.enter_context(change.applied())
+        assert next(CONTRACTS[contract].violations(cases_of(row, contract)[case]), None)

@@ -1,0 +1,53 @@
+"""Each simulation draws its shape from the seed, and says which shapes and faults it has met.
+
+A simulation with one shape can pass thousands of seeds, and miss what the first user meets with the default settings.  So
+lab/faults/NAME/simulated.py has a function `draw_shape(world)`, which takes every choice from `World.draw`.
+"""
+
+from importlib import import_module
+
+import pytest
+
+from lab.faults.planted import bugs_of
+from mini_infra import PARTS
+from simulation.runner import Summary
+from simulation.world import World
+
+SEEDS = range(1, 301)
+SIMULATIONS = sorted(path.parent.name for path in (PARTS / "lab/faults").glob("*/simulated.py"))
+DRAWN = [name for name in SIMULATIONS if "def draw_shape" in (PARTS / f"lab/faults/{name}/simulated.py").read_text()]
+each_simulation = pytest.mark.parametrize("name", DRAWN)
+
+ONE_NODE_ONLY = {"redis": "it has no replicas", "rabbit": "it has no cluster"}
+"""The simulations that do not draw their number of nodes, with the reasons."""
+
+
+def simulation(name):
+    return import_module(f"lab.faults.{name}.simulated")
+
+
+@each_simulation
+def test_300_seeds_meet_every_shape_and_often_the_defaults(name):
+    summary = Summary()
+    for seed in SEEDS:
+        world = World(seed)
+        simulation(name).draw_shape(world)
+        summary.count_met(world.met)
+        world.loop.close()
+    assert summary.never_met() == []
+    assert summary.met["settings"]["defaults"] >= len(SEEDS) / 6
+    assert name in ONE_NODE_ONLY or (summary.met["nodes"]["1"] and len(summary.met["nodes"]) >= 3)
+
+
+@each_simulation
+def test_a_run_reports_its_faults_and_what_its_operator_did(name):
+    world = World(seed=1)
+    world.run(simulation(name).JUDGE, until=simulation(name).UNTIL_S)
+    assert any(world.met["fault"].values())
+    assert world.met["operator"]
+
+
+@each_simulation
+def test_the_checker_demands_progress_during_a_fault(name):
+    """tests/lab/faults/test_planted.py shows that each planted bug is caught with its verdict."""
+    assert any("no progress during" in bug.verdict for bug in bugs_of(name).values())
