@@ -93,6 +93,18 @@ async def test_a_state_that_is_older_than_the_data_is_reported(rig, caplog):
     assert "node.state is older than the data files" in caplog.text
 
 
+@simulated(NO_TREES, nodes=3)
+async def test_an_owner_that_has_lost_power_before_its_fsync_misleads_one_read_with_r_1(rig):
+    before = rig.files("n1")
+    await rig.call("n2", "KV.PUT", "k", "v", "W", 3)
+    await rig.do("power_loss", "n1")
+    rig.put_files("n1", before)  # the worst that a power failure can leave
+    await rig.do("start", "n1")
+    assert (await rig.call("n1", "KV.GET", "k", "R", 1))[1] == []
+    await sleep(0.1)
+    assert rig.holders() == {"n1", "n2", "n3"}  # that read has repaired it
+
+
 # A hole on one node of three
 
 

@@ -12,6 +12,7 @@ The last promise holds for every read.  The first two hold only for some reads, 
     A strict read (PR=2) must reflect every strict write (PW=2) that was acknowledged before the read began.
     After all replicas have converged, it must also reflect all other acknowledged writes from before that moment.
     Any other read may be stale, except that of a key which was written once, before the first fault.
+    A weak read (R=1) may miss even that key, while an owner that has lost power before its fsync is not repaired.
 
 A write without a reply may take effect at any time, or never.
 """
@@ -75,15 +76,16 @@ class Timeline:
     unnoticed: list[float] = field(default_factory=list)
 
     def is_owed(self, write: Write, read: Read) -> bool:
-        """Return whether a strict `read` must reflect `write`."""
+        """Return whether `read` must reflect `write`."""
         if write.outcome != ACKNOWLEDGED or write.ended >= read.began:
             return False
         converged = next((moment for moment in self.settled if moment >= write.ended), inf)
         # A write with W=1 may have had only one copy, which a loss before the convergence has destroyed.
         if write.quorum == WEAK and any(write.began <= moment < converged for moment in self.destroyed):
             return False
-        if converged <= read.began:  # all owners have the write
-            return True
+        if converged <= read.began:  # all owners have had the write, but one may have lost it again before its fsync
+            repaired = max(moment for moment in self.settled if moment <= read.began)
+            return read.quorum != WEAK or not any(repaired <= moment <= read.ended for moment in self.unnoticed)
         # Two strict quorums share an owner.  That is enough, unless this owner has lost the write without noticing.
         return write.quorum == STRICT and not any(write.began <= moment <= read.ended for moment in self.unnoticed)
 

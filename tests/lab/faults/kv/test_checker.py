@@ -45,3 +45,11 @@ def test_before_the_trees_are_equal_only_strict_quorums_must_meet(written, read,
     assert (
         len(list(violations_of(History([write(b"a", quorum=written)], [Read([], read, 3, 4)]), Timeline([0])))) == count
     )
+
+
+@pytest.mark.parametrize(
+    ("quorum", "began", "count"), [(WEAK, 6, 0), (SLOPPY, 6, 1), (STRICT, 6, 1), (WEAK, 4, 1), (WEAK, 9, 1)]
+)
+def test_only_a_weak_read_may_miss_a_constant_key_between_a_power_failure_and_the_repair(quorum, began, count):
+    history = History([write(b"a", quorum=STRICT)], [Read([], quorum, began, began)])
+    assert len(list(violations_of(history, Timeline([3, 8], destroyed=[5], unnoticed=[5])))) == count
