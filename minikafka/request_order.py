@@ -24,6 +24,7 @@ Source: Kafka `SocketServer`: a `Processor` mutes a connection while one of its 
 from __future__ import annotations
 
 from enum import Flag, auto
+from functools import cache
 from typing import NamedTuple
 
 from minikafka.wire.apis import APIS
@@ -83,6 +84,7 @@ def rule_of(name: str) -> Rule:
     return RULES.get(name, Rule(EVERYTHING, EVERYTHING))
 
 
+@cache
 def waits_for(name: str) -> frozenset[int]:
     """Return the keys of the APIs for whose unanswered requests a request of the API `name` waits."""
     looks_at = rule_of(name).looks_at
