@@ -29,6 +29,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Collection
 from contextlib import suppress
+from itertools import chain
 from posixpath import join
 from typing import TYPE_CHECKING
 
@@ -121,6 +122,7 @@ def _open_log(
     log.recovery_point = log.log_end_offset if clean else min(recovery_point, log.log_end_offset)
     log.high_watermark = log.log_start_offset
     log.epochs.truncate_from_end(log.log_end_offset + 1)
+    _restore_first_epochs(log)
     log.epochs.truncate_from_start(log.log_start_offset)
     if log.epochs.entries != epochs_before:
         log.epochs.write()
@@ -131,6 +133,25 @@ def _open_log(
             log.files.close(segment.transactions.path)
     log.recovered.clear()
     _drop_stray_snapshots(log)
+
+
+def _restore_first_epochs(log: PartitionLog) -> None:
+    """Read the leader epochs of the batches before the first known epoch.
+
+    DeleteRecords drops epochs at once, but the log start offset is saved only now and then.  So a crash may bring back
+    records without their epochs, and a follower could not find out where it diverges from them.
+    """
+    known = log.epochs.entries
+    if not known or known[0][1] <= log.log_start_offset:
+        return
+    log.epochs.forget_from(0)
+    with suppress(BadBatch):  # a reader of that batch reports the damage
+        for _, batch in chain.from_iterable(each.batches() for each, _ in log.segments_from(log.log_start_offset)):
+            if batch.base_offset >= known[0][1] or batch.leader_epoch > known[0][0]:
+                break
+            log.epochs.note(batch.leader_epoch, batch.base_offset)
+    for epoch, start_offset in known:
+        log.epochs.note(epoch, start_offset)
 
 
 def _check_topic_id(log: PartitionLog, topic_id: bytes) -> None:

@@ -180,6 +180,18 @@ def test_damaged_leader_epochs_come_again_from_the_batches():
     assert open_log(on).epochs.entries == expected == [(0, 0), (1, 5), (2, 10)]
 
 
+def test_deleted_records_that_a_kill_brings_back_have_their_leader_epochs():
+    """Without them, a follower would be told that its epoch 0 ends at 12, and would keep records that diverge."""
+    on = disk()
+    log = open_log(on, replace(SMALL, segment_bytes=200))
+    fill(log)
+    log.high_watermark = 12
+    log.advance_log_start(12)
+    on.crash()  # the checkpoint of the log start offset was not written yet
+    again = open_log(on, clean=False, recovery_point=log.log_end_offset, log_start_offset=1)
+    assert again.epochs.entries == [(0, 1), (1, 5), (2, 10)]
+
+
 def test_aborted_transactions_are_indexed_again():
     on = disk()
     log = open_log(on)
