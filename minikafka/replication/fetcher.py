@@ -21,6 +21,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
+from minikafka.records.batch import PREFIX
 from minikafka.replication.partition import Partition
 from minikafka.wire.errors import ErrorCode, KafkaError, error_named
 from minikafka.wire.messages.fetch import FetchRequest, FetchResponse
@@ -229,6 +230,8 @@ class Fetcher:
             records = response.records
             if records:
                 self.bytes_in += len(records)
+                if response.log_start_offset >= partition.log.log_end_offset:
+                    self._begin_with_whole_batch(partition, PREFIX.unpack_from(records)[0])
                 partition.append_from_leader(records, wall_ms)
                 self._changed[key] = None
             start = partition.log.log_start_offset
@@ -238,6 +241,12 @@ class Fetcher:
         except KafkaError as error:
             self.failed(partition, error)
             self._back_off(key, error.code, now_ms)
+
+    def _begin_with_whole_batch(self, partition: Partition, base_offset: int) -> None:
+        """Restart our log at `base_offset` if the leader's log starts inside that batch, as DeleteRecords allows."""
+        if base_offset < partition.log.log_end_offset:
+            partition.log.truncate_fully_and_start_at(base_offset)
+            self.truncated(partition)
 
     def _back_off(self, key: Key, error: ErrorCode, now_ms: int) -> None:
         copied = self.partitions[key]

@@ -8,6 +8,7 @@ from minikafka.replication.fetcher import Fetcher, FetchSettings
 from minikafka.replication.reading import failed
 from minikafka.replication.sessions import Session, Sessions, response_of
 from minikafka.wire.errors import ErrorCode, KafkaError
+from tests.minikafka.log.fixtures import NOW, batch
 from tests.minikafka.replication.replicas import TOPIC_ID, append, leader, registration, replica
 
 KEY = (TOPIC_ID, 0)
@@ -88,6 +89,21 @@ def test_a_follower_tells_the_leader_that_it_has_deleted_records_too(pair):
     assert pair.follower.log.log_start_offset == 1
     pair.exchange()
     assert pair.leader.followers[2].log_start_offset == 1
+
+
+@pytest.mark.parametrize("stale", [(), ("x", "y")], ids=["an empty follower", "a follower that ends there"])
+def test_a_follower_copies_a_log_that_starts_inside_a_batch(pair, stale):
+    """DeleteRecords takes any offset, but a fetch returns whole batches."""
+    if stale:
+        pair.follower.log.append_as_leader(batch(*stale), 0, NOW)
+    append(pair.leader, "a", "b", "c")
+    pair.leader.log.high_watermark = 3
+    pair.leader.log.advance_log_start(2)
+    for _ in range(2):
+        pair.exchange()
+    log = pair.follower.log
+    assert (pair.broken, log.log_start_offset, log.log_end_offset) == ([], 2, 3)
+    assert log.read(2, 1000, 3) == pair.leader.log.read(2, 1000, 3)
 
 
 def test_all_is_said_once_and_then_what_has_changed(pair):
