@@ -109,13 +109,14 @@ class Journal:
         replay           called with the position and the data of each record, in order
         on_durable       called with the new `durable`, once for all waiting requests
         on_broken        called when an fsync failed; nothing can be appended from then on
-        segment_bytes    a new segment begins when the old one has at least this size and is completely durable
+        segment_bytes    a new segment begins when the old one has at least this size and is completely durable;
+                         the owner may change the attribute of this name later
         durable_up_to    a position that the owner knows to have been durable; a segment that ends before it is not torn
         opens_when_full  if there is no room to rewrite the last segment, and no fsync has failed, sync it in place
 
         Raises CorruptJournal, OSError.
         """
-        self._disk, self._folder, self._segment_bytes = disk, folder, segment_bytes
+        self._disk, self._folder, self.segment_bytes = disk, folder, segment_bytes
         self._on_durable, self._on_broken = on_durable, on_broken
         self._durable_up_to, self._opens_when_full = durable_up_to, opens_when_full
         self.syncs_before = 0  # fsyncs of the earlier segments
@@ -243,10 +244,10 @@ class Journal:
     def _roll_if_full(self) -> None:
         """Begin a new segment if the old one is full and durable.  At twice the full size, force an fsync first."""
         size = self._appender.written
-        if size < self._segment_bytes or self.broken:
+        if size < self.segment_bytes or self.broken:
             return
         if self._appender.durable < size:
-            if size < 2 * self._segment_bytes:
+            if size < 2 * self.segment_bytes:
                 return
             self._appender.sync_now()
         left = self._appender
