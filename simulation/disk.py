@@ -29,6 +29,7 @@ import os
 from collections import deque
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
+from functools import cached_property
 from posixpath import dirname, normpath
 from random import Random
 from typing import Literal
@@ -145,8 +146,12 @@ class NameChange:
     new: str | None
     inode: Inode
 
+    @cached_property
+    def folders(self) -> set[str]:
+        return {dirname(name) for name in (self.old, self.new) if name is not None}
+
     def concerns(self, folder: str) -> bool:
-        return any(name is not None and dirname(name) == folder for name in (self.old, self.new))
+        return folder in self.folders
 
     def apply(self, names: dict[str, Inode]) -> None:
         """Apply the change to `names`.  Do nothing if `old` is missing, since its creation may have been lost."""
