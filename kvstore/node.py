@@ -208,6 +208,7 @@ class Node:
 
     def _make_durable(self) -> None:
         self.store.sync()
+        self.store.keep_reserve()
         if error := self.store.write_error:
             self.peers.warn_once(f"Cannot write {error.filename}: {error.strerror}")
         if self.view.unsaved or self.store.files.keys() != {listed.number for listed in self.view.inventory}:
@@ -238,17 +239,20 @@ class Node:
             self._fail(str(error))
 
     async def _merge_files(self) -> None:
-        store = self.store
+        store, was_full = self.store, self.store.write_error is not None
         if store.withheld:  # the merge would take those records for dead ones
             return
         try:
             # Finding the emptiest files reads the whole directory.  So it is repeated only if something has changed.
-            if store.write_error and store.live_bytes != self._live_bytes_when_full:
+            if was_full and store.live_bytes != self._live_bytes_when_full:
                 self._live_bytes_when_full = store.live_bytes
-                for number in merge.emptiest_files(store):
+                for number in await merge.emptiest_files(store):
                     with suppress(OSError):  # another file may need less room
                         await self._merge_file(number)
-            while merge.is_due(store):
+            newest = store.active  # under a steady load, some bytes are always dead
+            while merge.is_due(store, was_full and newest in store.files):
+                if len(store.files) == 1:
+                    store.begin_next_file()
                 await self._merge_file(min(store.files))
         except OSError as error:
             self.peers.warn_once(f"Cannot merge the data files: {error.strerror}")
@@ -258,6 +262,7 @@ class Node:
             await asyncio.sleep(0)
         await self.anti_entropy.until_durable()
         self.store.remove_file(number)
+        self.store.keep_reserve()
         self.counts["files_merged"] += 1
 
     # Events

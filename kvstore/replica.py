@@ -8,6 +8,7 @@ a lost tail cannot repeat a dot.
 Next: requests/write.py sends a new version to the other owners.
 """
 
+import asyncio
 import logging
 from collections import defaultdict
 from collections.abc import Callable, Iterator
@@ -18,9 +19,9 @@ from typing import NamedTuple
 
 from . import versions
 from .errors import Conflict, TooLarge, Unavailable
-from .keys import PARTITION_SHIFT, position_of
+from .keys import PARTITION_SHIFT, PARTITIONS, position_of
 from .repair.merkle import Range, Tree
-from .storage.bitcask import Bitcask, Damaged
+from .storage.bitcask import SLICE_KEYS, Bitcask, Damaged
 from .storage.record import DROPPED, TOMBSTONE, VALUE, unpack_entry
 from .versions import Headers, Vector
 
@@ -72,6 +73,10 @@ class Replica:
     ) -> None:
         self._last_write_wins = last_write_wins
         self.store, self._n_of, self._siblings_max, self._on_loss = store, n_of, siblings_max, on_loss
+        self._n_in = [n_of] * PARTITIONS  # during `regroup`, some partitions still use a former function
+        self._regrouped_prefixes: tuple[bytes, ...] = ()
+        self.is_regrouped = asyncio.Event()
+        self.is_regrouped.set()
         self.trees: defaultdict[Range, Tree] = defaultdict(Tree)
         self.tombstones: dict[bytes, int] = {}  # the digest of each deleted key
         self._actors: dict[bytes, int] = {}
@@ -102,8 +107,8 @@ class Replica:
 
     def digests_in(self, partition: int, n: int) -> Iterator[tuple[bytes, int]]:
         """Yield every key of a range with its digest."""
-        entries = self.store.directory[partition]
-        return ((key, digest_in(entry)) for key, entry in entries.items() if self._n_of(key) == n)
+        entries, n_of = self.store.directory[partition], self._n_in[partition]
+        return ((key, digest_in(entry)) for key, entry in entries.items() if n_of(key) == n)
 
     def make_version(self, key: bytes, change: Change, stamp_us: int) -> tuple[bytes, int]:
         """Give a client's write its dot and store it.  Return the new copy, and the digest of the copy before it.
@@ -159,13 +164,31 @@ class Replica:
         del self.store.withheld[key]
 
     def regroup(self, n_of: Callable[[bytes], int], prefixes: tuple[bytes, ...]) -> None:
-        """Use `n_of` from now on.  The keys that begin with one of `prefixes` move to the tree of their new N."""
-        for partition, entries in self.store.directory.items() if prefixes else ():
-            for key in [key for key in entries if key.startswith(prefixes)]:
-                position, digest = position_of(key), digest_in(entries[key])
-                self.trees[partition, self._n_of(key)].replace(position, digest, 0)
-                self.trees[partition, n_of(key)].replace(position, 0, digest)
-        self._n_of = n_of
+        """Use `n_of` from now on.  The keys that begin with one of `prefixes` move to the tree of their new N.
+
+        With many keys this takes several turns, and `is_regrouped` is set at the end.
+        """
+        if prefixes:
+            self._n_of, self._regrouped_prefixes = n_of, self._regrouped_prefixes + prefixes
+            if self.is_regrouped.is_set():
+                self.is_regrouped.clear()
+                self._regroup_slice()
+
+    def _regroup_slice(self) -> None:
+        seen, n_of = 0, self._n_of
+        for partition, former in enumerate(self._n_in):
+            if seen >= SLICE_KEYS:
+                asyncio.get_running_loop().call_soon(self._regroup_slice)
+                return
+            if former is not n_of:
+                entries = self.store.directory[partition]
+                for key in [key for key in entries if key.startswith(self._regrouped_prefixes)]:
+                    position, digest = position_of(key), digest_in(entries[key])
+                    self.trees[partition, former(key)].replace(position, digest, 0)
+                    self.trees[partition, n_of(key)].replace(position, 0, digest)
+                self._n_in[partition], seen = n_of, seen + len(entries)
+        self._regrouped_prefixes = ()
+        self.is_regrouped.set()
 
     def _put(self, key: bytes, copy: bytes) -> int:
         """Store `copy` in place of what is held, or drop the key if `copy` is empty.  Return the old digest."""
@@ -181,7 +204,8 @@ class Replica:
 
     def _changed(self, key: bytes, position: int, kind: int, old: int, new: int) -> None:
         """Bring the tree, the tombstones and the actors up to date after the digest of a key has changed."""
-        self.trees[position >> PARTITION_SHIFT, self._n_of(key)].replace(position, old, new)
+        partition = position >> PARTITION_SHIFT
+        self.trees[partition, self._n_in[partition](key)].replace(position, old, new)
         if kind == TOMBSTONE:
             self.tombstones[key] = new
         elif key in self.tombstones:

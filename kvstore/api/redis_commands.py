@@ -20,7 +20,7 @@ from ..replica import VALUE_BYTES_MAX, Change, as_change
 from ..stats import figures_of
 from ..versions import Versions, decode
 from ..wire.context import decode_context, encode_context
-from ..wire.resp import ARGUMENTS_MAX, OK, Value
+from ..wire.resp import ARGUMENTS_MAX, OK, Value, array_of, encode
 
 REDIS_VERSION = "7.2.0"
 KEYS_AT_ONCE = 16
@@ -93,7 +93,8 @@ class Session:
         self, names: Sequence[bytes], work: Callable[[bytes], Awaitable[Any]], combine: Callable[[list[Any]], Value]
     ) -> None:
         """Run `work` for the key of each name, some at a time, and answer with the combined results."""
-        keys = [key_of(self.prefix, name) for name in names]
+        key_of(self.prefix, max(names, key=len))  # a name that is too long refuses the whole command
+        keys = map(partial(key_of, self.prefix), names)
 
         async def run() -> None:
             results, size = [], 0
@@ -167,10 +168,10 @@ def set_(session: Session, name: bytes, value: bytes, *options: bytes) -> None:
 def mget(session: Session, *names: bytes) -> None:
     """Answer as GET does for each key.  The reads are not a snapshot."""
 
-    async def value_of(key: bytes) -> bytes | None:
-        return _newest(await session.read(key))
+    async def value_of(key: bytes) -> bytes:
+        return encode(_newest(await session.read(key)), session.protocol)  # all at the end would hold up other clients
 
-    session.for_each(names, value_of, list)
+    session.for_each(names, value_of, array_of)
 
 
 @command("EXISTS key [key ...]")

@@ -260,7 +260,8 @@ class View:
 
         # An older version has not written the following fields.
         self.generation, self.trusted_from = state.get("generation", 0), state.get("trusted_from", 0)
-        self.inventory, self.stopped = tuple(map(Listed._make, state.get("inventory", ()))), state.get("stopped", False)
+        self.inventory = tuple(Listed(*each) for each in state.get("inventory", ()))
+        self.stopped = state.get("stopped", False)
         if "place" in state and state["place"].decode(errors="surrogateescape") != self._location:
             self.become_copy(self._location)
         elif not lineage_in(state["catalog"], self.name):

@@ -6,8 +6,9 @@ The same exchange fills a node that has lost its disk, and a node that joins.  S
 
 import asyncio
 import logging
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from itertools import groupby, islice
 
 from ..errors import KvError
 from ..keys import position_of
@@ -30,7 +31,7 @@ class AntiEntropy:
     def __init__(self, peers: Peers, replica: Replica, transfer: Transfer) -> None:
         self._peers, self._view, self._replica, self._transfer = peers, peers.view, replica, transfer
         self._one_round = asyncio.Lock()
-        peers.serve(HASHES, self._hashes)
+        peers.serve_in_task(HASHES, self._on_hashes)
         peers.serve(DIGESTS, self._digests)
 
     def root(self, name: str) -> int:
@@ -61,7 +62,7 @@ class AntiEntropy:
     async def exchange(self, name: str, version: int, depth: int = 0, parents: Sequence[int] = (0,)) -> int:
         """Make this node and `name` equal below `parents`, and return how many keys differed.  Raises KvError."""
         theirs = await self._peers.ask(name, HASHES, self._view.name, depth, parents, version=version)
-        ours = self._hashes(name, depth, parents)
+        ours = await self._on_hashes(name, depth, parents)
         # Equal branches are done.  Descend into the others, unless they are leaves or one node has nothing in them.
         to_list: list[int] = []
         to_descend: list[int] = []
@@ -70,11 +71,22 @@ class AntiEntropy:
                 all_differ = depth >= PARTITION_DEPTH and (branch not in ours or branch not in theirs)
                 (to_list if all_differ or depth == LEAF_DEPTH else to_descend).append(branch)
         differed = 0
-        for branches in batches(to_list, BRANCHES_AT_ONCE):
+        for branches in self._by_partitions(depth, to_list):
             differed += await self._exchange_keys(name, version, depth, branches)
         for branches in batches(to_descend, BRANCHES_AT_ONCE):
             differed += await self.exchange(name, version, depth + 1, branches)
         return differed
+
+    def _by_partitions(self, depth: int, branches: list[int]) -> Iterator[list[int]]:
+        """Yield sorted `branches` in batches.  Both nodes must look through all partitions of a batch in one turn."""
+        store = self._replica.store
+        groups = (list(group) for _, group in groupby(branches, lambda branch: partitions_of(depth, [branch])))
+        while True:
+            # An empty node cannot know how full the partitions are, so it begins with one.
+            at_once = min(BRANCHES_AT_ONCE, store.partitions_per_turn()) if store.live_bytes else 1
+            if not (batch := [branch for group in islice(groups, at_once) for branch in group]):
+                return
+            yield batch
 
     async def _exchange_keys(self, name: str, version: int, depth: int, branches: Sequence[int]) -> int:
         """Pull the keys of `branches` that differ, and push those that still differ after the merge."""
@@ -98,6 +110,10 @@ class AntiEntropy:
         return {
             key_range: tree for key_range, tree in trees if tree.keys and both.issubset(preference(*key_range).holders)
         }
+
+    async def _on_hashes(self, name: str, depth: int, parents: Sequence[int]) -> dict[int, int]:
+        await self._replica.is_regrouped.wait()
+        return self._hashes(name, depth, parents)
 
     def _hashes(self, name: str, depth: int, parents: Sequence[int]) -> dict[int, int]:
         return hashes_at(self._shared(name), depth, parents)

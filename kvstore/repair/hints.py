@@ -38,6 +38,7 @@ class Hints:
     async def round(self) -> None:
         """Offer all hints to their owners that are up, and drop those that all owners have."""
         async with self._one_round:
+            await self._replica.is_regrouped.wait()
             fingerprint = self._view.fingerprint
             failed: set[str] = set()
             for owners, ranges in self._by_owners().items():
@@ -51,6 +52,8 @@ class Hints:
                         return
                     if up == owners and failed.isdisjoint(owners):
                         self._drop(digests)
+                    elif failed.issuperset(up):  # nobody is left to wait for, so the rest would run in one turn
+                        break
                 if failed.isdisjoint(up):
                     self._delivered.update(offers)
 

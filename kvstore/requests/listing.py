@@ -12,6 +12,7 @@ from ..cluster.buckets import keeps_siblings, quorum_of
 from ..errors import NoQuorum, Unavailable
 from ..keys import PARTITIONS, bucket_prefix_of, type_prefix_of
 from ..network.peers import result_of
+from ..repair.transfer import batches
 from ..replica import Replica
 from ..storage.record import VALUE
 from ..versions import decode, may_have_siblings
@@ -41,8 +42,8 @@ class Listing:
         buckets_seen: set[bytes] = set()
         refilling = {} if local else await self._peers.ask_all(self._view.up, REFILLING)
         complete = {name for name, is_refilling in refilling.items() if not is_refilling}
-        for first in range(0, PARTITIONS, PAGE_PARTITIONS):
-            partitions = tuple(range(first, first + PAGE_PARTITIONS))
+        # Other nodes have about as many keys in a partition as this one.
+        for partitions in batches(range(PARTITIONS), min(PAGE_PARTITIONS, self._replica.store.partitions_per_turn())):
             asked = [self._view.name] if local else [name for name in self._view.up if name not in failed]
             replies = await self._peers.ask_all(asked, LIST, prefix, partitions)
             failed.update(asked - replies.keys())

@@ -7,14 +7,14 @@ A write is one append and a read is one pread.  A record is *written* when `put`
 *durable*, and survives a power failure, after the next fsync.  A file is durable before the next one begins, so only the
 active file can have a torn tail.
 
-Next: inventory.py notices lost files, and merge.py frees the space of old records.
+Next: inventory.py notices lost files, merge.py frees the space of old records, and reserve.py keeps room for that.
 """
 
 import asyncio
 import logging
 import re
 from collections import defaultdict, deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, suppress
 
 from durable.appender import Appender
@@ -22,8 +22,9 @@ from durable.disk import Disk, File
 
 from ..keys import partition_of
 from . import record
-from .inventory import Listed, differences, tail_crc_of
-from .record import DROPPED, ENTRY, HEADER_BYTES, digest_of, pack_entry, unpack_entry
+from .inventory import Listed, differences, head_crc_of, tail_crc_of
+from .record import DROPPED, ENTRY, HEADER_BYTES, VALUE, digest_of, pack_entry, unpack_entry
+from .reserve import FULL, Reserve
 
 logger = logging.getLogger("kvstore")
 
@@ -32,6 +33,8 @@ MERGED_FILE = re.compile(r"([0-9]{8,})\.merged")
 RECENT_MAX = 2048
 """How many entries are encoded together for the hint file."""
 NO_ENTRY = bytes(ENTRY.size)
+SLICE_KEYS = 1000
+"""About so many keys of the directory are looked through in one turn."""
 
 
 class Damaged(Exception):
@@ -79,9 +82,16 @@ class Bitcask:
         self._refuses_loss = False
         self.total_bytes = sum(file.size() for file in self.files.values())
         self.live_bytes = sum(unpack_entry(entry)[3] for keys in self.directory.values() for entry in keys.values())
+        self._largest_file = max(file.size() for file in self.files.values())
+        self.reserve = Reserve(disk, f"{folder}/reserve")
+        self.keep_reserve()
 
     def __len__(self) -> int:
         return sum(map(len, self.directory.values()))
+
+    def partitions_per_turn(self) -> int:
+        """Return how many partitions may be looked through without holding up the clients."""
+        return max(1, SLICE_KEYS // max(1, max(map(len, self.directory.values()), default=0)))
 
     # Reading and writing
 
@@ -111,12 +121,20 @@ class Bitcask:
 
         Raises OSError, and then nothing has changed.
         """
-        if self._appender.written >= self.file_bytes:
-            self._begin_next_file()
-        position, digest, entries = self._appender.written, digest_of(key, value), self.directory[partition]
-        size = self._appender.append(record.encode(kind, key, value, digest, position)) - position
-        self.total_bytes += size
+        digest, entries = digest_of(key, value), self.directory[partition]
         _, _, _, old_size, old_digest = unpack_entry(entries.get(key, NO_ENTRY))
+        if self._appender.written >= self._prepared_until:
+            self._prepare(is_new_value=kind == VALUE and digest != old_digest)
+        position = self._appender.written
+        encoded = record.encode(kind, key, value, digest, position)
+        try:
+            size = self._appender.append(encoded) - position
+        except OSError:
+            is_moved = old_digest == (0 if kind == DROPPED else digest)  # the record says nothing new
+            if kind == VALUE and not is_moved:
+                raise
+            size = self._append_with_reserve(encoded, for_merge=is_moved) - position
+        self.total_bytes += size
         recent = self._hint.recent
         entries[key] = recent[key] = pack_entry(kind, self.active, position, size, digest)
         if len(recent) >= RECENT_MAX:
@@ -135,8 +153,37 @@ class Bitcask:
 
     @property
     def write_error(self) -> OSError | None:
-        """The reason why the last append has failed, or None."""
-        return self._appender.error
+        """The reason why the last append has failed or why new values are refused, or None."""
+        return self._appender.error or self.reserve.error
+
+    # Room on the disk, which reserve.py explains
+
+    def keep_reserve(self) -> None:
+        """Fit the reserve to the data, and to the next writes."""
+        written = self._appender.written
+        to_move = min(self.live_bytes, max(self._largest_file, written))
+        ahead = max(1024, to_move // 8)
+        self.reserve.resize(to_move + ahead)
+        self._prepared_until = 0 if self.reserve.error else min(written + ahead, self.file_bytes)
+
+    def _prepare(self, is_new_value: bool) -> None:
+        """Begin the next file if that is due, and refuse a new value unless the reserve is whole.  Raises OSError."""
+        if self._appender.written >= self.file_bytes:
+            self.begin_next_file()
+        if is_new_value:
+            self.keep_reserve()
+            if self.reserve.error:
+                raise self.reserve.error
+
+    def _append_with_reserve(self, encoded: bytes, for_merge: bool) -> int:
+        """Repeat an append that has failed, with room from the reserve.  Return the new end.  Raises OSError."""
+        size = len(encoded)
+        while (error := self._appender.error) and error.errno in FULL and self.reserve.release(size, for_merge):
+            self._prepared_until, size = 0, 2 * size  # a file system frees only whole blocks
+            with suppress(OSError):
+                return self._appender.append(encoded)
+        assert error is not None
+        raise error
 
     # Withheld entries, which repair/withheld.py explains
 
@@ -193,10 +240,8 @@ class Bitcask:
 
     def entries_in(self, number: int) -> Iterable[tuple[bytes, bytes]]:
         """Return each key of a closed file with its entry.  A hint file that is missing or torn is rebuilt."""
-        size, hint_file = self.files[number].size(), b""
-        with suppress(OSError):
-            hint_file = self._disk.read(self._path(number, "hint"))
-        if columns := record.decode_hint_file(hint_file, size):
+        size, hint_file = self.files[number].size(), self._read_hint_file(number)
+        if columns := self._columns_in(hint_file, number):
             return zip(*columns, strict=True)
         index = record.scan(self._disk.read(self._path(number)), number)
         if lost := index.damaged + max(size, record.size_in_hint_file(hint_file)) - index.end:
@@ -207,6 +252,31 @@ class Bitcask:
         else:
             self._write_hint_file(number, record.GrowingHint(index.entries))
         return index.entries.items()
+
+    def keys_in(self, number: int) -> Iterator[bytes]:
+        """Yield each key that has a record in a closed file, and perhaps other keys.  Raises OSError."""
+        if columns := self._columns_in(self._read_hint_file(number), number):
+            yield from columns[0]
+            return
+        yield from (key for key, *_ in record.whole_records(self._disk.read(self._path(number))))
+        for keys in list(self.directory.values()):  # a damaged file does not name all its keys
+            yield from list(keys)
+
+    def _read_hint_file(self, number: int) -> bytes:
+        try:
+            return self._disk.read(self._path(number, "hint"))
+        except OSError:
+            return b""
+
+    def _columns_in(self, hint_file: bytes, number: int) -> tuple[list[bytes], list[bytes]] | None:
+        """Return the keys and the entries of a hint file, or None if it is torn or was made for another data file."""
+        file = self.files[number]
+        columns = record.decode_hint_file(hint_file, file.size())
+        if columns and columns[1]:
+            _, its_number, position, _, digest = unpack_entry(columns[1][-1])
+            if its_number != number or not record.has_digest(file.pread(HEADER_BYTES, position), digest):
+                return None
+        return columns
 
     def remove_file(self, number: int) -> None:
         """Delete a closed file that the directory no longer points into.  Raises OSError."""
@@ -223,8 +293,8 @@ class Bitcask:
         """Return the list of the data files, for the next start.  Raises OSError."""
         sizes = {number: file.size() for number, file in self.files.items()} | {self.active: self._appender.durable}
         return tuple(
-            Listed(number, size, tail_crc_of(self.files[number], size), self._damaged_bytes.get(number, 0))
-            for number, size in sizes.items()
+            Listed(number, size, tail_crc_of(file, size), self._damaged_bytes.get(number, 0), head_crc_of(file, size))
+            for (number, size), file in zip(sizes.items(), self.files.values(), strict=True)
         )
 
     def remove_markers(self) -> None:
@@ -294,8 +364,10 @@ class Bitcask:
         self._hint.encode_recent()
         self._appender = Appender(file, on_durable=self._on_durable, on_broken=self._on_broken)
 
-    def _begin_next_file(self) -> None:
+    def begin_next_file(self) -> None:
+        """Close the active file.  Raises OSError."""
         self._appender.sync_now()
+        self._largest_file = max(self._largest_file, self._appender.written)
         self._write_hint_file(self.active, self._hint)
         self._activate(self.active + 1, record.Index())
 

@@ -13,6 +13,8 @@ from zlib import crc32
 
 from durable.disk import File
 
+from .record import HEADER_BYTES
+
 TAIL_BYTES = 64
 
 
@@ -20,19 +22,26 @@ class Listed(NamedTuple):
     """One data file in the inventory.
 
     size        how many bytes were durable
-    tail_crc    a checksum of the last of those bytes, which tells this file from the file of another node
+    tail_crc    a checksum of the last of those bytes
     damaged     how many bytes are damaged and have been reported already
+    head_crc    a checksum of the first record's header, whose digest tells this file from the file of another node
     """
 
     number: int
     size: int
     tail_crc: int
     damaged: int = 0
+    head_crc: int | None = None
 
 
 def tail_crc_of(file: File, size: int) -> int:
     """Return the checksum of the last bytes before the position `size`."""
     return crc32(file.pread(min(size, TAIL_BYTES), max(size - TAIL_BYTES, 0)))
+
+
+def head_crc_of(file: File, size: int) -> int:
+    """Return the checksum of the first header in a file that has `size` durable bytes."""
+    return crc32(file.pread(min(size, HEADER_BYTES), 0))
 
 
 def differences(
@@ -52,3 +61,5 @@ def differences(
             yield number, f"has only {file.size()} of its {listed.size} bytes"
         elif listed and tail_crc_of(file, listed.size) != listed.tail_crc:
             yield number, "is damaged, or is not the file that this node wrote"
+        elif listed and listed.head_crc not in (None, head_crc_of(file, listed.size)):
+            yield number, "does not begin as the file that this node wrote"

@@ -5,10 +5,11 @@
 Live records are appended again like any write, so a crash at any moment leaves an ordinary log.  The merge takes the
 oldest file.  No older file can hold its keys, so its DROPPED records can go without bringing a value back.
 
-A full disk may have no room for the live records of the oldest file.  Then the merge takes the emptiest files instead, and
-appends their DROPPED records again too.
+On a full disk, the merge first takes the emptiest files, and appends their DROPPED records again too.  If that is not
+enough, it goes on with the oldest ones.  reserve.py keeps the room for that.
 """
 
+import asyncio
 from collections.abc import Callable, Iterator
 
 from ..keys import partition_of
@@ -19,18 +20,27 @@ SLICE_RECORDS = 1000
 SLICE_BYTES = 1024 * 1024
 
 
-def is_due(store: Bitcask) -> bool:
-    """Return whether the dead bytes are more than the live ones, and more than one file."""
-    return len(store.files) > 1 and store.total_bytes - store.live_bytes > max(store.live_bytes, store.file_bytes)
+def is_due(store: Bitcask, was_full: bool = False) -> bool:
+    """Return whether the dead bytes are more than the live ones, and more than one file.
+
+    On a full disk much less is enough, since deletes can go on only after a merge.  If the disk `was_full` a moment
+    ago, the merge goes on until little is dead, or the next writes would fill it again.
+    """
+    dead = store.total_bytes - store.live_bytes
+    if store.write_error or was_full:
+        return dead > max(store.reserve.wanted, 0 if store.write_error else store.live_bytes) // 16
+    return len(store.files) > 1 and dead > max(store.live_bytes, store.file_bytes)
 
 
-def emptiest_files(store: Bitcask) -> list[int]:
+async def emptiest_files(store: Bitcask) -> list[int]:
     """Return the closed files that are at least half dead.  The one with the fewest live bytes comes first."""
-    live = dict.fromkeys(store.files, 0)
-    for entries in store.directory.values():
+    live, at_once = dict.fromkeys(store.files.keys() - {store.active}, 0), store.partitions_per_turn()
+    for count, entries in enumerate(list(store.directory.values()), 1):
         for _, number, _, size, _ in map(ENTRY.unpack, entries.values()):
-            live[number] += size
-    del live[store.active]
+            if number in live:
+                live[number] += size
+        if not count % at_once:
+            await asyncio.sleep(0)
     return sorted((number for number in live if 2 * live[number] <= store.files[number].size()), key=live.__getitem__)
 
 
@@ -43,7 +53,7 @@ def move_live_records(store: Bitcask, number: int, read: Callable[[bytes], bytes
     """
     records = size = 0
     is_oldest = number == min(store.files)
-    for key in _keys_in(store, number):
+    for key in store.keys_in(number):
         partition = partition_of(key)
         entry = store.directory[partition].get(key)
         if entry and ENTRY.unpack(entry)[1] == number and (value := read(key)):
@@ -55,11 +65,4 @@ def move_live_records(store: Bitcask, number: int, read: Callable[[bytes], bytes
         if records >= SLICE_RECORDS or size >= SLICE_BYTES:
             records = size = 0
             yield
-
-
-def _keys_in(store: Bitcask, number: int) -> Iterator[bytes]:
-    """Yield every key whose entry may point into a file."""
-    yield from (key for key, _ in store.entries_in(number))
-    if store.damaged:  # a damaged file does not name all its keys
-        for keys in list(store.directory.values()):
-            yield from list(keys)
+    yield  # or many small files would be merged in one turn

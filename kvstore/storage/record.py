@@ -12,6 +12,7 @@ Bitcask's hint files are indexes for a quick start.  They have nothing to do wit
 Source: Sheehy and Smith, "Bitcask: A Log-Structured Hash Table for Fast Key/Value Data" (2010).
 """
 
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from struct import Struct
 from zlib import crc32
@@ -40,6 +41,11 @@ def encode(kind: int, key: bytes, value: bytes, digest: int, position: int) -> b
     return b"".join((fields, crc32(fields, position).to_bytes(4), key, value))
 
 
+def has_digest(header: bytes, digest: int) -> bool:
+    """Return whether `header` is that of a record with `digest`."""
+    return len(header) == HEADER_BYTES and HEADER.unpack(header)[4] == digest
+
+
 @dataclass
 class Index:
     """The last record of each key in one data file.
@@ -53,9 +59,9 @@ class Index:
     damaged: int = 0
 
 
-def scan(data: bytes, file_number: int) -> Index:
-    """Return the index of a data file.  After a damaged record, the scan goes on at the next whole one."""
-    index, position = Index(), 0
+def whole_records(data: bytes) -> Iterator[tuple[bytes, int, int, int, int]]:
+    """Yield the key, kind, position, size and digest of each record in a data file, except the damaged ones."""
+    position = 0
     while 0 <= position <= len(data) - HEADER.size:
         magic, kind, key_size, value_size, digest, crc = HEADER.unpack_from(data, position)
         if magic != MAGIC or crc != crc32(data[position : position + FIELDS.size], position):
@@ -64,10 +70,17 @@ def scan(data: bytes, file_number: int) -> Index:
         value_start = position + HEADER.size + key_size
         key, end = data[position + HEADER.size : value_start], value_start + value_size
         if digest == digest_of(key, data[value_start:end]):
-            index.entries[key] = ENTRY.pack(kind, file_number, position, end - position, digest)
-            index.damaged += position - index.end
-            index.end = end
+            yield key, kind, position, end - position, digest
         position = end
+
+
+def scan(data: bytes, file_number: int) -> Index:
+    """Return the index of a data file.  After a damaged record, the scan goes on at the next whole one."""
+    index = Index()
+    for key, kind, position, size, digest in whole_records(data):
+        index.entries[key] = pack_entry(kind, file_number, position, size, digest)
+        index.damaged += position - index.end
+        index.end = position + size
     return index
 
 

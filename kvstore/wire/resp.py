@@ -17,8 +17,8 @@ LENGTHS = {b"$%d" % length: length for length in range(SHORT_BYTES)}
 COUNTS = {b"*%d" % count: count for count in range(1, 16)}
 EMPTY_REQUESTS = re.compile(rb"(?:[ \t\r]*+\n|\*0\r\n)++")
 
-Value = bytes | str | int | None | Sequence["Value"] | Mapping[bytes, "Value"]
-"""A reply.  Bytes are a bulk string, and a text is a status such as OK."""
+Value = bytes | bytearray | str | int | None | Sequence["Value"] | Mapping[bytes, "Value"]
+"""A reply.  Bytes are a bulk string, a text is a status such as OK, and a bytearray is encoded already."""
 OK = "OK"
 
 
@@ -113,10 +113,17 @@ def encode(value: Value, protocol: int) -> bytes:
         return b"$-1\r\n" if protocol == 2 else b"_\r\n"
     if isinstance(value, int):
         return b":%d\r\n" % value
+    if isinstance(value, bytearray):
+        return bytes(value)
     if isinstance(value, Mapping):
         head = b"*%d\r\n" % (2 * len(value)) if protocol == 2 else b"%%%d\r\n" % len(value)
         return head + b"".join(encode(part, protocol) for pair in value.items() for part in pair)
     return b"*%d\r\n" % len(value) + b"".join(encode(each, protocol) for each in value)
+
+
+def array_of(encoded: Sequence[bytes]) -> bytearray:
+    """Return the reply that is an array of the `encoded` values."""
+    return bytearray().join([b"*%d\r\n" % len(encoded), *encoded])
 
 
 def encode_error(word: str, text: str) -> bytes:

@@ -12,7 +12,6 @@ from kvstore.errors import NoQuorum
 from kvstore.keys import prefix_of
 from kvstore.network.peers import result_of
 from kvstore.replica import Change
-from kvstore.storage import merge
 from kvstore.storage.bitcask import Bitcask
 from lab.faults.redis.wire import ReplyError
 from mini_infra.learn.kv import BUCKET
@@ -167,7 +166,7 @@ async def test_the_last_node_shows_withheld_copies_only_with_the_flag(rig):
 
 
 @simulated("--file-size 4kb --request-timeout 0.1", nodes=1)
-async def test_deleting_frees_a_full_disk_although_its_oldest_files_are_live(rig):
+async def test_dead_files_free_a_full_disk_without_a_reserve_although_its_oldest_files_are_live(rig):
     await rig.fill(20, bytes(1000))
     await rig.call("n1", "DEL", "0")
     await rig.until(lambda: rig.copies() == 19)
@@ -175,8 +174,11 @@ async def test_deleting_frees_a_full_disk_although_its_oldest_files_are_live(rig
         await rig.call("n1", "SET", number, bytes(1000))
     disk = rig.world.host("n1").disk
     await rig.call("n1", "DEL", *range(20, 32))
+    await rig.do("kill", "n1")
+    disk.unlink(f"{FOLDER}/reserve")  # as in the folder of an older version
     disk.options.capacity = disk.used()
     disk.unlink(f"{FOLDER}/00000001.hint")  # too little room for a value
+    await rig.do("start", "n1", then=0.1)
     with pytest.raises(ReplyError, match="No space"):
         await rig.call("n1", "SET", "k", bytes(1000))
     await sleep(3)
@@ -186,6 +188,32 @@ async def test_deleting_frees_a_full_disk_although_its_oldest_files_are_live(rig
     await rig.do("start", "n1")
     assert [await rig.call("n1", "EXISTS", *keys) for keys in (["k"], ["0"], range(32))] == [1, 0, 19]
     assert rig.total("damaged_records") == 0
+
+
+# A new n_val
+
+
+@simulated(NO_TREES, nodes=1)
+async def test_the_trees_are_right_although_keys_and_n_val_change_while_they_are_regrouped(rig, monkeypatch):
+    async def change(node):
+        for n in (2, 1):
+            node.view.change(node.view.ring, node.view.catalog.rows_for(BUCKET, {"n_val": n}, 3))
+            for number in range(20):
+                node.replica.make_version(BUCKET + b"%d" % number, Change(b"new", {}, True), 1)
+                await sleep(0)
+            assert not node.replica.is_regrouped.is_set()
+        await node.replica.is_regrouped.wait()
+
+    def roots():
+        return {each: (tree.root, tree.keys) for each, tree in rig.nodes["n1"].replica.trees.items() if tree.root}
+
+    monkeypatch.setattr("kvstore.replica.SLICE_KEYS", 1)
+    await rig.fill(50)
+    await rig.world.spawn("n1", change(rig.nodes["n1"]))
+    regrouped = roots()
+    await rig.do("kill", "n1")
+    await rig.do("start", "n1")
+    assert regrouped == roots()
 
 
 # Listings
@@ -237,12 +265,9 @@ BUGS = {
     "nothing is withheld": (REVIVES_NOTHING, Bitcask, "withhold", "< trusted_from", "< 0"),
     "a discarded copy is loaded again": (
         REVIVES_NOTHING, Bitcask, "discard", 'self.put(partition_of(key), key, DROPPED, b"")', "pass"),
-    "the merge of a later file forgets that a key is gone": (
-        test_deleting_frees_a_full_disk_although_its_oldest_files_are_live,
-        merge, "move_live_records", "not is_oldest", "False"),
     "only the oldest file is merged": (
-        test_deleting_frees_a_full_disk_although_its_oldest_files_are_live,
-        node.Node, "_merge_files", "merge.emptiest_files(store)", "()"),
+        test_dead_files_free_a_full_disk_without_a_reserve_although_its_oldest_files_are_live,
+        node.Node, "_merge_files", "await merge.emptiest_files(store)", "()"),
 }
 # fmt: on
 

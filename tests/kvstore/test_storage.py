@@ -122,6 +122,45 @@ def test_a_full_disk_changes_nothing_and_writing_goes_on_when_there_is_room(disk
     assert content(store) == content(opened(disk)) == {b"key": b"old", b"other": b"1"}
 
 
+def test_the_reserve_is_for_deletes_and_its_larger_part_for_the_merge_alone(disk):
+    store = opened(disk, file_bytes=100_000)
+    for number in range(200):
+        put(store, b"%d" % number, b"v")
+    disk.options.capacity = disk.used()
+    with pytest.raises(OSError, match="No space"):
+        for number in range(200):
+            store.put(partition_of(b"%d" % number), b"%d" % number, record.TOMBSTONE, b"t")
+    assert 50 < number < 150
+    with pytest.raises(OSError, match="No space"):
+        put(store, b"new", b"v")
+    before = content(store)
+    store.begin_next_file()
+    list(merge.move_live_records(store, 1, before.get))
+    store.remove_file(1)
+    assert content(opened(disk)) == before
+
+
+@pytest.mark.parametrize("has_hint_file", [True, False])
+def test_the_merge_of_a_later_file_remembers_that_a_key_is_gone(disk, has_hint_file):
+    store = opened(disk)
+    for value in (b"v", b""):
+        put(store, b"key", value)
+        store.begin_next_file()
+    if not has_hint_file:
+        disk.unlink("d/00000002.hint")
+    list(merge.move_live_records(store, 2, content(store).get))
+    store.remove_file(2)
+    assert content(opened(disk)) == {}
+
+
+def test_the_hint_file_of_another_store_is_rebuilt_although_its_sizes_fit(disk):
+    for each, key in ((disk, b"ours"), (other := SimulatedDisk(Random(2)), b"hers")):
+        put(store := opened(each), key, b"v")
+        store.begin_next_file()
+    rewrite(disk, "d/00000001.hint", other.read("d/00000001.hint"))
+    assert content(opened(disk)) == {b"ours": b"v"}
+
+
 @pytest.mark.parametrize("operation", range(1, 90, 2))
 def test_a_power_failure_in_a_merge_loses_and_revives_nothing(operation):
     disk = SimulatedDisk(Random(operation), DiskOptions(garbage=0.5))

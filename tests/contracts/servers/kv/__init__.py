@@ -1,0 +1,27 @@
+"""The key-value store as the subject of the contracts."""
+
+from kvstore.node import Node
+from kvstore.storage import inventory, merge
+from kvstore.storage.reserve import Reserve
+from lab.faults.planted import Change
+from tests.contracts.cases import Exempt, Folder, Limit
+from tests.contracts.servers.kv.fairness import FAIRNESS as FAIRNESS
+from tests.contracts.servers.kv.power import POWER as POWER
+from tests.contracts.servers.kv.subjects import EqualDisks, OneFile, OneNode, ThreeNodes
+
+LOST = "lost"
+
+FOLDERS = {"one node": Folder(OneNode, LOST), "three nodes": Folder(ThreeNodes, LOST)}
+FULL_DISK = {
+    "many files": Limit(OneNode, disk_bytes=25_000),
+    "one file": Limit(OneFile, disk_bytes=40_000),
+    "three nodes": Limit(EqualDisks, disk_bytes=20_000),
+}
+MEMORY_LIMIT = Exempt("as in Riak's Bitcask, all keys are in memory, and no setting limits them")
+
+PUT_BACK = {
+    "FOLDERS": ("one node", Change(inventory.differences, "listed and listed.head_crc", "False and listed.head_crc")),
+    "POWER": ("merge", Change(Node._merge_file, "await self.anti_entropy.until_durable()", "pass")),
+    "FAIRNESS": ("merge of small files", Change(merge.move_live_records, "yield  # or", "pass  # or")),
+    "FULL_DISK": ("many files", Change(Reserve.release, "if rest < self._size", "if False")),
+}
