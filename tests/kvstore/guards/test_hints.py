@@ -1,0 +1,88 @@
+"""A hint is dropped only when all owners have it durably.  The node D holds the hints."""
+
+from functools import partial
+from itertools import islice
+
+import pytest
+
+from kvstore.repair import hints, transfer
+from kvstore.wire.peer import OFFER, PUSH
+from tests.kvstore.guards.stepped import KEY, OWNERS, A, B, C, D, E, keys_of, stepped
+
+
+@pytest.mark.parametrize("holders", [(D,), (D, *OWNERS)], ids=["pushed", "only offered"])
+@stepped
+async def test_a_dropped_hint_is_durable_at_all_owners(cluster, holders):
+    cluster.write(b"v", *holders)
+    await cluster.nodes[D].hints.round()
+    await cluster.lose_power(*OWNERS)
+    assert cluster.held() == {name: [b"v"] for name in OWNERS}
+
+
+OBSTACLES = {
+    "an owner is believed dead": lambda cluster: cluster.believe_dead(D, B),
+    "an owner does not answer": lambda cluster: cluster.silent.add(B),
+    "an owner cannot write": lambda cluster: cluster.fill_disk(B),
+    "an owner knows a newer ring": lambda cluster: cluster.learn_newer_ring(A),
+    "an owner learns a newer ring": lambda cluster: cluster.before(PUSH, B, lambda _: cluster.learn_newer_ring(B)),
+    "the holder learns a newer ring": lambda cluster: cluster.before(PUSH, C, lambda _: cluster.learn_newer_ring(D)),
+    "the holder becomes an owner": lambda cluster: cluster.before(PUSH, C, lambda _: cluster.set_n(5, D)),
+    "the hint changes": lambda cluster: cluster.before(PUSH, C, lambda _: cluster.write(b"newer", D)),
+}
+
+
+@pytest.mark.parametrize("obstacle", OBSTACLES)
+@stepped
+async def test_one_obstacle_is_enough_to_keep_a_hint(cluster, obstacle):
+    cluster.write(b"v", D, A)
+    OBSTACLES[obstacle](cluster)
+    await cluster.nodes[D].hints.round()
+    assert cluster.held().keys() >= {C, D}
+
+
+@stepped
+async def test_a_hint_that_could_not_be_dropped_is_dropped_in_the_next_round(cluster):
+    cluster.write(b"v", D)
+    cluster.fill_disk(D)
+    await cluster.nodes[D].hints.round()
+    assert cluster.held().keys() == {*OWNERS, D}
+    cluster.free_disk(D)
+    await cluster.nodes[D].hints.round()
+    assert cluster.held().keys() == {*OWNERS}
+
+
+@stepped
+async def test_while_an_owner_is_dead_the_others_are_offered_only_what_they_have_not_got(cluster):
+    async def offers_in_a_round():
+        cluster.sent.clear()
+        await cluster.nodes[D].hints.round()
+        return cluster.asked(OFFER)
+
+    cluster.write(b"v", D)
+    cluster.believe_dead(D, C)
+    cluster.silent = {B}
+    assert await offers_in_a_round() == {A: 1, B: 1}
+    cluster.silent = set()
+    assert [await offers_in_a_round() for _ in range(2)] == [{A: 1, B: 1}, {}]
+    cluster.write(b"newer", D)
+    assert await offers_in_a_round() == {A: 1, B: 1}
+
+
+@stepped
+async def test_a_silent_owner_is_asked_only_once_in_a_round(cluster, monkeypatch):
+    monkeypatch.setattr(hints, "batches", partial(transfer.batches, size=1))
+    for key in islice(keys_of(*OWNERS), 2):
+        cluster.write(b"v", D, key=key)
+    cluster.silent = {B}
+    await cluster.nodes[D].hints.round()
+    assert cluster.asked(OFFER) == {A: 2, B: 1, C: 2}
+
+
+@stepped
+async def test_an_owner_that_was_silent_for_one_range_counts_as_dead_for_the_next(cluster):
+    for key in (KEY, next(keys_of(A, B, E))):
+        cluster.write(b"v", D, key=key)
+    cluster.silent = {B}
+    for _ in range(2):
+        await cluster.nodes[D].hints.round()
+    assert cluster.asked(OFFER) == {A: 3, B: 2, C: 2, E: 1}
