@@ -1,4 +1,7 @@
-"""The folders that 4cbee93 wrote open whole, at the first start and at the next.  Never change the archives."""
+"""The folders that 4cbee93 wrote open whole, at the first start and at the next.  Never change the archives.
+
+tests/contracts/test_backups.py opens the folder of `mini up`.
+"""
 
 import shutil
 import subprocess
@@ -6,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.released.stores import STORES, lab_in, ports_of
+from tests.released.stores import STORES, ports_of
 
 ARCHIVES = Path(__file__).parent / "folders_4cbee93"
 
@@ -27,10 +30,3 @@ def test_a_stores_folder_opens_whole(name, end, tmp_path):
         for _ in range(2):  # the first start may migrate the folder
             server.restart()
             assert read(*ports_of(server)) == content
-
-
-def test_the_folder_of_mini_up_opens_whole_on_other_ports(tmp_path):
-    unpack("up", tmp_path)
-    with lab_in(tmp_path) as ports:
-        found = {name: read(*ports[name]) for name, (_, _, read, _) in STORES.items()}
-    assert found == {name: content for name, (_, _, _, content) in STORES.items()}

@@ -1,0 +1,66 @@
+"""The steps of docs/backups.md work, for each server that stores data and for the folder of `mini up`."""
+
+import re
+import shutil
+import subprocess
+
+import httpx
+import pytest
+from confluent_kafka import Producer
+
+from mini_infra import PARTS
+from tests.contracts.each_server import ROWS, cases_of
+from tests.released.stores import PATIENCE, STORES, lab_in, ports_of
+
+STEPS = dict(re.findall(r"<!-- step: (.*) -->\n```\n([^`]*)```", (PARTS / "docs/backups.md").read_text()))
+
+
+def do(step, folder):
+    """Run a step of the page in the folder that holds `data`."""
+    subprocess.run(["sh", "-ec", STEPS[step]], cwd=folder, check=True)
+
+
+@pytest.mark.parametrize("name", [row.name for row in ROWS if cases_of(row, "FOLDERS")])
+def test_a_backup_is_restored_and_a_copy_runs_beside_its_original(name):
+    kind, write, read, content = STORES[name]
+    with kind() as server, kind() as copy:
+        home = server.folder.parent
+        write(*ports_of(server))
+        server.stop()
+        do("back up", home)
+        shutil.rmtree(server.folder)
+        server.restart()  # with an empty folder, which the restored one must not be mixed with
+        server.stop()
+        do("restore", home)
+        do("copy", home)
+
+        copy.kill()
+        shutil.rmtree(copy.folder)
+        shutil.move(home / "copy/data", copy.folder)
+        for each in (server, copy):
+            each.restart()
+            assert read(*ports_of(each)) == content
+
+
+def test_a_restored_lab_and_its_copy_have_the_data_and_stay_apart(tmp_path):
+    """The backup is that of the last release, so this also shows that its clusters open whole on other ports."""
+    subprocess.run(
+        ["tar", "--no-same-owner", "-xf", PARTS / "tests/released/folders_4cbee93/up.tar.xz"], cwd=tmp_path, check=True
+    )
+    for step in ("back up", "restore", "copy"):
+        do(step, tmp_path)
+    with lab_in(tmp_path) as original, lab_in(tmp_path / "copy") as copy:
+        for name, (_, _, read, content) in STORES.items():
+            assert read(*copy[name]) == content
+        add_to_clusters(copy)
+        for name, (_, _, read, content) in STORES.items():
+            assert read(*original[name]) == content
+
+
+def add_to_clusters(ports):
+    """Write to the two servers whose nodes know the addresses of other nodes."""
+    url = f"http://127.0.0.1:{ports['kv'][0]}/buckets/plain/keys/new"
+    httpx.put(url, content="new", headers={"Content-Type": "text/plain"}, timeout=PATIENCE).raise_for_status()
+    producer, errors = Producer({"bootstrap.servers": f"127.0.0.1:{ports['kafka'][0]}"}), []
+    producer.produce("orders", "new", on_delivery=lambda error, _: errors.append(error))
+    assert producer.flush(PATIENCE) == 0 and errors == [None]
