@@ -22,9 +22,9 @@ def started(row, settings):
     return row.fixture({**REQUIRED.get(row.name, {}), **settings})
 
 
-def declared(row, name):
-    """Return what servers/NAME.py has under `name`, or None."""
-    module = f"tests.contracts.servers.{row.name}"
+def declared(row, name, folder="servers"):
+    """Return what FOLDER/NAME.py has under `name`, or None."""
+    module = f"tests.contracts.{folder}.{row.name}"
     try:
         return getattr(import_module(module), name, None)
     except ModuleNotFoundError as error:
