@@ -29,6 +29,7 @@ VOTER = re.compile(r"(\d+)@(?:\[([0-9a-fA-F:.%]*)\]|([^:@\[\]\s]+)):(\d+)")
 ADDRESS = re.compile(r"(?:\[([0-9a-fA-F:.%]*)\]|([^:\[\]\s]+)):(\d+)")
 PORT_MAX = 65535
 PLAINTEXT = "PLAINTEXT"
+PROTOCOL_MAP = "listener.security.protocol.map"
 EVERYWHERE = "0.0.0.0"
 """The address of all interfaces.  A listener can bind to it, but other machines cannot connect to it."""
 THIS_MACHINE = frozenset({"localhost", "127.0.0.1", "::1"})
@@ -70,7 +71,7 @@ def parse_listener(settings: Any, text: str, setting: str) -> tuple[str, str, in
 
 def protocols_of(settings: Any) -> dict[str, str]:
     """Return the security protocol of each listener, by its name.  Raises SettingError."""
-    setting = "listener.security.protocol.map"
+    setting = PROTOCOL_MAP
     found: dict[str, str] = {}
     for each in filter(None, map(str.strip, settings.listener_security_protocol_map.split(","))):
         name, colon, protocol = each.rpartition(":")
@@ -92,7 +93,7 @@ def check_plain(settings: Any, protocols: dict[str, str], name: str, value: str)
     """Refuse the listener `name` with a SettingError unless it is in plain text, which is all that this broker speaks."""
     if name not in protocols:
         reason = f"this listener has no security protocol: add {name}:PLAINTEXT to listener.security.protocol.map"
-        if "listener.security.protocol.map" not in settings.where:
+        if PROTOCOL_MAP not in settings.where:
             reason += ", which must then name every listener"
         raise refused(settings, "listeners", value, reason)
     if protocols[name] != PLAINTEXT:

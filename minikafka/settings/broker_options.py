@@ -20,6 +20,7 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
+from minikafka.addresses import PROTOCOL_MAP, listeners_of
 from minikafka.settings.java_values import Type, trimmed
 from minikafka.settings.kinds import type_of
 from minikafka.settings.security_options import NO_LIMIT
@@ -131,6 +132,9 @@ def check_change(effective: Effective, broker: str, after: Mapping[str, str]) ->
     then = effective.settings_with(broker, after)
     try:
         check_rules(then)
+        if PROTOCOL_MAP in after:  # it must not promise TLS or logins for a listener
+            then.where = {**then.where, PROTOCOL_MAP: ""}
+            listeners_of(then)
     except SettingError as error:
         raise invalid(f"{error.name}: {error.reason}") from None
     for name in THREADS:

@@ -24,11 +24,12 @@ from functools import cached_property
 from itertools import dropwhile
 from typing import Any, NamedTuple
 
+from minikafka.addresses import PROTOCOL_MAP
 from minikafka.controller.image import MetadataImage, ResourceType
 from minikafka.settings.java_values import trimmed
 from minikafka.settings.kinds import told
 from minikafka.settings.options import defaults, given
-from minikafka.settings.topic_options import TOGETHER, TOPIC_OPTIONS, Source, TopicOption
+from minikafka.settings.topic_options import TOGETHER, TOPIC_OPTIONS, WITHOUT_EFFECT, Source, TopicOption
 from serving.config import Settings
 
 
@@ -131,6 +132,18 @@ class Effective:
         if not broker:
             layers = [(source, values) for source, values in layers if source is Source.ALL_BROKERS]
         return {name: source for source, values in reversed(layers) for name in values}
+
+    def without_effect(self, kind: ResourceType, name: str) -> list[str]:
+        """Return the names of a resource's dynamic settings that change nothing here.
+
+        The settings of groups are all for kinds of groups that this broker does not have.
+        """
+        own = self._own(kind, name)
+        if kind == ResourceType.TOPIC:
+            return [each for each in own if each in WITHOUT_EFFECT]
+        options = self.settings.table.options if kind == ResourceType.BROKER else ()
+        followed = {option.name for option in options if option.effect and not option.ours} - {PROTOCOL_MAP}
+        return [each for each in own if each not in followed]
 
     @cached_property
     def with_defaults(self) -> Layers:

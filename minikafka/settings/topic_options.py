@@ -295,6 +295,14 @@ TOPIC_OPTIONS = OptionTable("topic", [
 ], together=lag_bounds)
 # fmt: on
 
+WITHOUT_EFFECT = frozenset(
+    name
+    for name in TOPIC_OPTIONS.options
+    if name == "preallocate"
+    or name.startswith(("local.", "remote."))
+    or name.endswith((".level", ".throttled.replicas"))
+)
+"""A topic may have these settings, but they change nothing here.  The broker's log names them."""
 
 FOLLOWED: dict[str, TopicOption] = {
     follows.name: replace(option, name=follows.name, check=option.check if follows.least is None else None)
