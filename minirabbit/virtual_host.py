@@ -25,7 +25,7 @@ from minirabbit.definitions.refusals import (
     without_line_ends,
 )
 from minirabbit.errors import AccessRefused, CommandInvalid, NotFound, PreconditionFailed
-from minirabbit.queues.arguments import check_declaration, default_type_of
+from minirabbit.queues.arguments import check_declaration, default_type_of, log_without_effect
 from minirabbit.queues.dead_letters import addressed, dead_letter_of, deaths_of, is_circle
 from minirabbit.queues.queue_types import new_queue
 from minirabbit.routing.exchanges import Exchange, check_new, check_same
@@ -201,6 +201,7 @@ class VirtualHost:
         if owner is not None:
             owner.exclusive_queues[name] = queue
         self.broker.counts.queues_created += 1
+        log_without_effect(name, self.name, arguments)
         return queue
 
     def _with_default_type(

@@ -19,12 +19,16 @@ Source: https://www.rabbitmq.com/docs/policies; the texts of refusals are Rabbit
 
 from __future__ import annotations
 
+import logging
 import re
 from collections.abc import Callable, Collection, Mapping
 from typing import Any
 
 from minirabbit.definitions.patterns import compiled, finder
+from minirabbit.queues.arguments import WITH_EFFECT
 from minirabbit.wire.erlang_terms import term
+
+logger = logging.getLogger("minirabbit")
 
 
 class BadPolicy(ValueError):
@@ -253,8 +257,14 @@ class Policies:
         self._by_vhost: dict[str, list[Policy]] = {}  # the strongest first
 
     def put(self, policy: Policy) -> None:
-        """Add a policy, or replace the one of that name.  Raises BadPolicy."""
+        """Add a policy, or replace the one of that name.  The log names its settings without effect.  Raises BadPolicy."""
         policy.check()
+        if names := [
+            name for name in policy.definition if f"x-{name}" not in WITH_EFFECT and name != "alternate-exchange"
+        ]:
+            logger.info(
+                "Without effect here, for the policy %r in vhost %r: %s", policy.name, policy.vhost, ", ".join(names)
+            )
         others = [other for other in self.of(policy.vhost) if other.name != policy.name]
         self._by_vhost[policy.vhost] = sorted([*others, policy], key=lambda each: (-each.priority, each.name))
 

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 
 from minirabbit.definitions.access import Permission, TopicPermission, check_hash, check_limits, check_patterns
 from minirabbit.definitions.document import BadDefinitions, DefinitionFiles, Item, document_of, items_of, items_of_files
-from minirabbit.definitions.parameters import COMPONENTS
+from minirabbit.definitions.parameters import COMPONENTS, VHOST_LIMITS
 from minirabbit.definitions.policies import Policy
 from minirabbit.errors import TEXT_MAX, AmqpError, PreconditionFailed
 from minirabbit.queues.arguments import check_declaration, default_type_of
@@ -62,7 +62,7 @@ def _import(broker: Catalog, items: list[Item], hint: str = "") -> list[str]:
     """Check all entries, and then apply them.  `hint` ends the error about a missing user or virtual host."""
     _check(broker, items, hint)
     left_out = []
-    for item in items:
+    for item in sorted(items, key=lambda item: _is_first_limit(broker, item)):
         try:
             reason = APPLY[item.section](broker, item.value)
         except (AmqpError, ValueError) as error:
@@ -70,6 +70,15 @@ def _import(broker: Catalog, items: list[Item], hint: str = "") -> list[str]:
         if reason:
             left_out.append(f"{item.where}: {reason}")
     return left_out
+
+
+def _is_first_limit(broker: Catalog, item: Item) -> bool:
+    """Return whether an entry gives limits to a virtual host that has none.
+
+    Such an entry is applied last.  An export may hold more queues than its own limit allows, if they are older than it.
+    """
+    key = tuple(item.value.get(name) for name in ("component", "vhost", "name"))
+    return key[0] == VHOST_LIMITS and key not in broker.parameters
 
 
 def _check(broker: Catalog, items: list[Item], hint: str) -> None:

@@ -4,7 +4,7 @@
                                         {value_negative,-1}
 
 `ARGUMENTS` lists those that are checked.  An argument of the other queue type is refused; one that nobody knows is kept and
-ignored.  A queue that is declared again must have the same known arguments, compared by value: an integer is the same in 32
+logged.  A queue that is declared again must have the same known arguments, compared by value: an integer is the same in 32
 and in 64 bits.  As in RabbitMQ, `x-consumer-timeout` has an effect (rules.py), but is neither checked nor compared.
 
 RabbitMQ prints some faults as Erlang terms, hence the braces.  It names the exact integer type that a client sent; the codec
@@ -15,11 +15,14 @@ Source: `declare_args` of rabbit_amqqueue.erl, and the texts of RabbitMQ 3.10.8.
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
 
 from minirabbit.errors import PreconditionFailed
 from minirabbit.wire.erlang_terms import type_name
+
+logger = logging.getLogger("minirabbit")
 
 CLASSIC, QUORUM = "classic", "quorum"
 TTL_MAX = 315_360_000_000
@@ -127,6 +130,13 @@ ARGUMENTS = (
 )  # fmt: skip
 """In the order in which RabbitMQ looks at them.  The last three belong to streams."""
 
+WITH_EFFECT = frozenset({
+    "x-consumer-timeout", "x-dead-letter-exchange", "x-dead-letter-routing-key", "x-dead-letter-strategy",
+    "x-delivery-limit", "x-expires", "x-max-length", "x-max-length-bytes", "x-max-priority", "x-message-ttl",
+    "x-overflow", "x-queue-type", "x-single-active-consumer",
+})  # fmt: skip
+"""The arguments that a queue follows.  The others are about replicas, streams and RabbitMQ's own files."""
+
 CONSUMER_ARGUMENTS = (
     Argument("x-priority", BOTH, integer),
     Argument("x-cancel-on-ha-failover", BOTH, flag),
@@ -162,6 +172,12 @@ def check_declaration(
         ):
             if is_set:
                 raise PreconditionFailed(f"invalid property '{property_name}' for {queue}")
+
+
+def log_without_effect(name: str, virtual_host: str, arguments: Mapping[str, Any]) -> None:
+    """Name in the log the arguments of a new queue that change nothing here.  One of them may be a misspelled limit."""
+    if names := [each for each in arguments if each not in WITH_EFFECT]:
+        logger.info("Without effect here, for the queue %r in vhost %r: %r", name, virtual_host, ", ".join(names))
 
 
 DEFAULT_TYPES = {
