@@ -4,15 +4,18 @@ Riak creates a bucket type with `riak-admin`.  Here the first PUT of its propert
 """
 
 import json
+import logging
 from collections.abc import AsyncIterator
 from contextlib import suppress
 from typing import Any
 
 from aiohttp import web
 
-from ..cluster.buckets import UNTYPED
+from ..cluster.buckets import KNOWN, UNTYPED
 from ..errors import BadRequest, KvError, NotFound
 from .call import Call
+
+logger = logging.getLogger("kvstore")
 
 
 def _text(name: bytes) -> str:
@@ -45,6 +48,8 @@ async def set_properties(call: Call) -> web.Response:
             raise
         n, changes["active"] = call.node.view.ring.n_val, True
     await call.node.set_properties(call.prefix, changes, n)
+    if names := [name for name, value in changes.items() if name not in KNOWN and value is not None]:
+        logger.info("Without effect here, for %s: %s", call.request.raw_path, ", ".join(names))
     return web.Response(status=204)
 
 

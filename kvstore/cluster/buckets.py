@@ -32,6 +32,8 @@ SWITCHES = {
 """The properties that are true or false, and their defaults."""
 LACKING = ("precommit", "postcommit", "consistent", "datatype", "write_once", "search", "search_index")
 """Riak's properties that promise something which this store does not do.  They are refused, not ignored."""
+KNOWN = frozenset({"n_val", "active", *COUNTS, *SWITCHES, *LACKING})
+"""Any other property is kept and shown, and the log says that it has no effect."""
 
 Row = tuple[bytes, str, int, str]
 """The prefix of a bucket or type, the name of a property, its logical clock, and its value as JSON (null if reset)."""

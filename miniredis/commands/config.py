@@ -7,6 +7,7 @@ new values, the old ones are put back.
 
 from __future__ import annotations
 
+import logging
 from typing import TYPE_CHECKING
 
 from miniredis.command import ADMIN, LOADING, NOSCRIPT, STALE, command
@@ -19,6 +20,8 @@ from serving.config import SettingError, UnknownOption
 
 if TYPE_CHECKING:
     from miniredis.session import Session
+
+logger = logging.getLogger("miniredis")
 
 ADMINISTRATION = ADMIN | NOSCRIPT | LOADING | STALE
 
@@ -70,6 +73,9 @@ def config_set(session: Session, *words: bytes) -> Status:
         raise RedisError(
             f"ERR CONFIG SET failed (possibly related to argument '{error.name}') - {error.reason}"
         ) from None
+    changed = {OPTIONS.named[name.lower()].name for name in texts[::2]}
+    if names := [name for name in session.engine.settings.without_effect if name in changed]:
+        logger.info("Without effect here: %s", ", ".join(names))
     return OK
 
 
