@@ -2,23 +2,28 @@
 
 from __future__ import annotations
 
+import logging
 import sys
 from collections.abc import Sequence
+from contextlib import suppress
 from random import Random, SystemRandom
 from typing import TYPE_CHECKING
 
 from serving.config import SettingError
 from serving.encodings import decode_utf8
 from serving.logs import LEVELS
-from serving.program import Process, Program, StartError
+from serving.program import Process, Program, StartError, include_files
 from serving.program import main as run
 
 from .config.reload import RulesFile
 from .config.rules_file import RulesError
+from .config.watched_file import read_text
 from .service.options import OPTIONS, read_file
 
 if TYPE_CHECKING:
     from .server import Server
+
+logger = logging.getLogger("ratelimit")
 
 USAGE = """Usage: mini ratelimit start rules.toml [--option value ...]
                             [--override key=value ...]
@@ -41,6 +46,7 @@ def build(process: Process) -> Server:
         rules = RulesFile(process.config_file)
     except (RulesError, OSError) as error:
         raise StartError(str(error)) from None
+    warn_of_new_options(rules)
     random = Random(SystemRandom().getrandbits(128))
     server = Server(process.settings, rules, store_of(process.settings, random), process.background)
     if process.settings.admin_port:
@@ -48,6 +54,21 @@ def build(process: Process) -> Server:
 
         server.admin = admin_of(server)
     return server
+
+
+def warn_of_new_options(rules: RulesFile) -> None:
+    """Let each reload name the options in `[server]` that have changed, so that they do not seem to be in force."""
+
+    def options() -> set[tuple[str, ...]]:
+        return {(given.name, *given.words) for given in read_file(read_text(rules.path), rules.path, include_files)}
+
+    def compare(*_: object) -> None:
+        with suppress(SettingError, OSError, ValueError):  # the file has changed again, so another reload follows
+            if names := sorted({name for name, *_ in options() ^ at_start}):
+                logger.warning("Without effect until a restart: %s", ", ".join(names))
+
+    at_start = options()
+    rules.on_change(compare)
 
 
 def arguments_of(argv: Sequence[str]) -> list[str]:

@@ -54,7 +54,10 @@ def store_of(settings: Settings, random: Random) -> MemoryStore | GuardedStore:
     except AddressError as error:
         raise StartError(str(error)) from None
     timeout_ms = settings.store_timeout_ms
-    return GuardedStore(RedisStore(link), timeout_ms=timeout_ms, nodes=settings.nodes, breaker=CircuitBreaker())
+    memory = MemoryStore(settings.max_keys) if "max-keys" in settings.where else None  # for the time of an outage
+    return GuardedStore(
+        RedisStore(link), timeout_ms=timeout_ms, nodes=settings.nodes, breaker=CircuitBreaker(), memory=memory
+    )
 
 
 class Awaited:

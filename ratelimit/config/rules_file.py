@@ -182,6 +182,8 @@ class _Reading(Reading):
         if "limit" in found:
             inherited = {key: value for key, value in of_rule.items() if key in HOW_MUCH and key != "burst"}
             policies = self.policies(place, route_name, rule, inherited | found)
+        elif names := [key for key in found if key in HOW_MUCH]:
+            logger.warning("Without effect here, since the route %s has no limit: %s", route_name, ", ".join(names))
         return Route(where, route_name, policies, found.get("cost"), found.get("exempt", False))
 
     def policies(self, place: Place, base: str, rule: Rule, said: Mapping[str, Any]) -> tuple[Policy, ...]:

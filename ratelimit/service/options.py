@@ -33,7 +33,9 @@ OPTIONS = Table(
         fixed("bind", Text, "127.0.0.1", "Address to listen on; the service trusts whoever can reach it."),
         fixed("port", Integer, 8429, "Port to listen on; 0 lets the kernel choose.", minimum=0, maximum=65535),
         fixed("grpc-port", Integer, 0, "Port of Envoy's rate limit service; 0 means none.", minimum=0, maximum=65535),
-        fixed("store", Text, "memory", "Where state is kept: memory, or the URL of a Redis.", check=store_url),
+        fixed(
+            "store", Text, "memory", "Where state is kept: memory, or the URL of a Redis.", check=store_url, secret=True
+        ),
         fixed(
             "store-timeout-ms",
             Milliseconds,

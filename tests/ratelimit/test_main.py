@@ -7,12 +7,16 @@ import subprocess
 import sys
 import time
 from contextlib import contextmanager
+from random import Random
 from urllib.request import urlopen
 
 import pytest
 
-from ratelimit.main import arguments_of, main
-from serving.config import SettingError
+from ratelimit.config.reload import RulesFile
+from ratelimit.main import arguments_of, main, warn_of_new_options
+from ratelimit.server import store_of
+from ratelimit.service.options import OPTIONS
+from serving.config import Given, SettingError
 
 RULES = '[server]\nport = 0\n[[rules]]\nname = "a"\nlimit = "2/h"\n'
 
@@ -116,3 +120,23 @@ def test_override_is_another_word_for_an_option():
     ]  # fmt: skip
     with pytest.raises(SettingError):
         arguments_of(["--override", "=7"])
+
+
+def test_a_reload_names_the_options_that_need_a_restart(tmp_path, caplog):
+    path = tmp_path / "rules.toml"
+    path.write_text(RULES)
+    warn_of_new_options(rules := RulesFile(path))
+    for text in ("# a new line\n" + RULES, RULES.replace("port = 0", "port = 0\nmax_body = 2048")):
+        path.write_text(text)
+        assert rules.reload()
+    assert caplog.messages == ["Without effect until a restart: max-body"]
+
+
+def test_max_keys_bounds_the_memory_that_stands_in_for_redis():
+    settings = OPTIONS.load([Given("store", ["redis://127.0.0.1:1"], ""), Given("max-keys", ["7"], "")])
+    assert store_of(settings, Random(1))._substitute.memory.max_keys == 7
+
+
+def test_the_refusal_of_a_store_does_not_show_its_password(capsys):
+    assert main(["--store", "reddis://:hidden@127.0.0.1"]) == 1
+    assert "hidden" not in capsys.readouterr().err

@@ -202,3 +202,10 @@ def test_a_cdn_s_header_holds_one_address():
         ("a.1", "1 per second"),
         ("a.2", "5 per hour"),
     ]
+
+
+def test_the_options_of_a_limit_are_named_in_the_log_if_their_route_has_no_limit(caplog):
+    rule = '[[rules]]\nname = "a"\nlimit = "9/s"\n[[rules.routes]]\npath = "/b"\nburst = 5\n'
+    read_rules(rule + 'limit = "1/s"')
+    read_rules(rule + "cost = 2")
+    assert caplog.messages == ["Without effect here, since the route a.b has no limit: burst"]
