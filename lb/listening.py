@@ -6,7 +6,7 @@ import logging
 from serving.listener import Listener, ListenError, Tcp, listen_error
 
 from .client_leg import ClientLeg
-from .config.listeners import ListenerSettings
+from .config.configuration import ListenerConfig
 from .config.values import EveryAddress
 from .frontend import Frontend, Port
 from .l4.tcp_proxy import TcpClient
@@ -62,7 +62,7 @@ class Listening:
         Open connections use it from their next request, unless they could not have been opened under it: a connection
         without TLS must not go on where TLS is required now.  Those end after their current request.
         """
-        if _admission(frontend.settings) == _admission(self.port.frontend.settings):
+        if _admission(frontend.config) == _admission(self.port.frontend.config):
             self.port.frontend = frontend
         else:
             self._drain()
@@ -82,5 +82,7 @@ class Listening:
                 client.drain()
 
 
-def _admission(settings: ListenerSettings) -> object:
-    return settings.mode, bool(settings.tls), settings.client_authorities, frozenset(settings.accept_proxy)
+def _admission(config: ListenerConfig) -> object:
+    """Return all that decides who may open a connection.  An authority may be replaced in a file that keeps its name."""
+    settings = config.settings
+    return settings.mode, bool(settings.tls), config.authorities, frozenset(settings.accept_proxy)

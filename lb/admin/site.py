@@ -53,7 +53,8 @@ class AdminSite:
             ("POST", "/api/pools/{pool}/{command:failover|failback}", self._post_pool),
             ("POST", "/api/reload", self._post_reload),
         ]
-        self._browsers = Guard(server.settings.allowed_hosts, is_exempt=lambda request: True)  # `_guard` is stricter
+        # `_guard` is stricter, but lets every client ask for /health.
+        self._browsers = Guard(server.settings.allowed_hosts, is_exempt=lambda request: request.path != "/health")
         self.http = Admin("lb", metrics_of(server), self._trouble, routes, guard=self._guard, browsers=self._browsers)
 
     async def start(self) -> None:

@@ -37,6 +37,7 @@ class ListenerConfig:
     tls_contexts: tuple[ssl.SSLContext, ...]  # one for each of `settings.tls`
     rules: RuleSet | None
     error_pages: Mapping[int, FixedAnswer]
+    authorities: bytes = b""  # the content of `settings.client_authorities`
 
 
 @dataclass(frozen=True, slots=True)

@@ -158,12 +158,16 @@ class _Reading(Reading):
                     contexts.append(self.files.tls_context(tls.certificate, key, settings.client_authorities))
                     if settings.mode == "http":
                         contexts[-1].set_alpn_protocols(["http/1.1"])
+        authorities = b""
+        if contexts and settings.client_authorities is not None:
+            with self.loading((*place, "client_authorities"), settings.client_authorities):
+                authorities = self.files.read(settings.client_authorities)
         pages = {}
         for status, name in settings.error_pages:
             with self.loading((*place, "error_pages", status), path := name.decode()):
                 kind = (mimetypes.guess_type(path)[0] or "text/html").encode()
                 pages[int(status)] = FixedAnswer(status=int(status), body=self.files.read(path), content_type=kind)
-        return ListenerConfig(settings, tuple(contexts), self.load_rules(place, settings), pages)
+        return ListenerConfig(settings, tuple(contexts), self.load_rules(place, settings), pages, authorities)
 
     def load_rules(self, place: Place, settings: ListenerSettings) -> RuleSet | None:
         """Return the rate limits of a listener, or None if it has none."""
