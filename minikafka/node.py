@@ -22,6 +22,7 @@ from typing import Any
 
 from durable.disk import Disk
 from durable.journal import CorruptJournal
+from durable.real_disk import make_private
 from minikafka.addresses import Listener, listeners_of, voters_of
 from minikafka.broker import Broker
 from minikafka.compaction.cleaner import CleanApart, Cleaner
@@ -148,6 +149,7 @@ class Node:
             )
         except OSError as error:
             raise StartError(f"the metadata log in {log_dir} cannot be used: {error.strerror}") from None
+        make_private(self.disk, log_dir)  # a dynamic setting may be a password
         for listener in self.listeners:
             if listener.role == "controller":
                 tcp = Tcp(listener.host, listener.port)

@@ -6,6 +6,7 @@ stderr.  Exit codes: 0 done, 1 the broker refused or cannot be reached, 2 the co
 
 import base64
 import json
+import stat
 import urllib.error
 import urllib.request
 from collections.abc import Callable, Iterable, Sequence
@@ -138,13 +139,16 @@ def bindings(api: str, vhost: str | None) -> None:
 def export_definitions(file: Path | None, api: str, vhost: str | None) -> None:
     """Write users, queues, exchanges, bindings and policies to FILE, or print them.
 
-    The document is RabbitMQ's own, and holds no messages.  Passwords are in it as hashes.
+    The document is RabbitMQ's own, and holds no messages.  Passwords are in it as hashes, so FILE is private.
     """
     text = json.dumps(ask(api, "definitions", vhost), indent=2, ensure_ascii=False)
     if file is None:
         click.echo(text)
         return
     try:
+        file.touch(0o600)
+        if file.is_file() and file.stat().st_mode & stat.S_IROTH:  # it is not a device such as /dev/stdout
+            file.chmod(0o600)
         file.write_text(text + "\n")
     except OSError as error:
         raise click.ClickException(f"cannot write {file}: {error.strerror}") from None

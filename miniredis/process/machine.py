@@ -11,6 +11,7 @@ import logging
 import os
 import platform
 import resource
+import stat
 import sys
 from collections.abc import Callable, Collection, Sequence
 from pathlib import Path
@@ -86,7 +87,7 @@ class Machine:
     def rewrite_config(self) -> None:
         """Write the settings of this moment into the configuration file.
 
-        The file keeps its permissions, since it may hold a password, and its line ends.
+        The file keeps its line ends, and its permissions as `_replace` says.
         Raises OSError, or ValueError if the next start would refuse the file.
         """
         path = Path(self.facts.config_file).resolve()
@@ -99,7 +100,8 @@ class Machine:
         saved = self._next_settings(text)
         if saved.aclfile:
             self._check_acl_file(saved, self.read_acl_file(), "run ACL SAVE first")
-        self._replace(path, text.replace("\n", ending).encode(errors="surrogateescape"))
+        has_secret = any(option.secret and getattr(self.settings, option.attribute) for option in saved.table.options)
+        self._replace(path, text.replace("\n", ending).encode(errors="surrogateescape"), has_secret)
         self._written_users = self.settings.user
 
     def read_acl_file(self) -> bytes:
@@ -114,7 +116,7 @@ class Machine:
             saved = self.settings
         if saved.requirepass and not self.settings.requirepass:
             self._check_acl_file(saved, content, "run CONFIG REWRITE first")
-        self._replace(Path(self.settings.aclfile).resolve(), content)
+        self._replace(Path(self.settings.aclfile).resolve(), content, has_secret=True)
 
     def _next_settings(self, text: str) -> Settings:
         """Return the settings of a start with the configuration `text`.  Raises ValueError if they would be refused."""
@@ -136,12 +138,19 @@ class Machine:
             reason = f"{PASSWORD_IGNORED}, or {remedy}" if PASSWORD_IGNORED in str(error) else error
             raise ValueError(f"{NEXT_START_FAILS}: {reason}") from None
 
-    def _replace(self, path: Path, content: bytes) -> None:
-        """Give a file a new content, atomically and durably.  It keeps its permissions.  Raises OSError."""
+    def _replace(self, path: Path, content: bytes, has_secret: bool) -> None:
+        """Give a file a new content, atomically and durably.  Raises OSError.
+
+        The file keeps its permissions.  But if it has a secret and every user could read it, it becomes private.
+        """
         aside = path.with_name(f"{path.name}.{self.facts.process_id}")
         with open(os.open(aside, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
             with contextlib.suppress(FileNotFoundError):
-                os.fchmod(file.fileno(), path.stat().st_mode & 0o777)
+                mode = path.stat().st_mode & 0o777
+                if has_secret and mode & stat.S_IROTH:
+                    logger.info("Only its owner can read %s from now on, since it may hold passwords", path)
+                    mode &= stat.S_IRWXU
+                os.fchmod(file.fileno(), mode)
             file.write(content)
             file.flush()
             os.fsync(file.fileno())
