@@ -1,0 +1,13 @@
+"""The doors of kvstore: its ports.  It has neither rights nor secrets."""
+
+from tests.contracts.cases import Exempt
+from tests.contracts.doors.forms import Secrets
+
+SMUGGLED = {"resp": (b"GET smuggled\r\nSET smuggled 1\r\n", b"$-1\r\n")}
+UNGUARDED = {}
+RIGHTS = Exempt("no port has a password")
+SECRETS = Secrets()
+
+
+def every_port(server, folder):
+    return {"admin-port": server._port("admin")}

@@ -1,0 +1,214 @@
+"""Every port keeps web pages out.  A right that is taken away is gone on open connections.  Secrets are private.
+
+doors/NAME.py says what a server has, in the forms of doors/forms.py.
+"""
+
+import asyncio
+import json
+import os
+import re
+import stat
+from fnmatch import fnmatch
+from importlib import import_module
+from urllib.parse import urlsplit
+
+import pytest
+from click.testing import CliRunner
+
+from cli.main import main
+from lab.faults.planted import Change
+from lb import listening
+from mini_infra import PARTS
+from mini_infra.testing import Rabbit, RateLimiter
+from minirabbit.definitions.catalog import Catalog
+from serving.site import Guard
+from tests.contracts import web
+from tests.contracts.cases import Exempt
+from tests.contracts.doors.forms import CANARY
+from tests.contracts.doors.ports import PATHS, Port, from_a_page, ports_of
+from tests.contracts.each_server import REQUIRED, ROWS, each_server
+from tests.contracts.settings.tables import options_of
+
+ROW = {row.name: row for row in ROWS}
+OPENS_A_PORT = re.compile(r"(.*[.-])?port|listen|listeners(\..*)?|http|resp|peer")
+
+
+def about(row):
+    return import_module(f"tests.contracts.doors.{row.name}")
+
+
+@pytest.fixture(autouse=True)
+def usual_umask():
+    before = os.umask(0o022)
+    yield
+    os.umask(before)
+
+
+# Ports
+
+
+def with_every_port(row, folder):
+    server = row.fixture()
+    server.settings = {"allowed-hosts": "laptop.example", **about(row).every_port(server, folder)}
+    return server
+
+
+def ways_in(row, server, numbers):
+    """Yield what a web page can do at these ports, and the rows of UNGUARDED that are not needed."""
+    purposes = {reserved.getsockname()[1]: purpose for purpose, reserved in server._reserved.items()}
+    ports = {purposes.get(number, number): Port(number, "tls" in purposes.get(number, "")) for number in numbers}
+    http = {purpose: port for purpose, port in ports.items() if port.status("POST", "/", origin="http://other.example")}
+    unguarded = {(purpose, path) for purpose, port in http.items() for path in PATHS if not port.is_guarded(path)}
+    rows = about(row).UNGUARDED
+    yield from (each for each in unguarded if each not in rows and (each[0], "*") not in rows)
+    yield from (f"{each} is not needed" for each in rows if (each[0], each[1].replace("*", "/")) not in unguarded)
+
+    # Another protocol must end the connection at the head of a request, whether the body has come or not.
+    others = [port for purpose, port in ports.items() if purpose not in http]
+    for port in others:
+        port.exchange(from_a_page("POST", "/", length=100))
+    for purpose, (request, first_answer) in about(row).SMUGGLED.items():
+        answers = [port.exchange(from_a_page("POST", "/", body=request)) for port in others]
+        if any(first_answer in each for each in answers) or first_answer not in ports[purpose].exchange(
+            request, enough=first_answer[-2:]
+        ):
+            yield f"the body of a POST is carried out at the port for {purpose}"
+
+
+@each_server
+def test_every_port_keeps_web_pages_out(row, tmp_path):
+    with with_every_port(row, tmp_path) as server:
+        table, numbers = options_of(row), ports_of(server.pid)
+        given = {table.find(word[2:]).name for word in server._arguments() if word.startswith("--")}
+        opening = {option.name for option in table.options if option.effect and OPENS_A_PORT.fullmatch(option.name)}
+        assert opening - given <= {"port"}, "every_port must open these too"  # minirabbit's is a second name
+        assert numbers >= {server.port}
+        assert list(ways_in(row, server, numbers)) == []
+
+
+def test_a_secret_login_works_under_any_name():
+    behind_a_proxy = {"User-Agent": "Mozilla/5.0", "Host": "rabbit.example"}
+    with (
+        Rabbit({"default_user": "ann", "default_pass": "secret"}) as rabbit,
+        web.connected(urlsplit(rabbit.management_url).port) as connection,
+    ):
+        for path in ("/", "/api/overview"):
+            assert web.ask_on(connection, "GET", path, None, behind_a_proxy, "ann:secret")[0] == 200
+
+
+def test_the_limiter_decides_about_the_requests_of_any_page():
+    with RateLimiter() as limiter:
+        port, passed_on = Port(limiter.port, has_tls=False), {"host": "shop.example", "origin": "http://other.example"}
+        assert port.status("GET", "/auth", **passed_on) == 200
+        assert port.status("POST", "/check", **passed_on) == 400  # it has no body
+
+
+# Rights
+
+
+def rights_that_stay(rights, server, pattern="*"):
+    """Grant each right, use it, take it away, and yield its name if it still works on the same connection."""
+    for name, granted in rights.grants.items():
+        if fnmatch(name, pattern):
+            with granted(server) as use:
+                use.begin()
+                assert use.works(), f"{name}: the right was never there"
+                use.begin()
+                use.take_away()
+                if use.works():
+                    yield name
+
+
+@each_server
+def test_a_right_that_is_taken_away_is_gone_on_an_open_connection(row):
+    rights = about(row).RIGHTS
+    if isinstance(rights, Exempt):
+        assert not any(option.effect and option.secret for option in options_of(row).options), "it has a login"
+        return
+    with rights.fixture() as server:
+        staying = set(rights_that_stay(rights, server))
+        assert "Traceback" not in server.log
+    tour, told = " ".join((PARTS / row.fixture.package / "README.md").read_text().split()), set()
+    for patterns, sentence in rights.kept.items():
+        assert sentence in tour
+        for pattern in patterns:
+            names = {name for name in rights.grants if fnmatch(name, pattern)}
+            assert names, f"{pattern} is not needed"
+            told |= names
+    assert staying == told
+
+
+# Secrets
+
+
+def files_with(secrets, root):
+    """Return for each file under `root` that holds a secret whether other users can read it."""
+
+    def is_open(path):
+        folders = path.relative_to(root).parents[:-1]
+        modes = [path.stat().st_mode & 0o044, *((root / folder).stat().st_mode & 0o011 for folder in folders)]
+        return all(modes)
+
+    files = [path for path in root.rglob("*") if path.is_file()]
+    return {path.name: is_open(path) for path in files if any(each.encode() in path.read_bytes() for each in secrets)}
+
+
+@each_server
+def test_files_with_secrets_are_private(row):
+    secrets = about(row).SECRETS
+    server = (secrets.fixture or row.fixture)()
+    server.settings = {
+        **REQUIRED.get(row.name, {}),
+        **{option.name: CANARY for option in options_of(row).options if option.secret},
+        **secrets.settings(server),
+    }
+    with server:
+        texts = {CANARY, *secrets.write(server)}
+        for step in (server.stop, server.restart, server.stop):  # a stop and a start may write the files again
+            step()
+            found = files_with(texts, server.folder.parent)
+            assert len(found) >= secrets.files and not any(found.values()), found
+
+
+def test_mini_up_and_an_export_keep_the_passwords_private(tmp_path):
+    def mini(*words):
+        result = CliRunner().invoke(main, words, env={"MINI_DATA": str(tmp_path / "data")})
+        assert result.exit_code == 0, result.output
+        return result.stdout
+
+    export = tmp_path / "definitions.json"
+    export.touch()
+    try:
+        (rabbit,) = json.loads(mini("up", "-d", "--json", "rabbit", "--port", "rabbit=0"))
+        mini("rabbit", "export", str(export), "--api", f"http://127.0.0.1:{rabbit['other_ports']['management']}")
+        assert not (tmp_path / "data/control.sock").stat().st_mode & (stat.S_IWGRP | stat.S_IWOTH)
+    finally:
+        mini("down")
+    found = files_with([user["password_hash"] for user in json.loads(export.read_text())["users"]], tmp_path)
+    assert len(found) >= 2 and not any(found.values()), found
+
+
+# Faults that are put back
+
+
+async def test_the_contract_notices_a_port_that_answers_under_any_name(tmp_path):
+    server, before = with_every_port(ROW["kv"], tmp_path), ports_of(os.getpid())
+    with Change(Guard.objection, "self._may_be_rebound(request)", "False").applied():
+        async with server.in_process():
+            found = await asyncio.to_thread(list, ways_in(ROW["kv"], server, ports_of(os.getpid()) - before))
+    assert {("admin", "/metrics"), ("clients", "/")} <= set(found)
+
+
+@pytest.mark.parametrize(
+    ("name", "fault", "right"),
+    [
+        ("lb", Change(listening._admission, "config.authorities", "None"), "certificate: its authority is replaced"),
+        ("rabbit", Change(Catalog.put_permission, "self._check_consumers_of(user)", "pass"), "consume: pattern"),
+    ],
+)
+async def test_the_contract_notices_a_right_that_stays(name, fault, right):
+    rights = about(ROW[name]).RIGHTS
+    server = rights.fixture()
+    with fault.applied():
+        async with server.in_process():
+            assert await asyncio.to_thread(list, rights_that_stay(rights, server, right)) == [right]
