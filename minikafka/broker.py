@@ -362,6 +362,7 @@ class Broker:
         for resource, name in sorted((ResourceType(kind), name) for kind, name in delta.configs):
             if names := effective.without_effect(resource, name):
                 logger.info("Without effect here, for the %s %r: %r", resource.name.lower(), name, ", ".join(names))
+            await turns.give()
         topics = {name for kind, name in delta.configs if kind == ResourceType.TOPIC}
         of_brokers = any(kind == ResourceType.BROKER for kind, _ in delta.configs)
         for partition in list(self.partitions.values()):
