@@ -66,12 +66,11 @@ def ways_in(row, server, numbers):
     # Another protocol must end the connection at the head of a request, whether the body has come or not.
     others = [port for purpose, port in ports.items() if purpose not in http]
     for port in others:
-        port.exchange(from_a_page("POST", "/", length=100))
+        port.exchange(from_a_page("POST", "/", length=100))  # raises TimeoutError if the server waits for more
     for purpose, (request, first_answer) in about(row).SMUGGLED.items():
         answers = [port.exchange(from_a_page("POST", "/", body=request)) for port in others]
-        if any(first_answer in each for each in answers) or first_answer not in ports[purpose].exchange(
-            request, enough=first_answer[-2:]
-        ):
+        answer_alone = ports[purpose].exchange(request, enough=first_answer[-2:])
+        if any(first_answer in each for each in answers) or first_answer not in answer_alone:
             yield f"the body of a POST is carried out at the port for {purpose}"
 
 
@@ -81,7 +80,8 @@ def test_every_port_keeps_web_pages_out(row, tmp_path):
         table, numbers = options_of(row), ports_of(server.pid)
         given = {table.find(word[2:]).name for word in server._arguments() if word.startswith("--")}
         opening = {option.name for option in table.options if option.effect and OPENS_A_PORT.fullmatch(option.name)}
-        assert opening - given <= {"port"}, "every_port must open these too"  # minirabbit's is a second name
+        second_names = {"port"} if "listeners.tcp.$name" in given else set()
+        assert opening - given == second_names, "every_port must open these too"
         assert numbers >= {server.port}
         assert list(ways_in(row, server, numbers)) == []
 

@@ -49,6 +49,7 @@ class Secrets:
     settings   gets the server, and returns further settings
     write      makes the server write secrets, and returns the texts other than CANARY that must stay private
     files      the number of files that have a secret then, at least
+    fixture    replaces the fixture in the table of servers
     """
 
     settings: object = lambda server: {}

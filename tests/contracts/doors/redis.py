@@ -155,7 +155,10 @@ RIGHTS = Rights(
 
 
 class WithFileFromAnEditor(FromFile):
-    """A server whose redis.conf and ACL file had no secret when they were made, so anybody may read them."""
+    """A server whose redis.conf and ACL file had no secret when they were made, so anybody may read them.
+
+    It starts without the settings that it is given.  They wait in `secrets` for CONFIG SET.
+    """
 
     def _arguments(self):
         self.secrets, self.settings = getattr(self, "secrets", self.settings), {"aclfile": self.folder / "users.acl"}

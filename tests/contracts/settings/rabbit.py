@@ -58,12 +58,9 @@ def reads_of(key):
     ]
 
 
-def set_policy(server):
+def set_a_policy_and_declare_queues(server):
     definition = {key: TEXTS.get(key, 600_000) for key in SETTINGS}
     api(server, "PUT", "policies/%2F/all", {"pattern": ".", "definition": definition})
-
-
-def declare_queues(server):
     for kind in (CLASSIC, QUORUM):
         names = [*(argument.name for argument in ARGUMENTS if kind in argument.known_to), *UNCHECKED]
         arguments = {name: TEXTS.get(name[2:], 600_000) for name in names} | {"x-queue-type": kind}
@@ -111,8 +108,8 @@ def keep_only_the_export(server):
 
 
 OF_QUEUES = [*(argument.name for argument in ARGUMENTS if argument.known_to), *UNCHECKED]
+READS = {name: reads_of(name.removeprefix("x-")) for name in (*SETTINGS, *OF_QUEUES)}
 RUNNING = {
-    "policies": Changed({key: reads_of(key) for key in SETTINGS}, set_policy, definitions),
-    "arguments of queues": Changed({name: reads_of(name[2:]) for name in OF_QUEUES}, declare_queues, definitions),
+    "policies and arguments of queues": Changed(READS, set_a_policy_and_declare_queues, definitions),
     "exported definitions": Changed({}, declare_everything, definitions, keep_only_the_export),
 }

@@ -1,11 +1,11 @@
 """The forms in which settings/NAME.py describes a server's settings.  It declares these names:
 
-SOURCE     a `Code`: where to look for reads
-HARMLESS   {patterns: reason} for the options without effect whose names sound like a protection
-VALUES     {name: text} for the options to which `other_texts` cannot give another value by itself
-RUNNING    {name: `Changed`} for each table of settings that clients change while the server runs
-TABLES     {name: {setting: reads}} for further tables, in which every setting must be read
-on_example returns the fixture that runs on the text of `mini NAME example`, if the server has that command
+SOURCE      a `Code`: where to look for reads
+HARMLESS    {patterns: reason} for the options without effect whose names sound like a protection
+VALUES      {name: text} for the options to which `other_texts` cannot give another value by itself
+RUNNING     {name: `Changed`} for each table of settings that clients change while the server runs
+TABLES      {name: {setting: reads}} for further tables, in which every setting must be read
+on_example  returns the fixture that runs on the text of `mini NAME example`, if the server has that command
 """
 
 from contextlib import suppress

@@ -1,6 +1,5 @@
 """The table of redis.conf directives."""
 
-import re
 from pathlib import Path
 
 import pytest
@@ -144,14 +143,6 @@ def test_the_readme_names_every_option_that_may_refuse_the_start():
 )  # fmt: skip
 def test_what_protects_nothing_here_starts(line):
     load(line)
-
-
-def test_every_option_that_is_said_to_work_is_read_somewhere():
-    """An option that no code reads would be accepted and have no effect."""
-    files = [path for folder in ("miniredis", "serving") for path in (ROOT / folder).rglob("*.py")]
-    source = "\n".join(path.read_text() for path in files if path.name not in ("options.py", "our_options.py"))
-    names = set(re.findall(r"\.([a-z_0-9]+)", source))
-    assert [option.name for option in OPTIONS.options if option.effect and option.attribute not in names] == []
 
 
 def test_renamed_commands_are_pairs_and_a_command_that_is_not_there_is_named_with_its_line():
