@@ -10,7 +10,8 @@ from durable.appender import Appender
 from durable.journal import Journal
 from durable.replace_file import replace_file_soon
 from lab.faults.planted import Bug, Change
-from lab.faults.raft.simulated import Shape, drawn_plan, judge_raft, raft_run
+from lab.faults.raft.simulated import Shape, drawn_plan, raft_run
+from raft import membership
 from raft.driver import Driver
 from raft.example_kv import Table
 from raft.host import Host
@@ -30,18 +31,28 @@ def under(*faults: str, small_files: bool = False) -> Scenario[object]:
     return judge
 
 
+async def any_faults(world: World) -> object:
+    """Run three or five nodes with small sizes, under the faults that the seed draws."""
+    return await raft_run(world, drawn_plan(world.random("plan")))
+
+
+async def minority_down(world: World) -> object:
+    """Run only an outage."""
+    return await raft_run(world, replace(drawn_plan(world.random("plan")), strikes=0, outage="kill"))
+
+
 # fmt: off
 BUGS = [
     # What is saved, and what must wait for it
     Bug("send-before-fsync", "Votes and acknowledgements are sent before what they promise is durable.",
         Change(Driver._save, "ready.messages_at_once", "(*ready.messages, *ready.messages_at_once)"),
-        verdict="durability", needs=judge_raft, seed=2),
+        verdict="durability", needs=any_faults, seed=2),
     Bug("vote-without-fsync", "Only new entries get an fsync; a new term or a vote gets none.",
         Change(Driver._save, "if ready.must_sync:", "if ready.must_sync and ready.entries:"),
-        verdict="memory", needs=judge_raft, seed=1),
+        verdict="memory", needs=any_faults, seed=1),
     Bug("vote-not-saved", "The term and the vote are not written to the disk.",
         Change(GroupStorage.save, "records.append(self._state)", "pass"),
-        verdict="memory", needs=judge_raft, seed=1),
+        verdict="memory", needs=any_faults, seed=1),
     Bug("no-fsync-after-recovery", "The recovered journal counts as durable, although it may be only in the page cache.",
         Change(Journal._recover, "replace_file(self._disk, segment.path, MAGIC + content[len(MAGIC) : whole])",
                'file = self._disk.open(segment.path, "a")\nfile.truncate(whole)\nfile.close()'),
@@ -56,33 +67,38 @@ BUGS = [
                "        for name in disk.listdir(part):\n"
                '            disk.unlink(f"{part}/{name}")\n'
                "self.store = "),
-        verdict="memory", needs=judge_raft, seed=1),
+        verdict="memory", needs=any_faults, seed=1),
 
     # Snapshots
     Bug("snapshot-without-sessions", "A snapshot leaves out the last request of each client's session.",
         Change(Table.snapshot, "list(self.sessions.items())", "[(session, (0, None)) for session in self.sessions]"),
-        verdict="state machines", needs=judge_raft, seed=2),
+        verdict="state machines", needs=any_faults, seed=2),
     Bug("log-before-snapshot-stays", "After a restart, the entries that a snapshot has replaced are in the log again.",
         Change(GroupStorage._begin_behind, "log = self._entries", "log = []"),
-        verdict="the log begins with entry", needs=judge_raft, seed=2),
+        verdict="the log begins with entry", needs=any_faults, seed=2),
     Bug("needed-segments-deleted", "Segments of the journal are deleted although no snapshot covers their entries.",
         Change(GroupStorage.first_entry_at, "self._records[0][0] if self._records else ", ""),
         verdict="the log begins with entry", needs=under("kill", "power_loss", small_files=True), seed=16),
     Bug("snapshot-without-fsync", "A snapshot gets its final name before it is durable.",
         Change(replace_file_soon, "await file.fsync()", "pass"),
-        verdict="is corrupt", needs=judge_raft, seed=2),
+        verdict="is corrupt", needs=any_faults, seed=2),
+
+    # Progress
+    Bug("commit-waits-for-all", "An entry is committed only when every voter has it.",
+        Change(membership.middle, "reached[len(voters) // 2]", "reached[-1]"),
+        verdict="no progress during", needs=minority_down, seed=1),
 
     # What a client is told
     Bug("result-by-index-alone", "A client gets the result at its index, although another leader's entry is there.",
         Change(Driver._apply, "if term == entry.term:", "if True:"),
         Change(Driver._follow, "if now.role is not Role.LEADER:", "if False:"),
-        verdict="no order explains", needs=judge_raft, seed=3),
+        verdict="no order explains", needs=any_faults, seed=3),
     Bug("read-without-quorum", "A leader serves a read without asking whether it still leads.",
         Change(Driver.read, "self._asked.append(future)",
                "if self.node.role is not Role.LEADER:\n    raise OutcomeUnknown\nfuture.set_result(None)\nreturn future"),
         verdict="no order explains", needs=under("pause", "cut_off", "clock_rate"), seed=7),
     Bug("read-before-apply", "A read does not wait until all committed entries are applied.",
         Change(Driver._finish, "(read.index, waiting)", "(0, waiting)"),
-        verdict="no order explains", needs=judge_raft, seed=5),
+        verdict="no order explains", needs=any_faults, seed=5),
 ]
 # fmt: on

@@ -3,8 +3,9 @@
     clients    each has a session, and sends one command at a time to the node that it takes for the leader.  Without a
                response, it sends the same command to another node.  The history of what they saw must be linearizable
     nemesis    draws one fault after another, and several may overlap.  More nodes may be down than Raft tolerates; it
-               must then wait, and give no wrong response
+               must then wait, and give no wrong response.  As an operator, it adds and removes nodes, and moves the leader
     recovery   everything is healed: within `calm_s` a leader must be there, and every client must get a response
+    outage     as many nodes go down as a majority can spare, and they stay down until every client has been served
 
 This module covers only what a client can see.  invariants.py checks Raft's own invariants (one leader per term, matching
 logs, ...) after every event.
@@ -22,6 +23,7 @@ Sources: Ongaro (2014 thesis) §6.3, §6.4; Jepsen's nemeses for the faults.  Ne
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Collection
 from dataclasses import dataclass, field
 from random import Random
 from typing import Any, Protocol, cast
@@ -29,13 +31,18 @@ from typing import Any, Protocol, cast
 import msgpack
 
 from lab.faults import frame
-from lab.faults.frame import LOST, Violated, cancel, fork, next_fault
+from lab.faults.frame import LOST, Violated, cancel, fork, next_fault, wait_until
 
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 FAULTS = (
     "kill", "strike", "power_loss", "power_loss_of_all", "restart_storm", "pause", "cut_off", "cut_one_way", "split",
     "slow_disk", "clock_rate", "transfer", "members", "fsync_error",
 )  # fmt: skip
+WAYS = ("kill", "power_loss", "pause", "cut_off")
+"""How the nodes of an outage go down."""
+ACTIONS = ("add", "remove", "remove the leader", "transfer")
+"""What an operator does.  The faults "members" and "transfer" ask for these."""
+OPERATOR_FAULTS = ("members", "transfer")
 
 
 class Cluster(Protocol):
@@ -66,6 +73,12 @@ class Cluster(Protocol):
     def fresh(self) -> int:
         """Return a number that no node has ever had."""
 
+    def voters(self) -> Collection[int]:
+        """Return the voters, if a leader has committed its newest membership.  Otherwise return nothing."""
+
+    def met(self, kind: str, name: str) -> None:
+        """Note that a "fault" has happened, or that an "operator" has done something."""
+
 
 class Recorder(Protocol):
     """What the clients need of simulation.history.History."""
@@ -91,6 +104,8 @@ class Plan:
     answer_s: float = 1.0  # how long a client waits for one response
     patience_s: float = 8.0  # how long a client retries one command before it gives up and opens a new session
     calm_s: float = 60.0  # longer than the slowest fsync that began before
+    outage: str = ""  # one of WAYS, or nothing for a run without an outage
+    nodes_min: int = 3  # no node is removed from a cluster of this size
 
 
 @dataclass
@@ -249,27 +264,47 @@ class Arena:
         tasks = [asyncio.create_task(client.run()) for client in clients]
         try:
             await nemesis.run()
-            await self._recovery(clients)
+            self.report.calm_after_s = await self._served(clients, "after everything was healed")
+            if self.plan.outage:
+                await self._outage(clients, self.plan.outage)
         finally:
             self.over = True
             await cancel(tasks)
         self.report.members = sorted(self.cluster.members)
         return self.report
 
-    async def _recovery(self, clients: list[Client]) -> None:
-        """Check that every client is served soon after the faults have ended (liveness)."""
-        loop = asyncio.get_running_loop()
-        began, answered = loop.time(), [client.answered for client in clients]
-        while any(client.answered < before + 2 for client, before in zip(clients, answered, strict=True)):
+    async def _served(self, clients: list[Client], when: str) -> float:
+        """Wait until every client has had two more responses, and return how long that took.  Raises Violated."""
+        now = asyncio.get_running_loop().time
+        began, before = now(), {client: client.answered for client in clients}
+        while waiting := [client.name for client in clients if client.answered < before[client] + 2]:
             await asyncio.sleep(0.1)
-            if loop.time() > began + self.plan.calm_s:
-                waiting = [
-                    client.name
-                    for client, before in zip(clients, answered, strict=True)
-                    if client.answered < before + 2
-                ]
-                raise Violated(f"{self.plan.calm_s} s after everything was healed, {waiting} are not served")
-        self.report.calm_after_s = loop.time() - began
+            if now() > began + self.plan.calm_s:
+                raise Violated(f"no progress {when}: {waiting} were not served for {self.plan.calm_s:g} s")
+        return now() - began
+
+    async def _outage(self, clients: list[Client], way: str) -> None:
+        """Take down all voters but a majority, and demand that the clients are served.  Raises Violated."""
+        cluster = self.cluster
+        await wait_until("a committed membership", lambda: bool(cluster.voters()), self.plan.calm_s)
+        voters, leader = sorted(cluster.voters()), cluster.leader()
+        cluster.members = list(voters)  # the outcome of a change may have been unknown until now
+        self._random.shuffle(voters)
+        if self._random.random() < 0.5:
+            voters.sort(key=lambda node: node != leader)
+        # A node that a failed disk has stopped for good is among those that are down.
+        voters.sort(key=cluster.running)
+        down = voters[: (len(voters) - 1) // 2]
+        for node in down:
+            if way == "cut_off":
+                for other in voters:
+                    cluster.cut(node, other)
+                    cluster.cut(other, node)
+            else:
+                getattr(cluster, way)(node)
+        if down:
+            cluster.met("fault", f"outage by {way}")
+            await self._served(clients, f"during the outage of nodes {down} by {way}")
 
 
 class Nemesis:
@@ -284,6 +319,8 @@ class Nemesis:
         under_way: list[asyncio.Task[None]] = []
         for _ in range(self._plan.strikes):
             fault = await next_fault(self._random, self._plan.faults, self._plan.between_s, self._arena.report.faults)
+            if fault not in OPERATOR_FAULTS:
+                self._cluster.met("fault", fault)
             under_way.append(asyncio.create_task(getattr(self, fault)()))
             if self._random.random() >= self._plan.overlap:
                 await under_way[-1]
@@ -418,8 +455,14 @@ class Nemesis:
 
     async def transfer(self) -> None:
         asker = self._asker()
-        await asker.ask("transfer", self._random.choice(self._cluster.members))
+        leader, target = self._cluster.leader(), self._random.choice(self._cluster.members)
+        for _ in range(2):  # the first attempt may only learn who leads
+            if (await asker.ask("transfer", target))[0] != "elsewhere":
+                break
         asker.close()
+        await self._lasting()
+        if leader != target == self._cluster.leader():
+            self._cluster.met("operator", "transfer")
 
     async def members(self) -> None:
         """Add a new node, or remove one.  A removed node never comes back."""
@@ -427,7 +470,7 @@ class Nemesis:
         if self._leaving in nodes:
             # The outcome of the last removal is unknown.  Removing a second node might cost the majority.
             await self._leave(self._leaving)
-        elif len(nodes) > 3 and self._random.random() < 0.5:
+        elif len(nodes) > self._plan.nodes_min and self._random.random() < 0.5:
             await self._leave(self._victim())
         else:
             await self._join()
@@ -438,11 +481,13 @@ class Nemesis:
         self._cluster.start(node)
         if await self._change("learn", node) and await self._change("add", node):
             self._cluster.members.append(node)
+            self._cluster.met("operator", "add")
 
     async def _leave(self, node: int) -> None:
-        self._leaving = node
+        self._leaving, leads = node, node == self._cluster.leader()
         if await self._change("remove", node) and node in self._cluster.members:
             self._cluster.members.remove(node)
+            self._cluster.met("operator", "remove the leader" if leads else "remove")
             await asyncio.sleep(self._random.uniform(0.0, 2.0))
             if self._cluster.running(node):
                 self._cluster.kill(node)

@@ -1,21 +1,23 @@
-"""`mini simulate raft`: three to five nodes under virtual time, every rule of the paper checked after every event.
+"""`mini simulate raft`: one to five nodes under virtual time, every rule of the paper checked after every event.
 
     World ─┬─ n1 n2 n3 ...     hosts that run raft.host.Host with the table of raft/example_kv.py, unmodified
            ├─ clients, nemesis scenario.py
            ├─ Invariants       raft/invariants.py: looks at all nodes after each thing that happened to one of them
            └─ History          what the clients saw: one order of all calls must explain it
 
-A seed draws the size of the cluster, the faults, and how the network and the disks behave.  It also draws the sizes of
-snapshots, chunks and segments, which are so small that Raft's rare cases occur within seconds.
+A seed draws the size of the cluster, the faults, and how the network and the disks behave.  Its settings are the
+defaults of raft.host.Host, those of minikafka's controller, or sizes of snapshots, chunks and segments that are so small
+that Raft's rare cases occur within seconds.
 """
 
 import asyncio
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Collection
+from dataclasses import replace
 from random import Random
 from typing import Any
 
-from durable.journal import CorruptJournal
+from durable.journal import SEGMENT_BYTES, CorruptJournal
 from lab.faults.raft import scenario
 from lab.faults.raft.invariants import Report, WatchedHost
 from lab.faults.simulated import Nodes
@@ -31,6 +33,10 @@ PEERS, CLIENTS = 9093, 9092
 UNTIL_S = 600.0
 GROUP = 0
 IDS = range(1, 30)  # all node ids that a cluster may ever use
+TICKS_S = {"defaults": 0.1, "minikafka": 0.05}
+"""The users of Raft keep its default sizes, and differ in the length of a tick."""
+FAULTS = [each for each in scenario.FAULTS if each not in scenario.OPERATOR_FAULTS]
+POSSIBLE = {"fault": (*FAULTS, *(f"outage by {way}" for way in scenario.WAYS)), "operator": scenario.ACTIONS}
 
 
 class SimulatedCluster(Nodes):
@@ -95,6 +101,17 @@ class SimulatedCluster(Nodes):
         ]
         return max(leaders)[1] if leaders else None
 
+    def voters(self) -> Collection[int]:
+        leader = self.leader()
+        if leader is None:
+            return ()
+        node = self.hosts[leader].drivers[GROUP].node
+        is_settled = node.has_committed_in_its_term() and node.log.membership_index <= node.log.committed
+        return node.membership.voters if is_settled else ()
+
+    def met(self, kind: str, name: str) -> None:
+        self.world.meet(kind, name)
+
     def fresh(self) -> int:
         self._used += 1
         return self._used
@@ -114,6 +131,15 @@ class Shape:
             appends_in_flight_max=random.choice((1, 4, 64)),
             snapshot_chunk_bytes=random.choice((20, 500, 1 << 20)),
             kept_entries=random.choice((0, 3, 50)),
+        )
+
+    def use_defaults(self, tick_s: float) -> None:
+        """Replace the drawn sizes with the defaults of raft.host.Host."""
+        self.snapshot_entries, self.segment_bytes, self.tick_s, self.settings = (
+            10_000,
+            SEGMENT_BYTES,
+            tick_s,
+            Settings(),
         )
 
     def host(self, node: int, host: Host, report: Report, on_failed: Callable[[BaseException], None]) -> RaftHost:
@@ -181,6 +207,27 @@ async def raft_run(world: World, plan: scenario.Plan, shape: Shape | None = None
     return report
 
 
+def draw_shape(world: World) -> tuple[int, Shape]:
+    """Return the number of voters with which the cluster begins, and its settings."""
+    nodes, shape = world.draw("nodes", (1, 2, 3, 3, 3, 4, 5, 5)), Shape(world.random("shape"))
+    settings = world.draw("settings", ("defaults",) * 3 + ("minikafka",) + ("small",) * 6)
+    if settings in TICKS_S:
+        shape.use_defaults(TICKS_S[settings])
+    return nodes, shape
+
+
 async def judge_raft(world: World) -> object:
-    """Run the plan that the seed of `world` draws."""
-    return await raft_run(world, drawn_plan(world.random("plan")))
+    """Run the shape and the plan that the seed of `world` draws."""
+    (nodes, shape), random = draw_shape(world), world.random("plan")
+    for kind, names in POSSIBLE.items():
+        world.met[kind] = dict.fromkeys(names, False)
+    plan = drawn_plan(random)
+    faults = (*plan.faults, "members") if random.random() < 0.5 else plan.faults
+    # A failed fsync may stop a node for good, so it comes only where a majority is left without that node.
+    nodes_min = 3 if "fsync_error" in faults and nodes >= 3 else 1
+    faults = tuple(each for each in faults if each != "fsync_error" or nodes >= 3)
+    plan = replace(plan, nodes=nodes, nodes_min=nodes_min, faults=faults, outage=random.choice(scenario.WAYS))
+    return await raft_run(world, plan, shape)
+
+
+JUDGE = judge_raft
