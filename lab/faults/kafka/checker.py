@@ -9,6 +9,8 @@
     groups         a committed offset is found again, even if the coordinator has changed
     identical      the logs of all replicas are the same, byte for byte
 
+Records that an operator deletes have been read before.  For them, what was read takes the place of the log.
+
 Some violations are raised the moment they happen.  The others are found when the logs are read at the end.
 
 Source: Kafka's documentation, "Message Delivery Semantics"; KIP-98; KIP-101; KIP-207.
@@ -16,11 +18,12 @@ Source: Kafka's documentation, "Message Delivery Semantics"; KIP-98; KIP-101; KI
 
 from __future__ import annotations
 
+from collections import Counter
 from dataclasses import dataclass, field
 from itertools import pairwise
 
 from lab.faults.frame import Violated
-from lab.faults.kafka.wire import Stored, records_of
+from lab.faults.kafka.wire import Stored, batches_from, records_of
 
 
 @dataclass
@@ -61,6 +64,7 @@ class History:
         self.producers: list[Sent] = []
         self.read: dict[int, dict[int, bytes]] = {}  # partition -> offset -> value
         self.ends: dict[int, tuple[int, int]] = {}  # partition -> (leader epoch, the end reported in it)
+        self.deleted: Counter[int] = Counter()  # partition -> the offset below which records may be deleted
 
     def producer(self, name: str, partition: int, idempotent: bool) -> Sent:
         sent = Sent(name, partition, idempotent)
@@ -95,13 +99,20 @@ class History:
 
     def verify(self, logs: dict[int, dict[int, bytes]]) -> None:
         """Check the final logs: partition -> broker -> the bytes of its log.  Raises Violated."""
-        for partition, replicas in logs.items():
+        for partition, whole in logs.items():
+            replicas = self.undeleted(partition, whole)
             brokers = sorted(replicas)
             stored = {broker: _contents(partition, broker, replicas[broker]) for broker in brokers}
             for broker in brokers[1:]:
                 if replicas[broker] != replicas[brokers[0]]:
                     raise Violated(_difference(partition, brokers[0], broker, stored))
-            self._verify_partition(partition, stored[brokers[0]])
+            start = self.deleted[partition]
+            log = [Stored(offset, self.read[partition][offset]) for offset in range(start)]
+            self._verify_partition(partition, log + [each for each in stored[brokers[0]] if each.offset >= start])
+
+    def undeleted(self, partition: int, replicas: dict[int, bytes]) -> dict[int, bytes]:
+        """Return the logs of a partition without the batches that may be deleted, which each broker does in its own time."""
+        return {broker: batches_from(log, self.deleted[partition]) for broker, log in replicas.items()}
 
     def _verify_partition(self, partition: int, log: list[Stored]) -> None:
         at = {record.offset: record for record in log}

@@ -2,7 +2,7 @@
 
     Producer   uses acks=all.  A plain one has one batch in flight and repeats it until it is acknowledged, so the log may
                hold duplicates.  An idempotent one has up to five in flight, each with a sequence number, and repeats
-               them in order, so the log holds each record once.
+               them in order, so the log holds each record once.  A plain one may use acks=1 instead, which promises little.
     Consumer   fetches from its position, asks where the partition ends, and commits its position.
 
 An idempotent producer sends its very first batch alone, because a broker accepts any sequence number from an unknown
@@ -27,6 +27,7 @@ from lab.faults.kafka.checker import Commits, History, Sent
 from lab.faults.kafka.wire import LOST, Connection, Led
 
 TOPIC = "chaos"
+TIMESTAMP_MS = 1_700_000_000_000
 IN_FLIGHT_MAX = 5
 """Brokers remember that many batches of a producer; Kafka's clients send no more at once for that reason."""
 
@@ -66,6 +67,8 @@ class Pace:
     fetch_bytes: int = 4000
     group_chance: float = 0.2
     """The probability that a consumer commits, or resumes from its committed offset, instead of fetching."""
+    acks: int = wire.ALL  # of the plain producers; an idempotent one needs acks=all
+    codec: int = 0
 
 
 class Client:
@@ -157,6 +160,8 @@ class Producer(Client):
         super().__init__(name, place, pace, random)
         self.sent: Sent = history.producer(name, partition, idempotent)
         self.partition, self.idempotent = partition, idempotent
+        self.acks = wire.ALL if idempotent else pace.acks
+        self.sent.ordered = self.acks == wire.ALL
         self.identity = (-1, -1)
         self.window: list[Batch] = []
         self.acknowledged = self.retried = 0
@@ -256,8 +261,10 @@ class Producer(Client):
         identity = (*self.identity, batch.first) if self.idempotent else (-1, -1, -1)
         self.retried += batch.attempts > 0
         batch.attempts += 1
-        data = wire.batch_of(batch.values, 1_700_000_000_000, identity)
-        connection.send(wire.PRODUCE, wire.produce_request(TOPIC, self.partition, data, self.pace.produce_timeout_ms))
+        # The producers of a partition count at different speeds, so its timestamps go up and down.
+        data = wire.batch_of(batch.values, TIMESTAMP_MS + batch.first, identity, self.pace.codec)
+        body = wire.produce_request(TOPIC, self.partition, data, self.pace.produce_timeout_ms, self.acks)
+        connection.send(wire.PRODUCE, body)
 
     def _on_response(self, batch: Batch, error: int, offset: int) -> bool:
         """Handle the response to a batch.  Return whether to go on sending on this connection."""
@@ -268,7 +275,9 @@ class Producer(Client):
             return False
         batch.done = True
         self.acknowledged += len(batch.values)
-        for index in range(len(batch.values)):
+        for index in range(
+            len(batch.values) if self.acks == wire.ALL else 0
+        ):  # with acks=1, a record may still be lost
             its_offset = offset + index if not error and offset >= 0 else -1
             self.sent.offsets[batch.first + index] = its_offset
         while self.window and self.window[0].done:
@@ -299,6 +308,9 @@ class Reading(Client):
         if response is None:
             return False
         fetched = wire.fetch(response)
+        if fetched.error == OUT_OF_RANGE and offset < self.history.deleted[partition]:
+            self.positions[partition] = self.history.deleted[partition]
+            return True
         if fetched.error:
             if fetched.error not in MAY_BE_REPEATED:
                 raise Violated(f"consumer {self.name} meets error {fetched.error} at offset {offset} of {partition}")

@@ -18,11 +18,14 @@ from dataclasses import dataclass, field
 from random import Random
 from typing import Protocol
 
+from lab.faults.frame import Note, quiet
+
 FAULTS = (
     "kill", "kill_all", "kill_controller", "restart_storm", "power_loss", "pause", "cut_off", "cut_one_way", "cut_pair",
     "isolate_controller", "slow_disk", "clock_rate", "rolling_restart", "stop",
 )  # fmt: skip
 FLUSHED_FAULTS = ("power_loss_of_all", "strike")
+LINK_FAULTS = ("cut_off", "cut_one_way", "cut_pair", "isolate_controller")
 
 
 class Cluster(Protocol):
@@ -80,6 +83,8 @@ class Nemesis:
     counts: dict[str, int] = field(default_factory=dict)
     fragile: bool = False
     """Whether a machine has lost its power and is not yet in sync again."""
+    met: Note = field(default=quiet, kw_only=True)
+    """Is called with the name of each fault that begins while nothing holds the nemesis back."""
 
     async def run(self) -> None:
         under_way: list[asyncio.Task[None]] = []
@@ -91,6 +96,8 @@ class Nemesis:
                 break
             fault = self.random.choice(self.weather.faults)
             self.counts[fault] = self.counts.get(fault, 0) + 1
+            if not self.fragile:
+                self.met(fault)
             task = asyncio.create_task(getattr(self, fault)())
             under_way.append(task)
             if self.random.random() >= self.weather.overlap:
@@ -263,7 +270,7 @@ class Nemesis:
         self.cluster.heal()
 
     async def cut_pair(self) -> None:
-        """Cut the link between two brokers.  Both still reach the third."""
+        """Cut the link between two brokers.  Both still reach the others."""
         one, other = self.random.sample(self.cluster.nodes(), 2)
         self.cluster.cut(one, other)
         self.cluster.cut(other, one)

@@ -6,12 +6,14 @@ The bugs in transactions and in the log cleaner are in transactions/planted_bugs
 from dataclasses import replace
 from unittest.mock import patch
 
+from lab.faults.kafka import scenario as kafka
 from lab.faults.kafka.cut_off_leader import judge_course
 from lab.faults.kafka.folders.simulated import folders_run
 from lab.faults.kafka.groups.clients import Ways
+from lab.faults.kafka.layout import Layout
 from lab.faults.kafka.nemesis import FLUSHED_FAULTS
-from lab.faults.kafka.simulated import drawn_plan, kafka_run, with_min_isr_of_one
-from lab.faults.kafka.simulated_cluster import Shape
+from lab.faults.kafka.simulated import drawn_plan, judge_layout, kafka_run, plan_for
+from lab.faults.kafka.simulated_cluster import Shape, SimulatedCluster
 from lab.faults.kafka.transactions import planted_bugs as transactions
 from lab.faults.planted import Bug, Change
 from minikafka.broker import Broker
@@ -23,13 +25,14 @@ from minikafka.groups.group import Group
 from minikafka.groups.membership import Membership
 from minikafka.groups.offsets import Offsets
 from minikafka.groups.writes import Writes
-from minikafka.log import recovery
+from minikafka.log import recovery, segment
 from minikafka.log.data_folder import DataFolder
 from minikafka.log.data_folders import DataFolders
 from minikafka.log.epochs import LeaderEpochs
 from minikafka.log.partition_log import PartitionLog
 from minikafka.log.producer_state import ProducerState
 from minikafka.metadata_follower import MetadataFollower
+from minikafka.node import Node
 from minikafka.replication.fetcher import Fetcher
 from minikafka.replication.partition import Follower, Partition
 from simulation.world import Scenario, World
@@ -74,9 +77,25 @@ def after(incident: str) -> Scenario[object]:
 
 async def min_isr_of_one(world: World) -> object:
     """Run a seed with Kafka's default min.insync.replicas of 1, in which brokers are stopped."""
-    plan = with_min_isr_of_one(drawn_plan(world.random("plan"), flushed=False))
-    plan = replace(plan, group=Ways(), weather=replace(plan.weather, faults=("stop",)))
+    plan = replace(drawn_plan(world.random("plan"), flushed=False), replicas=2, topic_settings=(), group=Ways())
+    plan = replace(plan, weather=replace(plan.weather, faults=("stop",), min_isr=1))
     return await kafka_run(world, plan, Shape(world.random("shape"), flushed=False, min_isr=1))
+
+
+async def follower_down(world: World) -> object:
+    """Run an outage of one of two brokers, with Kafka's defaults.  No invariant is checked, so only clients can tell."""
+    layout, shape = Layout(nodes=2, controllers=1, replicas=2, settings="defaults"), Shape(world.random("shape"), False)
+    layout.apply_to(shape)
+    cluster = SimulatedCluster(world, shape)
+    for node in cluster.nodes():
+        cluster.start(node)
+    return await kafka.run(cluster, replace(plan_for(world, layout), group=Ways()), world.random("scenario"))
+
+
+async def large_segments(world: World) -> object:
+    """Run a seed in which the indexes of a segment are kept at a truncation, as those of a large segment are."""
+    with patch.object(segment, "WALKED_BELOW", 1):
+        return await judge_layout(world, Layout(min_isr=2, segments="6 batches"))
 
 
 # fmt: off
@@ -108,6 +127,10 @@ BUGS = [
     Bug("lone-leader-waits", "A leader that is alone in sync waits for a fetch before it commits.",
         Change(Partition.append, "self.advance_high_watermark(now_ms)", "pass"),
         verdict="progress", needs=without_transactions(min_isr_of_one), seed=1),
+    Bug("stalled-partition", "Only a fetch raises the high watermark, even if all followers are down.",
+        Change(Partition.append, "if len(self.isr) == 1:", "if not self.followers:"),
+        Change(Node._check_isrs, "partition.advance_high_watermark(now_ms)", "pass"),
+        verdict="no progress during", needs=follower_down, seed=1),
 
     # Which replicas may lead
     Bug("unclean-election", "Any live replica may be elected, even if it is not in sync.",
@@ -146,6 +169,11 @@ BUGS = [
     Bug("end-offset-goes-back", "A new leader reports its high watermark before that has reached its own epoch.",
         Change(Partition._begin_leader_epoch, "_start = self.log.log_end_offset", "_start = 0"),
         verdict="went back", needs=under(*KILLS, *CUTS), seed=15),
+
+    # Indexes
+    Bug("time-index-not-truncated", "A truncation leaves the entries of the removed batches in the time index.",
+        Change(segment.Segment.truncate_to, "self.time_index.truncate_to(offset)", "pass"),
+        verdict="rebuilt: the (time index|newest timestamp)", needs=large_segments, seed=1),
 
     # Idempotent producers
     Bug("retry-appended-again", "A leader does not check sequence numbers, so a retry is appended a second time.",

@@ -3,6 +3,8 @@
     producers   use acks=all; half are idempotent, and several share a partition         clients.py
     consumers   read below the high watermark, ask where partitions end, commit, and resume from there
     a group     shares the partitions among members that come and go                     groups/clients.py
+    outage      some brokers are down, and all that the settings allow must go on        outage.py
+    operator    deletes records, changes settings and topics, and asks for elections     admin.py
     nemesis     breaks brokers, links, disks and clocks, then heals them all             nemesis.py
     recovery    within `calm_s` every producer is served again; all replicas copy what they lack and are in sync
     drained     every record that was sent is acknowledged
@@ -19,31 +21,30 @@ import asyncio
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import partial
 from random import Random
 from typing import Protocol
 
 from lab.faults import frame
 from lab.faults.frame import Violated, cancel, fork, wait_until
-from lab.faults.kafka import wire
+from lab.faults.kafka import admin, wire
 from lab.faults.kafka.checker import History
 from lab.faults.kafka.clients import TOPIC, Client, Consumer, Pace, Producer
 from lab.faults.kafka.groups.checker import GroupHistory
 from lab.faults.kafka.groups.clients import Crew, Ways
-from lab.faults.kafka.nemesis import Cluster as Breakable
 from lab.faults.kafka.nemesis import Nemesis, Weather
+from lab.faults.kafka.outage import Demand, outage
 
 LOOK_S = 0.05
 TOPIC_EXISTS = 36
 GROUP = "g"
+OFFSETS_TOPIC = "__consumer_offsets"
 
 
-class Cluster(Breakable, Protocol):
+class Cluster(admin.Cluster, Protocol):
     """Brokers that the nemesis can break, and that clients and the checker can read."""
 
     async def connect(self, node: int) -> wire.Streams: ...
-    def logs(self, topic: str, partition: int) -> dict[int, bytes]:
-        """Return for each broker the concatenated segments of a partition."""
-
     def records_held(self) -> int:
         """Return the number of records in all logs of all running brokers."""
 
@@ -61,6 +62,8 @@ class Plan:
     weather: Weather = field(default_factory=Weather)
     calm_s: float = 30.0
     replicas: int = 3
+    outage: str = ""  # how brokers are taken down before the other faults; one of outage.WAYS, or nothing
+    operator: bool = False
 
 
 @dataclass
@@ -115,7 +118,7 @@ class Arena:
             Consumer(f"c{each}", self, plan.pace, fork(self._random), plan.partitions, self.history)
             for each in range(plan.consumers)
         ]
-        nemesis = Nemesis(self.cluster, plan.weather, fork(self._random))
+        nemesis = Nemesis(self.cluster, plan.weather, fork(self._random), met=partial(self.cluster.met, "fault"))
         members = Crew(self, plan.pace, fork(self._random), plan.group, self.history, self.group)
         report = Report(faults=nemesis.counts)
         # Run them together.  A client that sees a violation ends the run at once.
@@ -144,27 +147,59 @@ class Arena:
         report.shares = members.shares
         return report
 
-    async def _create_topic(self, admin: Client) -> None:
+    async def _create_topic(self, client: Client) -> None:
         plan = self.plan
         body = wire.create_topics_request(TOPIC, plan.partitions, plan.replicas, dict(plan.topic_settings), 2000)
-        await wait_until("the brokers to serve", self.cluster.all_in_sync, 20.0, LOOK_S)
+        await wait_until("the brokers to serve", self.cluster.all_in_sync, plan.calm_s, LOOK_S)
         until = self._now() + self.plan.calm_s
         while True:
-            response = await admin.ask_anyone(wire.CREATE_TOPICS, body)
+            response = await client.ask_anyone(wire.CREATE_TOPICS, body)
             error, message = wire.create_topics(response) if response is not None else (-1, None)
             if error in (0, TOPIC_EXISTS):
-                return admin.close()
+                return client.close()
             if self._now() > until:
                 raise Violated(f"the topic could not be created: {error} {message}")
-            await admin.pause()
+            await client.pause()
 
     async def _run_faults(
         self, nemesis: Nemesis, producers: list[Producer], consumers: list[Consumer], report: Report
     ) -> None:
-        """Run the nemesis, wait until the cluster has recovered, and check the logs."""
+        """Run the outage, the nemesis and the operator, and then check what they have left."""
         if self.plan.group.members:
             await self._until("the group's first assignment", lambda: self.group.generation > 0)
-        await nemesis.run()
+        if self.plan.outage:
+            await outage(self.cluster, self.plan.outage, self._demands(producers), self._random, self.plan.calm_s)
+        if self.plan.operator:
+            operator = admin.Operator(self, self.plan.pace, fork(self._random), self.cluster, [TOPIC], self._give_up)
+            await operator.act_during(nemesis, self.plan.calm_s)
+        else:
+            await nemesis.run()
+        await self._recover(producers, consumers, report)
+
+    def _demands(self, producers: list[Producer]) -> list[Demand]:
+        """Return what must go on during an outage: writing with acks=all, and the commits of the group."""
+
+        def writing(each: Producer) -> Demand:
+            needs = ((TOPIC, each.partition),)
+            return Demand(f"producer {each.name}", needs, lambda: len(each.sent.values), lambda: each.acknowledged)
+
+        def commits() -> int:
+            return self.group.mark().answers
+
+        demands = [writing(each) for each in producers if each.acks == wire.ALL]
+        if self.plan.group.members:
+            demands.append(Demand("the group", ((TOPIC, None), (OFFSETS_TOPIC, None)), commits, commits))
+        return demands
+
+    def _give_up(self, random: Random) -> admin.Deletion:
+        """Choose records that the operator may delete.  A consumer has read them."""
+        partition = random.randrange(self.plan.partitions)
+        read = len(self.history.read.get(partition, ()))
+        offset = self.history.deleted[partition] = max(self.history.deleted[partition], read - random.randint(0, 5))
+        return TOPIC, partition, offset
+
+    async def _recover(self, producers: list[Producer], consumers: list[Consumer], report: Report) -> None:
+        """Wait until the cluster has recovered from the faults, and check the logs."""
         began = self._now()
         before = [producer.acknowledged for producer in producers]
 
@@ -199,15 +234,19 @@ class Arena:
         self.history.verify({each: self.cluster.logs(TOPIC, each) for each in range(self.plan.partitions)})
 
     def _same(self) -> bool:
-        return all(len({*self.cluster.logs(TOPIC, each).values()}) == 1 for each in range(self.plan.partitions))
+        return all(len({*self._logs(each).values()}) == 1 for each in range(self.plan.partitions))
+
+    def _logs(self, partition: int) -> dict[int, bytes]:
+        return self.history.undeleted(partition, self.cluster.logs(TOPIC, partition))
 
     def _records(self, partition: int) -> list[wire.Stored]:
-        """Return the records of a partition.  All its replicas are equal by now."""
-        return list(wire.records_of(next(iter(self.cluster.logs(TOPIC, partition).values()))))
+        """Return the undeleted records of a partition.  All its replicas are equal by now."""
+        records = wire.records_of(next(iter(self._logs(partition).values())))
+        return [record for record in records if record.offset >= self.history.deleted[partition]]
 
     def _end(self, partition: int) -> int:
         """Return the offset after the last record."""
-        return max((record.offset + 1 for record in self._records(partition)), default=0)
+        return max((record.offset + 1 for record in self._records(partition)), default=self.history.deleted[partition])
 
     async def _caught_up(self) -> None:
         """Wait until all replicas are in sync, for as long as they make progress.  Raises Violated.

@@ -1,35 +1,49 @@
-"""`mini simulate kafka`: three brokers under virtual time, which are the controllers as well.
+"""`mini simulate kafka`: one to five brokers under virtual time, some of which are the controllers as well.
 
-    World ─┬─ n1 n2 n3           hosts that run minikafka.node.Node, unmodified: each broker and controller
-           ├─ clients, nemesis   scenario.py
-           └─ Invariants         invariants.py: looks into all nodes again and again while they run
+    World ─┬─ n1 n2 ...          hosts that run minikafka.node.Node, unmodified
+           ├─ clients, faults    scenario.py
+           └─ Invariants         invariants.py, invariants_of_logs.py: look into all nodes while they run
 
-A seed draws the faults, how the network and the disks behave, when records are flushed, and min.insync.replicas.  Its
-timeouts are so short that a run with several elections fits into a few seconds.  One seed in four changes the brokers'
-data folders instead: folders/simulated.py.  Another one in four runs transactions and the log cleaner: transactions/.
+A seed draws the shape of the cluster (layout.py), the faults, and how the network and the disks behave.  One seed in
+four changes the brokers' data folders instead: folders/simulated.py.  Another one in four runs transactions and the log
+cleaner: transactions/.
 """
 
 from dataclasses import replace
 from random import Random
+from unittest.mock import patch
 
-from lab.faults.kafka import scenario
+from lab.faults.kafka import scenario, wire
+from lab.faults.kafka.admin import ACTIONS
 from lab.faults.kafka.clients import Pace
+from lab.faults.kafka.compression import CODECS
+from lab.faults.kafka.folders.scenario import INCIDENTS
 from lab.faults.kafka.folders.simulated import judge_folders
 from lab.faults.kafka.groups.clients import Ways
+from lab.faults.kafka.layout import Layout, draw_layout
 from lab.faults.kafka.nemesis import FAULTS, FLUSHED_FAULTS, Weather
-from lab.faults.kafka.simulated_cluster import NODES, Shape, SimulatedCluster, watched
+from lab.faults.kafka.outage import OUTAGES, WAYS
+from lab.faults.kafka.simulated_cluster import Shape, SimulatedCluster, watched
 from lab.faults.kafka.transactions.simulated import judge_transactions
+from minikafka.log import segment
 from simulation.world import World
 
-UNTIL_S = 600.0
+UNTIL_S = 2000.0  # a seed with Kafka's defaults takes eight times as long as one with short timeouts
 AT_THE_FOLDERS = WITH_TRANSACTIONS = 0.25
-LONGEST_S = 12.0  # no fault begins after this, so a seed takes at most two real seconds on a quiet machine
+LONGEST_S = 12.0  # with short timeouts, no fault begins after this
 STALL_S = 0.05, 0.3  # how long an fsync sometimes stalls; a slow disk multiplies this
+THINK_S = (0.005, 0.05), *[(0.03, 0.3)] * 5  # busy clients cost much real time, so few seeds have them
+SESSION_S = 10.0  # of a group's members, if the brokers keep their default minimum of six seconds
+WALKED_BELOW = {"below 1 MiB": segment.WALKED_BELOW, "never": 1}
+"""A broker rebuilds the indexes of a small segment instead of trusting them.  Simulated segments are always small, so
+some seeds lower the limit to reach the code for large ones."""
+POSSIBLE = {"fault": (*FAULTS, *FLUSHED_FAULTS, *OUTAGES, "crash_in_swap"), "operator": (*ACTIONS, *INCIDENTS)}
+NOT_WITH_TRANSACTIONS = (*INCIDENTS, "outage by cut_off")
 
 
-def drawn_plan(random: Random, flushed: bool) -> scenario.Plan:
-    """Return the plan of one seed."""
-    faults = FAULTS + FLUSHED_FAULTS if flushed else FAULTS
+def drawn_plan(random: Random, flushed: bool, faults: tuple[str, ...] = ()) -> scenario.Plan:
+    """Return a plan for three brokers with short timeouts.  It has some of `faults`, by default of all."""
+    faults = faults or (FAULTS + FLUSHED_FAULTS if flushed else FAULTS)
     return scenario.Plan(
         partitions=random.choice((1, 2)),
         producers=4,
@@ -59,40 +73,74 @@ def drawn_plan(random: Random, flushed: bool) -> scenario.Plan:
     )
 
 
-def drawn_min_isr(world: World) -> int:
-    """Return the min.insync.replicas of one seed.  Half of the seeds have Kafka's default of 1."""
-    return world.random("min.insync.replicas").choice((1, 2))
-
-
-def with_min_isr_of_one(plan: scenario.Plan) -> scenario.Plan:
-    """Return `plan` for min.insync.replicas=1.  Its topic has two replicas, so one fault leaves a leader alone in sync."""
-    return replace(plan, replicas=2, topic_settings=(), weather=replace(plan.weather, min_isr=1))
+def plan_for(world: World, layout: Layout) -> scenario.Plan:
+    """Return the plan that the seed of `world` draws for a cluster with `layout`."""
+    random = world.random("plan")
+    plan = drawn_plan(random, layout.flushed, layout.faults())
+    acks = wire.ALL if world.draw("acks", ("all", "all", "1")) == "all" else 1
+    codec = CODECS.index(world.draw("codec of producers", ("none", *CODECS)))
+    group, slowness = plan.group, layout.slowness
+    pace = replace(plan.pace, think_s=random.choice(THINK_S), acks=acks, codec=codec)
+    return replace(
+        plan,
+        replicas=layout.replicas,
+        topic_settings=(),
+        outage=random.choice(WAYS),
+        operator=True,
+        calm_s=plan.calm_s * slowness,
+        weather=layout.weather(plan.weather),
+        pace=layout.pace(pace),
+        group=replace(
+            group,
+            session_s=group.session_s if slowness == 1 else SESSION_S,
+            rebalance_s=group.rebalance_s * slowness,
+            heartbeat_s=group.heartbeat_s * slowness,
+            between_s=layout.longer(group.between_s),
+        ),
+    )
 
 
 async def kafka_run(world: World, plan: scenario.Plan, shape: Shape) -> scenario.Report:
     """Run one seed.  Raises Violated, InvariantViolated."""
     world.note(f"plan {plan}")
     cluster = SimulatedCluster(world, shape)
-    for node in NODES:
+    for node in cluster.nodes():
         cluster.host(node).disk.options.stall_s = STALL_S
         cluster.start(node)
     return await watched(cluster, scenario.run(cluster, plan, world.random("scenario")))
 
 
+def draw_shape(world: World) -> Layout:
+    """Return the layout of one seed."""
+    return draw_layout(world)
+
+
+async def judge_layout(world: World, layout: Layout) -> scenario.Report:
+    """Run producers and consumers on a cluster with `layout`.  Raises Violated, InvariantViolated."""
+    plan, shape = plan_for(world, layout), Shape(world.random("shape"), layout.flushed)
+    if plan.pace.acks != wire.ALL:  # these producers do not wait, so followers with tiny fetches would never catch up
+        del shape.settings["replica.fetch.max.bytes"]
+    layout.apply_to(shape)
+    return await kafka_run(world, plan, shape)
+
+
 async def judge_kafka(world: World, transactions: bool = False) -> object:
-    """Run the scenario and the plan that the seed of `world` draws.  With `transactions`, only the plan is drawn."""
-    course, min_isr = world.random("course").random(), drawn_min_isr(world)
-    if transactions or course >= 1 - WITH_TRANSACTIONS:
-        return await judge_only_transactions(world)
-    if course < AT_THE_FOLDERS:
-        return await judge_folders(world)
-    flushed = world.random("profile").random() < 0.5
-    plan = drawn_plan(world.random("plan"), flushed)
-    if min_isr == 1:
-        plan = with_min_isr_of_one(plan)
-    return await kafka_run(world, plan, Shape(world.random("shape"), flushed, min_isr))
+    """Run the scenario and the shape that the seed of `world` draws.  With `transactions`, only the shape is drawn."""
+    layout, chance = draw_shape(world), world.random("course").random()
+    world.note(f"layout {layout}")
+    for kind, names in POSSIBLE.items():
+        world.met[kind] = {name: False for name in names if not (transactions and name in NOT_WITH_TRANSACTIONS)}
+    with patch.object(segment, "WALKED_BELOW", WALKED_BELOW[world.draw("indexes rebuilt", tuple(WALKED_BELOW))]):
+        if transactions or chance >= 1 - WITH_TRANSACTIONS:
+            return await judge_transactions(world, layout=layout)
+        if chance < AT_THE_FOLDERS:
+            return await judge_folders(world, layout)
+        return await judge_layout(world, layout)
 
 
 async def judge_only_transactions(world: World) -> object:
     """Run a seed with transactional workers and the log cleaner."""
-    return await judge_transactions(world, min_isr=drawn_min_isr(world))
+    return await judge_kafka(world, transactions=True)
+
+
+JUDGE = judge_kafka

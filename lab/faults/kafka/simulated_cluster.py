@@ -1,4 +1,4 @@
-"""A simulated Kafka cluster: three hosts that run minikafka.node.Node, unmodified, as brokers and controllers.
+"""A simulated Kafka cluster: hosts that run minikafka.node.Node, unmodified, as brokers and controllers.
 
     shape = Shape(random, flushed=False)            the settings of all nodes
     cluster = SimulatedCluster(world, shape)        start, kill, cut, ... by the number of a node
@@ -15,7 +15,8 @@ from collections.abc import Coroutine
 from random import Random
 from typing import Any, TypeVar
 
-from lab.faults.kafka.invariants import Invariants
+from lab.faults.kafka.invariants import Invariants, newest_image
+from lab.faults.kafka.invariants_of_logs import Indexes
 from lab.faults.simulated import Nodes, stop_request
 from minikafka.node import Node
 from minikafka.settings.options import OPTIONS
@@ -29,14 +30,26 @@ CLIENTS, CONTROLLERS = 9092, 9093
 NODES = (1, 2, 3)
 DATA = "data"
 WATCH_S = 0.01
+MIN_ISR_SETTINGS = {"__transaction_state": ("transaction.state.log.min.isr", 2)}
+"""The topics whose min.insync.replicas comes from a setting of their own, with its default."""
 
 
 class Shape:
-    """How this seed's brokers are set up; times in milliseconds."""
+    """How this seed's brokers are set up; times in milliseconds.  layout.py changes it to other sizes and settings.
+
+    voters             the nodes that are controllers as well as brokers
+    slowness           how many times longer than the short timeouts here its timeouts are
+    rebuilds_indexes   whether the checks of invariants_of_logs.py run too
+    """
+
+    nodes: tuple[int, ...] = NODES
+    voters: tuple[int, ...] = NODES
+    slowness = 1
+    rebuilds_indexes = False
 
     def __init__(self, random: Random, flushed: bool, min_isr: int = 2) -> None:
         heartbeat = random.choice((100, 200))
-        self.settings = {
+        self.settings: dict[str, object] = {
             "broker.heartbeat.interval.ms": heartbeat,
             "broker.session.timeout.ms": heartbeat * random.choice((5, 8)),
             "controller.quorum.election.timeout.ms": random.choice((200, 400)),
@@ -62,9 +75,10 @@ class Shape:
         name = name_of(node)
         given = {
             "node.id": node,
-            "listeners": f"PLAINTEXT://:{CLIENTS},CONTROLLER://:{CONTROLLERS}",
+            "process.roles": "broker,controller" if node in self.voters else "broker",
+            "listeners": f"PLAINTEXT://:{CLIENTS}" + (f",CONTROLLER://:{CONTROLLERS}" if node in self.voters else ""),
             "advertised.listeners": f"PLAINTEXT://{name}:{CLIENTS}",
-            "controller.quorum.voters": ",".join(f"{each}@{name_of(each)}:{CONTROLLERS}" for each in NODES),
+            "controller.quorum.voters": ",".join(f"{each}@{name_of(each)}:{CONTROLLERS}" for each in self.voters),
             "log.dirs": DATA,
             **self.settings,
         }
@@ -83,7 +97,23 @@ class SimulatedCluster(Nodes):
         self.running_nodes: dict[int, Node] = {}  # the newest Node of each host, even if it is dead
 
     def nodes(self) -> list[int]:
-        return list(NODES)
+        return list(self.shape.nodes)
+
+    def voters(self) -> tuple[int, ...]:
+        return self.shape.voters
+
+    def replicas(self, topic: str) -> list[tuple[int, ...]]:
+        image = newest_image(self.running_nodes)
+        assert image is not None
+        return [tuple(partition.replicas) for each, _, partition in image.partitions() if each.name == topic]
+
+    def min_isr(self, topic: str) -> int:
+        name, default = MIN_ISR_SETTINGS.get(topic, ("min.insync.replicas", 1))
+        return int(str(self.shape.settings.get(name, default)))
+
+    def met(self, kind: str, name: str) -> None:
+        self.world.note(f"{kind}: {name}")
+        self.world.meet(kind, name)
 
     async def software(self, number: int, host: Host) -> None:
         """Run one node.  Nothing in it knows that it is simulated."""
@@ -134,7 +164,7 @@ class SimulatedCluster(Nodes):
 
     def all_in_sync(self) -> bool:
         controller = self.controller()
-        if controller is None or any(not node.ready for node in self.live().values()) or len(self.live()) < len(NODES):
+        if controller is None or sum(node.ready for node in self.live().values()) < len(self.nodes()):
             return False
         quorum = self.running_nodes[controller].quorum
         assert quorum is not None
@@ -150,7 +180,7 @@ class SimulatedCluster(Nodes):
 
     def logs(self, topic: str, partition: int) -> dict[int, bytes]:
         found = {}
-        for node in NODES:
+        for node in self.nodes():
             disk = self.host(node).disk
             folder = f"{DATA}/{topic}-{partition}"
             if not disk.exists(folder):
@@ -170,10 +200,12 @@ def name_of(node: int) -> str:
 
 async def watch(cluster: SimulatedCluster, every_s: float = WATCH_S) -> None:
     """Check the invariants every `every_s` seconds, forever.  Raises InvariantViolated."""
-    invariants = Invariants()
+    invariants, indexes = Invariants(), Indexes()
     while True:
         invariants.look(cluster.live())
-        await asyncio.sleep(every_s)
+        if cluster.shape.rebuilds_indexes:
+            indexes.look(cluster.live())
+        await asyncio.sleep(every_s * cluster.shape.slowness**2)  # such a cluster has many more partitions, too
 
 
 async def watched(cluster: SimulatedCluster, scenario: Coroutine[Any, Any, T]) -> T:

@@ -20,7 +20,11 @@ ours.  The versions are old ones, from before the compact layout: counts have fo
      14  3         SyncGroup
      19  4         CreateTopics
      20  3         DeleteTopics
+     21  1         DeleteRecords                  21, 37, 43 and 44 are in admin.py
      22  1         InitProducerId
+     37  1         CreatePartitions
+     43  1         ElectLeaders
+     44  0         IncrementalAlterConfigs
 
 Source: kafka.apache.org/protocol; KIP-98 for the batch.  Next: clients.py decides what to ask and what a response means.
 """
@@ -35,16 +39,20 @@ from typing import Any
 
 from crc32c import crc32c
 
+from lab.faults.kafka.compression import CODEC_MASK, pack, unpack
+
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 LOST = (OSError, EOFError, TimeoutError)  # IncompleteReadError is an EOFError
 PRODUCE, FETCH, LIST_OFFSETS, METADATA, OFFSET_COMMIT, OFFSET_FETCH = 0, 1, 2, 3, 8, 9
 FIND_COORDINATOR, CREATE_TOPICS, DELETE_TOPICS, INIT_PRODUCER_ID = 10, 19, 20, 22
 JOIN_GROUP, HEARTBEAT, LEAVE_GROUP, SYNC_GROUP = 11, 12, 13, 14
+DELETE_RECORDS, CREATE_PARTITIONS, ELECT_LEADERS, INCREMENTAL_ALTER_CONFIGS = 21, 37, 43, 44
 VERSIONS = {
     PRODUCE: 7, FETCH: 11, LIST_OFFSETS: 5, METADATA: 7, OFFSET_COMMIT: 7, OFFSET_FETCH: 5, FIND_COORDINATOR: 2,
     JOIN_GROUP: 5, HEARTBEAT: 3, LEAVE_GROUP: 3, SYNC_GROUP: 3, CREATE_TOPICS: 4, DELETE_TOPICS: 3, INIT_PRODUCER_ID: 1,
+    DELETE_RECORDS: 1, CREATE_PARTITIONS: 1, ELECT_LEADERS: 1, INCREMENTAL_ALTER_CONFIGS: 0,
 }  # fmt: skip
-LATEST = -1
+LATEST = ALL = -1
 BATCH = struct.Struct(">qiibIhiqqqhii")
 BATCH_HEAD = 12  # the base offset and the length, which the length does not count
 CRC_END = 21  # the checksum covers everything from here on
@@ -195,8 +203,8 @@ def init_producer_id(answer: Reader) -> tuple[int, int, int]:
     return answer.take("h"), answer.take("q"), answer.take("h")
 
 
-def produce_request(topic: str, partition: int, batch: bytes, timeout_ms: int) -> bytes:
-    head = string(None) + struct.pack(">hii", -1, timeout_ms, 1) + string(topic)
+def produce_request(topic: str, partition: int, batch: bytes, timeout_ms: int, acks: int = ALL) -> bytes:
+    head = string(None) + struct.pack(">hii", acks, timeout_ms, 1) + string(topic)
     return head + struct.pack(">iii", 1, partition, len(batch)) + batch
 
 
@@ -206,14 +214,17 @@ def produce(answer: Reader) -> tuple[int, int]:
     return answer.take("h"), answer.take("q")
 
 
-def batch_of(values: list[bytes], timestamp_ms: int, producer: tuple[int, int, int] = (-1, -1, -1)) -> bytes:
+def batch_of(
+    values: list[bytes], timestamp_ms: int, producer: tuple[int, int, int] = (-1, -1, -1), codec: int = 0
+) -> bytes:
     """Return a batch of records without keys.  `producer` is (id, epoch, first sequence number)."""
     records = b""
     for offset, value in enumerate(values):
         body = b"\0\0" + varint(offset) + varint(-1) + varint(len(value)) + value + varint(0)
         records += varint(len(body)) + body
     last = len(values) - 1
-    covered = struct.pack(">hiqqqhii", 0, last, timestamp_ms, timestamp_ms, *producer, len(values)) + records
+    covered = struct.pack(">hiqqqhii", codec, last, timestamp_ms, timestamp_ms, *producer, len(values))
+    covered += pack(codec, records)
     return struct.pack(">qiibI", 0, 9 + len(covered), -1, 2, crc32c(covered)) + covered
 
 
@@ -288,11 +299,22 @@ def records_of(data: bytes) -> Iterator[Stored]:
         position = end
 
 
+def batches_from(data: bytes, offset: int) -> bytes:
+    """Return a log without the batches that end below `offset`."""
+    position = 0
+    while position + BATCH.size <= len(data):
+        base, length, _, _, _, _, delta, *_ = BATCH.unpack_from(data, position)
+        if base + delta >= offset:
+            break
+        position += BATCH_HEAD + length
+    return data[position:]
+
+
 def _records_of_batch(data: bytes, position: int, end: int, base: int) -> Iterator[Stored]:
-    _, _, epoch, _, checksum, _, _, _, _, producer, _, sequence, count = BATCH.unpack_from(data, position)
+    _, _, epoch, _, checksum, attributes, _, _, _, producer, _, sequence, count = BATCH.unpack_from(data, position)
     if crc32c(data[position + CRC_END : end]) != checksum:
         raise ValueError(f"the batch at offset {base} has a wrong checksum")
-    position += BATCH.size
+    data, position = unpack(attributes & CODEC_MASK, data[position + BATCH.size : end]), 0
     for _ in range(count):
         size, position = unvarint(data, position)
         after = position + size

@@ -14,6 +14,7 @@ others in the incident that they concern:
     set aside   the bytes that were put back are still on the disk of that broker
     committed   a group that has committed an offset in the new topic still has that offset
     whole       every record of a compacted log is there
+    progress    records are taken while a broker lacks its folder, if the settings allow that
     bounded     no replica holds much more than `retention.bytes`
 
 Brokers are only stopped or killed here.  ../scenario.py covers power failures.
@@ -31,8 +32,8 @@ from typing import Any, Protocol
 
 from lab.faults import frame
 from lab.faults.frame import Violated, wait_until
-from lab.faults.kafka import wire
-from lab.faults.kafka.nemesis import Cluster as Breakable
+from lab.faults.kafka import admin, wire
+from lab.faults.kafka.outage import can_work
 
 INCIDENTS = ("without_folder", "made_again", "compacted", "outgrown", "damaged")
 TOPIC, SHORT = "kept", "short"
@@ -48,11 +49,10 @@ TIMESTAMP_MS = 1_700_000_000_000
 Files = dict[str, bytes]
 
 
-class Cluster(Breakable, Protocol):
+class Cluster(admin.Cluster, Protocol):
     """Brokers with several data folders, whose files the operator can change."""
 
     async def connect(self, node: int) -> wire.Streams: ...
-    def logs(self, topic: str, partition: int) -> dict[int, bytes]: ...
     def folder_of(self, node: int, topic: str) -> str:
         """Return the data folder that holds the replica of partition 0."""
 
@@ -93,9 +93,12 @@ class Report(frame.Report):
 
 
 class Operator:
-    """One run."""
+    """One run.  It waits `slowness` times longer for a cluster with long timeouts."""
 
-    def __init__(self, cluster: Cluster, random: Random, incidents: tuple[str, ...]) -> None:
+    def __init__(
+        self, cluster: Cluster, random: Random, incidents: tuple[str, ...], replicas: int = 3, slowness: int = 1
+    ) -> None:
+        self.replicas, self.slowness = replicas, slowness
         self.cluster, self.random, self.incidents = cluster, random, incidents
         self.life = Life()
         self.report = Report()
@@ -111,6 +114,7 @@ class Operator:
             incident = self.random.choice(self.incidents)
             self.report.incidents[incident] = self.report.incidents.get(incident, 0) + 1
             await getattr(self, incident)()
+            self.cluster.met("operator", incident)
             await self.produce(TOPIC, self.random.randint(1, 3))
             await self.verify()
         return self.report
@@ -118,7 +122,7 @@ class Operator:
     # -- incidents ----------------------------------------------------------------------------------------------------
 
     async def without_folder(self) -> None:
-        node, alone = self.random.choice(self.cluster.nodes()), self.random.random() < 0.5
+        node, alone = self.random.choice(self.brokers_of(TOPIC)), self.random.random() < 0.5
         others = [each for each in self.cluster.nodes() if each != node]
         if alone:
             for other in others:
@@ -133,7 +137,11 @@ class Operator:
                 self.cluster.start(other)
             await self.sleep(1.0, 4.0)
         else:
-            await self.produce(TOPIC, self.random.randint(0, 5))
+            if can_work(self.cluster, [node], TOPIC):
+                try:
+                    await self.produce(TOPIC, self.random.randint(0, 5))
+                except Violated as error:
+                    raise Violated(f"no progress during the absence of a folder of broker {node}: {error}") from None
             await self.sleep(0.0, 3.0)
         await self.stop(node)
         self.cluster.put_back(node, folder)
@@ -142,8 +150,8 @@ class Operator:
 
     async def damaged(self) -> None:
         await self.in_sync()
-        node, first, second = self.random.sample(self.cluster.nodes(), 3)
-        stopped = [first, second] if self.random.random() < 0.5 else []
+        node, *others = self.random.sample(self.brokers_of(TOPIC), self.replicas)
+        stopped = others if self.random.random() < 0.5 else []
         for each in (*stopped, node):  # `node` stops last, so it may be elected first
             await self.stop_cleanly(each)
         folder = self.cluster.folder_of(node, TOPIC)
@@ -156,7 +164,7 @@ class Operator:
         await self.in_sync()
 
     async def made_again(self) -> None:
-        node = self.random.choice(self.cluster.nodes())
+        node = self.random.choice(self.brokers_of(TOPIC))
         folder = self.cluster.folder_of(node, TOPIC)
         copy = self.cluster.read(node, folder, TOPIC)
         groups = [f"g{number}" for number in range(GROUPS)]
@@ -195,7 +203,7 @@ class Operator:
         clean = self.random.random() < 0.5
         for node in self.cluster.nodes():
             await self.stop(node)
-        for node in self.cluster.nodes():
+        for node in self.brokers_of(topic):
             folder = self.cluster.folder_of(node, topic)
             metadata = self.cluster.read(node, folder, topic)["partition.metadata"]
             self.cluster.write(node, folder, topic, {**files, "partition.metadata": metadata})
@@ -214,10 +222,10 @@ class Operator:
         await self.delete(topic)
 
     def has_folders(self, topic: str) -> bool:
-        """Return whether each broker has a folder for the topic.  Followers create theirs a moment after the topic."""
+        """Return whether each replica has a folder for the topic.  Followers create theirs a moment after the topic."""
         return all(
             "partition.metadata" in self.cluster.read(node, self.cluster.folder_of(node, topic), topic)
-            for node in self.cluster.nodes()
+            for node in self.brokers_of(topic)
         )
 
     def compacted_segments(self) -> tuple[Files, bytes]:
@@ -237,7 +245,7 @@ class Operator:
     async def outgrown(self) -> None:
         """Write more than the topic may keep.  Both the leader and its followers must delete the excess."""
         for _ in range(12):
-            await self.produce(SHORT, 1, bytes(300))
+            await self.produce(SHORT, 1, Random(0).randbytes(300))  # no codec can shrink these bytes
 
         def bounded() -> bool:
             most = RETENTION_BYTES + SEGMENT_BYTES_MAX
@@ -260,12 +268,15 @@ class Operator:
 
     # -- steps --------------------------------------------------------------------------------------------------------
 
+    def brokers_of(self, topic: str) -> list[int]:
+        return sorted(self.cluster.replicas(topic)[0])
+
     async def sleep(self, least_s: float, most_s: float) -> None:
-        await asyncio.sleep(self.random.uniform(least_s, most_s))
+        await asyncio.sleep(self.random.uniform(least_s, most_s) * self.slowness)
 
     async def until(self, what: str, reached: Callable[[], bool]) -> None:
         """Wait until `reached()` is true.  Raises Violated after PATIENCE_S."""
-        await wait_until(what, reached, PATIENCE_S, LOOK_S)
+        await wait_until(what, reached, PATIENCE_S * self.slowness, LOOK_S * self.slowness)
 
     async def in_sync(self) -> None:
         await self.until("every replica to be in sync", self.cluster.all_in_sync)
@@ -297,18 +308,20 @@ class Operator:
     async def done(self, what: str, attempt: Callable[[], Coroutine[Any, Any, bool]]) -> None:
         """Try again until it works.  Raises Violated after PATIENCE_S."""
         loop = asyncio.get_running_loop()
-        end = loop.time() + PATIENCE_S
+        end = loop.time() + PATIENCE_S * self.slowness
         while not await attempt():
             if loop.time() > end:
-                raise Violated(f"timed out after {PATIENCE_S:g} s of trying to {what}")
-            await asyncio.sleep(LOOK_S)
+                raise Violated(f"timed out after {PATIENCE_S * self.slowness:g} s of trying to {what}")
+            await asyncio.sleep(LOOK_S * self.slowness)
 
     def anyone(self) -> int:
         running = [node for node in self.cluster.nodes() if self.cluster.running(node)]
         return self.random.choice(running)
 
     async def create(self, topic: str, settings: dict[str, str]) -> None:
-        body = wire.create_topics_request(topic, 1, 3, {"min.insync.replicas": "2", **settings}, 2000)
+        body = wire.create_topics_request(
+            topic, 1, self.replicas, {"min.insync.replicas": str(self.cluster.min_isr(topic)), **settings}, 2000
+        )
 
         async def attempt() -> bool:
             response = await self.ask(self.anyone(), wire.CREATE_TOPICS, body)

@@ -9,7 +9,8 @@ from typing import Any
 
 from lab.faults.kafka.folders import scenario
 from lab.faults.kafka.folders.scenario import Files
-from lab.faults.kafka.simulated_cluster import NODES, Shape, SimulatedCluster, watched
+from lab.faults.kafka.layout import Layout
+from lab.faults.kafka.simulated_cluster import Shape, SimulatedCluster, watched
 from minikafka.log.folder_names import is_deleted
 from simulation.disk import SimulatedDisk
 from simulation.world import World
@@ -17,10 +18,9 @@ from simulation.world import World
 FOLDERS = ("one", "two")
 AWAY = "-away"
 CLEAN = ".kafka_cleanshutdown"
-SETTINGS: dict[str, str | int] = {
+SETTINGS: dict[str, object] = {
     "metadata.log.dir": "quorum",
     "log.retention.check.interval.ms": 500,
-    "log.flush.interval.messages": 2**63 - 1,
     "log.segment.delete.delay.ms": 100,
 }
 
@@ -31,8 +31,10 @@ class FolderShape(Shape):
     left_out   by broker: the folder that its log.dirs does not name now
     """
 
-    def __init__(self, random: Random) -> None:
+    def __init__(self, random: Random, layout: Layout | None = None) -> None:
         super().__init__(random, flushed=False)
+        if layout is not None:
+            layout.apply_to(self)
         self.settings |= SETTINGS
         self.left_out: dict[int, str] = {}
 
@@ -53,9 +55,9 @@ class HandledCluster(SimulatedCluster):
         return self.host(node).disk
 
     def logs(self, topic: str, partition: int) -> dict[int, bytes]:
-        """Return for each broker the concatenated segments of partition 0."""
+        """Return for each broker with a replica the concatenated segments of partition 0."""
         found = {}
-        for node in NODES:
+        for node in sorted(self.replicas(topic)[0]):
             files = self.read(node, self.folder_of(node, topic), topic)
             found[node] = b"".join(content for name, content in sorted(files.items()) if name.endswith(".log"))
         return found
@@ -119,15 +121,22 @@ def is_folder(disk: SimulatedDisk, path: str) -> bool:
 
 
 async def folders_run(
-    world: World, random: Random, incidents: tuple[str, ...] = scenario.INCIDENTS, count: int = 2
+    world: World,
+    random: Random,
+    incidents: tuple[str, ...] = scenario.INCIDENTS,
+    count: int = 2,
+    layout: Layout | None = None,
 ) -> scenario.Report:
     """Run one seed.  Raises Violated, InvariantViolated."""
-    cluster = HandledCluster(world, FolderShape(random))
-    for node in NODES:
+    cluster = HandledCluster(world, FolderShape(random, layout))
+    for node in cluster.nodes():
         cluster.start(node)
-    return await watched(cluster, scenario.Operator(cluster, random, incidents).run(count))
+    operator = scenario.Operator(cluster, random, incidents, layout.replicas if layout else 3, cluster.shape.slowness)
+    return await watched(cluster, operator.run(count))
 
 
-async def judge_folders(world: World) -> object:
+async def judge_folders(world: World, layout: Layout | None = None) -> object:
     """Run the incidents that the seed of `world` draws."""
-    return await folders_run(world, world.random("folders"))
+    has_peers = layout is None or layout.replicas > 1  # a damaged log is repaired from another replica
+    incidents = tuple(each for each in scenario.INCIDENTS if each != "damaged" or has_peers)
+    return await folders_run(world, world.random("folders"), incidents, layout=layout)

@@ -130,6 +130,16 @@ class Transactor(Client):
             if error and error not in RETRIABLE and error != OUT_OF_RANGE:
                 raise Violated(f"{self.session} meets the fatal error {error} at {target}")
 
+    async def find_leader(self, place: Place) -> None:
+        """Fetch until the leader of a partition answers, so that `locate` knows it."""
+        request = fetch_committed(place, 0)
+
+        def read(answer: wire.Reader) -> tuple[int, None]:
+            error, _ = request.read(answer)
+            return 0 if error == OUT_OF_RANGE else error, None  # the operator may have deleted offset 0
+
+        await self.call(place, request._replace(read=read))
+
     @property
     def coordinator(self) -> Target:
         return self.session.name, TRANSACTION
@@ -241,7 +251,7 @@ class Meddler(Transactor):
         await self.call(self.coordinator, self.session.add_partition(OUTPUT))
         poison = [(b"", POISON)], 0, self.ledger.wall_ms()
         late = self.session.produce(OUTPUT, *poison)
-        await sender.call(OUTPUT, fetch_committed(OUTPUT, 0))  # to find the leader
+        await sender.find_leader(OUTPUT)
         await asyncio.gather(sender.exchange(await sender.locate(OUTPUT), late), self._abort_soon())
         await sender.exchange(await sender.locate(TABLE), self.session.produce(TABLE, *poison))  # it was never added
 

@@ -6,6 +6,9 @@
     no hang    the last stable offset reaches the end of each log
     compact    after the delete horizon, the table holds nothing but the last values
 
+An outage (../outage.py) and an operator (../admin.py) may come with the faults.  The operator deletes input that is
+consumed, as Kafka Streams does, and output that a reader has checked.
+
 All is checked when the faults have ended.  Then the clocks jump past the horizon, the cleaners finish, all brokers are
 killed and started, and all is checked again.
 
@@ -19,14 +22,16 @@ from collections import Counter
 from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
+from functools import partial
 from random import Random
 from typing import Any, Protocol, TypeVar
 
 from lab.faults.frame import Violated, fork
+from lab.faults.kafka import admin, wire
 from lab.faults.kafka import scenario as kafka
-from lab.faults.kafka import wire
 from lab.faults.kafka.clients import OUT_OF_RANGE, Pace
 from lab.faults.kafka.nemesis import Nemesis, Weather
+from lab.faults.kafka.outage import Demand, outage
 from lab.faults.kafka.transactions.clients import (
     INPUT,
     OUTPUT,
@@ -42,6 +47,7 @@ from lab.faults.kafka.transactions.clients import (
 from lab.faults.kafka.transactions.wire import Pair, Place, Request, fetch_committed
 
 WORKERS = 2
+TOPICS = (INPUT, OUTPUT[0], TABLE[0], kafka.OFFSETS_TOPIC, "__transaction_state")
 CALM_S = 60.0
 LOOK_S = 0.2
 DELETE_RETENTION_MS = 3_600_000
@@ -79,18 +85,18 @@ class SwapNemesis(Nemesis):
 
 
 @asynccontextmanager
-async def in_time(what: str) -> AsyncIterator[None]:
-    """Raise Violated if the body takes longer than CALM_S."""
+async def in_time(what: str, seconds: float = CALM_S) -> AsyncIterator[None]:
+    """Raise Violated if the body takes longer than `seconds`."""
     try:
-        async with asyncio.timeout(CALM_S):
+        async with asyncio.timeout(seconds):
             yield
     except TimeoutError:
-        raise Violated(f"timed out after {CALM_S:g} s of waiting for {what}") from None
+        raise Violated(f"timed out after {seconds:g} s of waiting for {what}") from None
 
 
-async def until(what: str, reached: Callable[[], bool]) -> None:
+async def until(what: str, reached: Callable[[], bool], seconds: float = CALM_S) -> None:
     """Wait until `reached()` is true.  Raises Violated."""
-    async with in_time(what):
+    async with in_time(what, seconds):
         while not reached():  # noqa: ASYNC110 — nobody would set an event
             await asyncio.sleep(LOOK_S)
 
@@ -107,13 +113,30 @@ def count_outputs(outputs: list[Pair], counts: list[int]) -> None:
 
 
 class Run:
-    """One run of the scenario, against brokers that are being started."""
+    """One run of the scenario, against brokers that are being started.
 
-    def __init__(self, cluster: Cluster, weather: Weather, pace: Pace, random: Random) -> None:
+    outage   how brokers are taken down before the other faults; if it is empty, there is no outage and no operator
+    calm_s   how long each step may take
+    """
+
+    def __init__(
+        self,
+        cluster: Cluster,
+        weather: Weather,
+        pace: Pace,
+        random: Random,
+        *,
+        replicas: int = 3,
+        outage: str = "",
+        calm_s: float = CALM_S,
+    ) -> None:
+        self.replicas, self.outage, self.calm_s = replicas, outage, calm_s
         self.cluster, self.weather, self.pace, self.random = cluster, weather, pace, random
         self.over = self.draining = False
         self.ledger = Ledger(cluster.wall_ms)
         self.inputs = [0] * WORKERS  # the number of records in each partition
+        # An offset in the output, and how many inputs of each partition come before it.
+        self._checked = self._output_start = 0, [0] * WORKERS
         self._clients: list[Transactor] = []
         self._checker = self._client(Transactor, "judge")
 
@@ -146,11 +169,11 @@ class Run:
         return self.ledger.counts
 
     async def _create_topics(self) -> None:
-        await until("the brokers to serve", self.cluster.all_in_sync)
+        await until("the brokers to serve", self.cluster.all_in_sync, self.calm_s)
         compacted = {"cleanup.policy": "compact"}
         for topic, partitions, settings in ((INPUT, WORKERS, {}), (OUTPUT[0], 1, {}), (TABLE[0], 1, compacted)):
-            body = wire.create_topics_request(topic, partitions, 3, settings, 2000)
-            async with in_time(f"the topic {topic}"):
+            body = wire.create_topics_request(topic, partitions, self.replicas, settings, 2000)
+            async with in_time(f"the topic {topic}", self.calm_s):
                 while True:
                     response = await self._checker.ask_anyone(wire.CREATE_TOPICS, body)
                     if response is not None and wire.create_topics(response)[0] in (0, kafka.TOPIC_EXISTS):
@@ -166,15 +189,37 @@ class Run:
             async with asyncio.TaskGroup() as tasks:
                 running = [tasks.create_task(each) for each in endless]
                 draining = [tasks.create_task(each) for each in (self._feed(), meddler)]
-                await until("the first commit", lambda: self.ledger.counts["commits"] > 0)
-                await SwapNemesis(self.cluster, self.weather, self.random).run()
+                await until("the first commit", lambda: self.ledger.counts["commits"] > 0, self.calm_s)
+                await self._break_things()
                 self.draining = True
-                await until("the clients to be served", lambda: all(task.done() for task in draining))
-                await until("the workers to reach the end of the input", self._all_consumed)
+                await until("the clients to be served", lambda: all(task.done() for task in draining), self.calm_s)
+                await until("the workers to reach the end of the input", self._all_consumed, self.calm_s)
                 for task in running:
                     task.cancel()
         except ExceptionGroup as failures:
             raise failures.exceptions[0] from None
+
+    async def _break_things(self) -> None:
+        nemesis = SwapNemesis(self.cluster, self.weather, self.random, met=partial(self.cluster.met, "fault"))
+        if not self.outage:
+            return await nemesis.run()
+
+        def checked() -> int:
+            return sum(self._checked[1])
+
+        needs = tuple((topic, None) for topic in TOPICS)
+        demand = Demand("the way from the input to the reader of the output", needs, lambda: sum(self.inputs), checked)
+        await outage(self.cluster, self.outage, [demand], self.random, self.calm_s)
+        operator = admin.Operator(self, self.pace, fork(self.random), self.cluster, list(TOPICS[:3]), self._give_up)
+        await operator.act_during(nemesis, self.calm_s)
+
+    def _give_up(self, random: Random) -> admin.Deletion:
+        """Choose records that the operator may delete."""
+        if random.random() < 0.5:
+            self._output_start = self._checked
+            return *OUTPUT, self._output_start[0]
+        each = random.randrange(WORKERS)
+        return INPUT, each, self.ledger.offsets.get((f"w{each}", (INPUT, each)), 0)
 
     def _all_consumed(self) -> bool:
         return [self.ledger.offsets.get((f"w{each}", (INPUT, each))) for each in range(WORKERS)] == self.inputs
@@ -198,16 +243,20 @@ class Run:
             fetched = await reader.call(OUTPUT, fetch_committed(OUTPUT, offset, self.pace.fetch_wait_ms))
             count_outputs(list(fetched.records.values()), counts)
             offset = fetched.next_offset
+            self._checked = offset, list(counts)
 
     # -- the verdict --------------------------------------------------------------------------------------------------
 
     def _last_rows(self) -> dict[bytes, bytes | None]:
         return dict(table_row(each, offset) for each, count in enumerate(self.inputs) for offset in range(count))
 
-    async def _read(self, node: int, partition: Place) -> list[Pair]:
-        """Return the committed records of one replica, up to where the longest replica ends."""
-        offset, records = 0, list[Pair]()
-        async with in_time(f"a hanging transaction of {partition} on broker {node}"):
+    def _brokers_of(self, partition: Place) -> list[int]:
+        return sorted(self.cluster.replicas(partition[0])[partition[1]])
+
+    async def _read(self, node: int, partition: Place, offset: int = 0) -> list[Pair]:
+        """Return the committed records of one replica, from `offset` to where the longest replica ends."""
+        records = list[Pair]()
+        async with in_time(f"a hanging transaction of {partition} on broker {node}", self.calm_s):
             while offset < max(map(end_of, self.cluster.logs(*partition).values())):
                 responses = await self._checker.exchange(
                     node, fetch_committed(partition, offset, self.pace.fetch_wait_ms)
@@ -222,17 +271,19 @@ class Run:
         return records
 
     async def _verify(self, with_tombstones: bool) -> None:
-        await until("every replica to be in sync", self.cluster.all_in_sync)
+        await until("every replica to be in sync", self.cluster.all_in_sync, self.calm_s)
         rows = {(key, value) for key, value in self._last_rows().items() if value or with_tombstones}
-        for node in self.nodes():
-            count_outputs(await self._read(node, OUTPUT), counts := [0] * WORKERS)
+        start, before = self._output_start
+        for node in self._brokers_of(OUTPUT):
+            count_outputs(await self._read(node, OUTPUT, start), counts := list(before))
             if counts != self.inputs:
                 raise Violated(f"once: the output on broker {node} has {counts} of {self.inputs} inputs")
+        for node in self._brokers_of(TABLE):
             table = set(dict(await self._read(node, TABLE)).items())
             if table != rows:
                 raise Violated(f"table: broker {node} lacks {sorted(rows - table)}, and has {sorted(table - rows)}")
         for (group, partition), expected in self.ledger.offsets.items():
-            async with in_time(f"a stable offset of {group}"):
+            async with in_time(f"a stable offset of {group}", self.calm_s):
                 found = max(0, await self._checker.committed_offset(group, partition))
             if found != expected:
                 raise Violated(f"offsets: the group {group} is at {found}, but has committed {expected}")
@@ -240,7 +291,7 @@ class Run:
     async def _pass_the_horizon(self) -> None:
         """Move the clocks on, and make the table dirty with an aborted record, until only the last values are left."""
         checker, values = self._checker, sum(value is not None for value in self._last_rows().values())
-        async with in_time("the table to be compacted"):
+        async with in_time("the table to be compacted", self.calm_s):
             while True:
                 self.cluster.jump_clocks(DELETE_RETENTION_MS + 1)
                 try:
@@ -250,7 +301,7 @@ class Run:
                 except SessionEnded:
                     continue
                 await asyncio.sleep(2)
-                if max([len(await self._read(node, TABLE)) for node in self.nodes()]) <= values:
+                if max([len(await self._read(node, TABLE)) for node in self._brokers_of(TABLE)]) <= values:
                     return
 
 

@@ -7,27 +7,31 @@ cleaned within a second or two, so that one run sees many swaps.
 import asyncio
 from collections import Counter
 from collections.abc import Callable
+from random import Random
 
 from lab.faults.kafka.clients import Pace
 from lab.faults.kafka.invariants import InvariantViolated
-from lab.faults.kafka.nemesis import FAULTS, FLUSHED_FAULTS, Weather
-from lab.faults.kafka.simulated_cluster import NODES, Shape, SimulatedCluster, watch
-from lab.faults.kafka.transactions.scenario import DELETE_RETENTION_MS, Run
+from lab.faults.kafka.layout import Layout
+from lab.faults.kafka.nemesis import Weather
+from lab.faults.kafka.simulated_cluster import Shape, SimulatedCluster, watch
+from lab.faults.kafka.transactions.scenario import CALM_S, DELETE_RETENTION_MS, Run
 from minikafka.records.batch import read_records, walk
 from minikafka.transactions.state import PREPARED, record_of
 from simulation.world import World
 
 WATCH_S = 0.1
+OUTAGE_WAYS = ("kill", "stop", "pause")
+"""No broker is cut off in an outage, because these readers would stay with a leader that does not know its successor."""
 
 
 class CleanedCluster(SimulatedCluster):
     """Implements `lab.faults.kafka.transactions.scenario.Cluster` on simulated hosts."""
 
     def wall_ms(self) -> int:
-        return min(self.host(node).clock.now_ms() for node in NODES)
+        return min(self.host(node).clock.now_ms() for node in self.nodes())
 
     def jump_clocks(self, ahead_ms: int) -> None:
-        for node in NODES:
+        for node in self.nodes():
             self.host(node).clock.offset_ms += ahead_ms
 
     def strike_swap(self, node: int, steps: int, strike: Callable[[], None]) -> None:
@@ -38,7 +42,7 @@ class CleanedCluster(SimulatedCluster):
 async def watch_decisions(cluster: SimulatedCluster) -> None:
     """Check forever that coordinators only write markers for committed decisions.  Raises InvariantViolated."""
     while True:
-        await asyncio.sleep(WATCH_S)
+        await asyncio.sleep(WATCH_S * cluster.shape.slowness)
         brokers = [node.broker for node in cluster.live().values() if node.broker is not None]
         for held in (held for broker in brokers for held in broker.transactions.led.values() if held.current):
             log = held.partition.log
@@ -49,47 +53,66 @@ async def watch_decisions(cluster: SimulatedCluster) -> None:
                     raise InvariantViolated(f"decided: markers are written for {name}, whose record is not committed")
 
 
-async def judge_transactions(world: World, faults: tuple[str, ...] = (), min_isr: int = 2) -> Counter[str]:
-    """Run one seed, with `faults` or with those that it draws.  Raises Violated, InvariantViolated."""
-    # Draw the settings of the brokers.
-    random = world.random("transactions")
-    flushed = random.random() < 0.5
-    shape = Shape(random, flushed, min_isr)
+def cleaned_shape(random: Random, flushed: bool, layout: Layout | None) -> Shape:
+    """Return the settings of the brokers.  Even among defaults, the cleaner is set to work within seconds."""
+    shape = Shape(random, flushed)
     shape.settings |= {
         "replica.fetch.wait.max.ms": 200,
         "replica.fetch.max.bytes": random.choice((1000, 1_048_576)),
         "request.timeout.ms": 2000,
         "transaction.state.log.num.partitions": 2,
-        "log.cleaner.backoff.ms": random.choice((200, 500)),
-        "log.cleaner.max.compaction.lag.ms": random.choice((500, 1500)),
+    }
+    if layout is not None:
+        layout.apply_to(shape)
+    shape.settings |= {
+        "log.cleaner.backoff.ms": random.choice((200, 500)) * shape.slowness,
+        "log.cleaner.max.compaction.lag.ms": random.choice((500, 1500)) * shape.slowness,
         "log.cleaner.delete.retention.ms": DELETE_RETENTION_MS,
         "log.segment.delete.delay.ms": 100,
     }
-    # Draw the faults and the pace of the clients.
-    drawn = random.sample(FAULTS + FLUSHED_FAULTS if flushed else FAULTS, random.randint(2, 5))
+    return shape
+
+
+async def judge_transactions(world: World, faults: tuple[str, ...] = (), layout: Layout | None = None) -> Counter[str]:
+    """Run one seed, with `faults` or with those that it draws.  Raises Violated, InvariantViolated.
+
+    Without a `layout`, there are three brokers with min.insync.replicas=2, no outage and no operator.
+    """
+    # Draw the settings of the brokers, the faults and the pace of the clients.
+    random = world.random("transactions")
+    fitted = layout or Layout(min_isr=2, flushed=random.random() < 0.5)
+    shape = cleaned_shape(random, fitted.flushed, layout)
+    drawn = random.sample(fitted.faults(), random.randint(2, 5))
     nemesis = Weather(
         faults=faults or ("crash_in_swap", *drawn),
-        flushed=flushed,
         strikes=random.randint(3, 7),
         between_s=(0.4, 1.8),
         lasts_s=random.choice(((0.05, 0.5), (0.1, 1.5), (1.0, 3.0))),
         overlap=random.choice((0.0, 0.3, 0.8)),
         most_s=10.0,
-        min_isr=min_isr,
     )
     pace = Pace(think_s=random.choice(((0.02, 0.1), (0.05, 0.3))), fetch_wait_ms=500)
     world.note(f"plan {nemesis} {pace}")
 
     # Run the scenario.  The invariants of replication are watched here too.
     cluster = CleanedCluster(world, shape)
-    for node in NODES:
+    for node in cluster.nodes():
         disk = cluster.host(node).disk.options
         disk.fsync_s, disk.stall_s = (0.0005, 0.005), (0.05, 0.3)  # a transaction waits for a dozen fsyncs in a row
         cluster.start(node)
+    run = Run(
+        cluster,
+        fitted.weather(nemesis),
+        fitted.pace(pace),
+        random,
+        replicas=fitted.replicas,
+        outage=random.choice(OUTAGE_WAYS) if layout else "",
+        calm_s=CALM_S * fitted.slowness,
+    )
     try:
         async with asyncio.TaskGroup() as tasks:
             watching = [tasks.create_task(each) for each in (watch(cluster, WATCH_S), watch_decisions(cluster))]
-            counts = await Run(cluster, nemesis, pace, random).run()
+            counts = await run.run()
             for task in watching:
                 task.cancel()
     except ExceptionGroup as failures:

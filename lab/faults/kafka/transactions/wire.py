@@ -15,6 +15,7 @@ from typing import Any, NamedTuple
 from crc32c import crc32c
 
 from lab.faults.kafka import wire
+from lab.faults.kafka.compression import CODEC_MASK, unpack
 from lab.faults.kafka.wire import Reader, unvarint, varint
 
 ADD_PARTITIONS, ADD_OFFSETS, END_TXN, TXN_OFFSET_COMMIT = 24, 25, 26, 28
@@ -164,7 +165,9 @@ def without_aborted(data: bytes, aborted: list[tuple[int, int]], offset: int) ->
         next_offset = base + delta + 1
         skipped |= {each for each, first in aborted if first < next_offset}
         aborted = [(each, first) for each, first in aborted if first >= next_offset]
-        for at, pair in pairs_in(data, position + wire.BATCH.size, count):
+        codec = 0 if attributes & CONTROL else attributes & CODEC_MASK  # some real clients never unpack a marker
+        plain = unpack(codec, data[position + wire.BATCH.size : position + wire.BATCH_HEAD + length])
+        for at, pair in pairs_in(plain, 0, count):
             if attributes & CONTROL and not any(pair[0]):  # the key of an abort marker is all zeros
                 skipped.discard(producer)
             elif not attributes & CONTROL and producer not in skipped and base + at >= offset:

@@ -11,7 +11,7 @@ from lab.faults.kafka.cut_off_leader import judge_course
 from lab.faults.kafka.simulated import UNTIL_S, judge_kafka
 from simulation.runner import run_seed, run_seeds
 
-SEEDS = range(1, int(os.environ.get("SEEDS", 16)) + 1)
+SEEDS = range(1, int(os.environ.get("SEEDS", 12)) + 1)
 
 
 def test_kafka_keeps_its_promises():

@@ -1,0 +1,137 @@
+"""The shape of a simulated Kafka cluster: how many nodes and replicas it has, and which settings.
+
+A seed draws one of three kinds of settings:
+
+    defaults     those of Apache Kafka.  A session lasts nine seconds, and a follower may lag for thirty
+    unset        what minikafka uses if nothing is set; it finds a dead broker sooner than Kafka does
+    short        timeouts below a second, and drawn values for min.insync.replicas, flushing, codecs and segments
+
+Source: Kafka's documentation, "Broker Configs".  Next: simulated.py runs a scenario on the cluster.
+"""
+
+from dataclasses import dataclass, replace
+
+from lab.faults.kafka.clients import Pace
+from lab.faults.kafka.compression import CODECS
+from lab.faults.kafka.nemesis import FAULTS, FLUSHED_FAULTS, LINK_FAULTS, Weather
+from lab.faults.kafka.simulated_cluster import Shape
+from simulation.world import World
+
+Settings = dict[str, object]
+
+KAFKAS_DEFAULTS: Settings = {
+    "broker.heartbeat.interval.ms": 2000,
+    "broker.session.timeout.ms": 9000,
+    "controller.quorum.election.timeout.ms": 1000,
+}
+"""The defaults of Apache Kafka that differ from ours."""
+SLOWNESS = {"defaults": 8, "unset": 5, "short": 1}
+"""Faults last so many times longer, and clients are so many times slower.  Otherwise no fault would outlast a timeout."""
+SEGMENTS: dict[str, Settings] = {
+    "1 GiB": {},
+    "40 batches": {"log.index.size.max.bytes": 256, "log.index.interval.bytes": 150},
+    "6 batches": {"log.index.size.max.bytes": 72, "log.index.interval.bytes": 0},
+}
+"""`segment.bytes` cannot be below 1 MiB, so a small segment ends because its index is full."""
+QUICK_RETENTION: Settings = {"log.retention.check.interval.ms": 500, "log.segment.delete.delay.ms": 100}
+
+
+@dataclass(frozen=True)
+class Layout:
+    """The shape of one seed.
+
+    controllers   the first so many nodes are controllers as well as brokers
+    flushed       each write gets an fsync
+    compression   the `compression.type` of the brokers
+    """
+
+    nodes: int = 3
+    controllers: int = 3
+    replicas: int = 3
+    settings: str = "short"
+    min_isr: int = 1
+    flushed: bool = False
+    compression: str = "producer"
+    segments: str = "1 GiB"
+
+    @property
+    def slowness(self) -> int:
+        return SLOWNESS[self.settings]
+
+    def apply_to(self, shape: Shape) -> None:
+        """Give `shape`, which has short timeouts, the nodes and the settings of this layout."""
+        shape.nodes = tuple(range(1, self.nodes + 1))
+        shape.voters = shape.nodes[: self.controllers]
+        shape.slowness, shape.rebuilds_indexes = self.slowness, True
+        if self.settings == "short":
+            shape.settings |= self._internal_topics(self.replicas, self.min_isr) | SEGMENTS[self.segments]
+            shape.settings |= QUICK_RETENTION | {
+                "default.replication.factor": self.replicas,
+                "min.insync.replicas": self.min_isr,
+                "log.flush.interval.messages": 1 if self.flushed else 2**63 - 1,
+                "compression.type": self.compression,
+            }
+        else:
+            shape.settings = dict(KAFKAS_DEFAULTS) if self.settings == "defaults" else {}
+            if self.nodes == 2:  # the internal topics have three replicas by default, so two brokers must change that
+                shape.settings |= self._internal_topics(replicas=2, min_isr=1)
+
+    @staticmethod
+    def _internal_topics(replicas: int, min_isr: int) -> Settings:
+        return {
+            "offsets.topic.replication.factor": replicas,
+            "transaction.state.log.replication.factor": replicas,
+            "transaction.state.log.min.isr": min_isr,
+        }
+
+    def faults(self) -> tuple[str, ...]:
+        """Return the faults that can happen to this cluster, and under which it promises to lose nothing."""
+        left_out = set(LINK_FAULTS if self.nodes == 1 else ())
+        if not self.flushed:
+            left_out |= {*FLUSHED_FAULTS, "power_loss"} if self.min_isr == 1 else {*FLUSHED_FAULTS}
+        return tuple(fault for fault in FAULTS + FLUSHED_FAULTS if fault not in left_out)
+
+    def weather(self, weather: Weather) -> Weather:
+        """Return `weather`, which is made for short timeouts, for this cluster."""
+        return replace(
+            weather,
+            flushed=self.flushed,
+            min_isr=self.min_isr,
+            between_s=self.longer(weather.between_s),
+            lasts_s=self.longer(weather.lasts_s),
+            in_sync_s=weather.in_sync_s * self.slowness,
+            most_s=weather.most_s * self.slowness,
+        )
+
+    def pace(self, pace: Pace) -> Pace:
+        """Return `pace`, which is made for short timeouts, for this cluster."""
+        return replace(
+            pace,
+            think_s=self.longer(pace.think_s),
+            retry_s=self.longer(pace.retry_s),
+            answer_s=pace.answer_s * self.slowness,
+            produce_timeout_ms=pace.produce_timeout_ms * self.slowness,
+            fetch_wait_ms=pace.fetch_wait_ms * self.slowness,
+        )
+
+    def longer(self, range_s: tuple[float, float]) -> tuple[float, float]:
+        return range_s[0] * self.slowness, range_s[1] * self.slowness
+
+
+def draw_layout(world: World) -> Layout:
+    """Return the layout that the seed of `world` draws."""
+    nodes = world.draw("nodes", (1, 2, 2, 3, 3, 3, 3, 4, 5))
+    controllers = world.draw("controllers", [each for each in (1, 2, 3, 3, 3, 3, 5, 5) if each <= nodes])
+    replicas = world.draw("replication factor", [each for each in (1, 2, 2, 2, 3, 3, 3, 3, 4, 5) if each <= nodes])
+    settings = world.draw("settings", ("defaults",) * 3 + ("unset",) + ("short",) * 7)
+    if settings != "short":
+        return Layout(nodes, controllers, replicas, settings)
+    return Layout(
+        nodes,
+        controllers,
+        replicas,
+        min_isr=world.draw("min.insync.replicas", [each for each in (1, 2, 2, 2, 3) if each <= replicas]),
+        flushed=world.draw("flush", ("never", "each write")) == "each write",
+        compression=world.draw("compression.type", ("producer", "producer", "uncompressed", *CODECS[1:])),
+        segments=world.draw("segments", tuple(SEGMENTS)),
+    )
