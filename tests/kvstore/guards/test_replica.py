@@ -1,11 +1,11 @@
-"""When a replica writes, reads, and goes on under the same actor."""
+"""When a replica writes and reads, and which actors a copy keeps."""
 
 from unittest.mock import patch
 
 import pytest
 
 from kvstore.replica import Change
-from kvstore.versions import decode
+from kvstore.versions import ACTORS_MAX, NOTHING, decode, encode, overwrite, write
 from tests.kvstore.guards.stepped import KEY, A, B, stepped
 
 
@@ -46,3 +46,10 @@ async def test_a_copy_that_was_made_from_ours_is_stored_without_a_read(cluster):
     with patch.object(cluster.nodes[B].store, "read", side_effect=AssertionError):
         cluster.nodes[B].replica.merge(KEY, copy, made_from)
     assert cluster.held() == {A: [b"new"], B: [b"new"]}
+
+
+def test_an_overwrite_prunes_a_vector_that_many_siblings_have_kept_large():
+    held = NOTHING
+    for actor in range(ACTORS_MAX + 5):
+        held = write(held, {}, actor, 0, (), b"blind")
+    assert len(decode(overwrite(encode(held), {}, 0, 0, (), b"new")).vector) == ACTORS_MAX
