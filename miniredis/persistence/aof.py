@@ -20,7 +20,8 @@ What `appendfsync` promises for a power failure (a killed process loses nothing 
     no         The changes that the kernel has not yet put on the disk are lost, about 30 s of them.
 
 Redis holds back its write() for up to 2 s while an fsync is running, since the two block each other in the kernel.
-Here a write is never held back, as replies leave only after it.
+Here a write is never held back, as replies leave only after it.  But if that write fails under `everysec` or `no`, the
+replies of its turn still leave, as in Redis.  Their changes are only queued until the disk works again.
 
 Source: Redis 7.2 `aof.c`, feedAppendOnlyFile and flushAppendOnlyFile; redis.conf, "appendfsync".
 """

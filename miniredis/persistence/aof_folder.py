@@ -10,10 +10,10 @@ If the log is in use, a rewrite adds its new increment to the manifest at once. 
 both increments are still the log.  If there is no usable log (it was off, or an fsync failed), the new increment is
 useless without the new base.  So it waits under a temporary name until that base is durable.
 
-If files are there but no manifest, half of a backup may have been restored.  Such files are not a log, so the server starts
-empty.  They may be somebody's only data, so no new file gets the name of one of them.  There is one exception, which Redis
-has too: if the first increment is alone and whole, the server appends to it, and the next start reads all of it.  (Redis
-appends to it beside an old base as well, and writes over that base.)
+If files are there that no manifest names, the manifest may be lost, cut or older than they are.  Such files are no part of
+the log, so the server starts without them and warns.  They may be somebody's only data, so no new file gets the name of one
+of them.  There is one exception, which Redis has too: if the first increment is alone and whole, the server appends to it,
+and the next start reads all of it.  (Redis appends to it beside an old base as well, and writes over that base.)
 
 Source: Redis 7.2 `aof.c`, openNewIncrAofForAppend, backgroundRewriteDoneHandler, aofUpgradePrepare.
 """
@@ -24,7 +24,8 @@ import errno
 import logging
 import re
 from collections.abc import Iterable
-from contextlib import suppress
+from contextlib import closing, suppress
+from fnmatch import filter as matching
 from posixpath import dirname, join
 
 from durable.disk import Disk, DiskError, File
@@ -35,6 +36,7 @@ from miniredis.persistence.aof_reader import ends_whole
 logger = logging.getLogger("miniredis")
 
 WAITING_INCREMENT = "temp-{prefix}.incr"
+UNFINISHED_BASE = "temp-rewriteaof-bg-{}.aof"  # with the id of the process
 
 
 class LogFolder:
@@ -52,7 +54,7 @@ class LogFolder:
         self.path = join(directory, folder)
         self.manifest_name = f"{prefix}.manifest"
         self.manifest = Manifest()
-        self._found: dict[str, int] = {}  # files with data and without a manifest, and their numbers
+        self._found: dict[str, int] = {}  # the files with data that no manifest names, and their numbers
         self._unsure = False  # the manifest is in place, but an older one may be what the disk holds
 
     def path_of(self, file: LogFile) -> str:
@@ -70,13 +72,14 @@ class LogFolder:
     # -- at the start ---------------------------------------------------------------------------------------------
 
     def read(self) -> None:
-        """Read the manifest, if there is one.  Raises ManifestError, OSError."""
+        """Read the manifest, if there is one, and look for files that it does not name.  Raises ManifestError, OSError."""
         path = join(self.path, self.manifest_name)
         if self.disk.exists(path):
             self.manifest = parse(self.disk.read(path).decode("utf-8", "surrogateescape"))
-        if not self.exists and self.disk.exists(self.path):
+        if self.disk.exists(self.path):
             names = re.compile(re.escape(self.prefix) + r"\.(\d+)\.(base|incr)\.\w+")
-            found = {name: names.fullmatch(name) for name in self.disk.listdir(self.path)}
+            named = {file.name for file in (*self.manifest.files, *self.manifest.history)}
+            found = {name: names.fullmatch(name) for name in self.disk.listdir(self.path) if name not in named}
             self._found = {
                 name: int(match[1]) for name, match in found.items() if match and self.disk.size(join(self.path, name))
             }
@@ -107,10 +110,19 @@ class LogFolder:
         logger.info("took over the append-only file %s of an older version into %s", self.prefix, self.path)
 
     def check(self) -> None:
-        """Raise ManifestError if a file that the manifest names is missing."""
+        """Raise ManifestError if a file that the manifest names is missing.  Warn of the other signs of lost data."""
         for file in self.manifest.files:
             if not self.disk.exists(self.path_of(file)):
                 raise ManifestError(f"the manifest names {file.name}, which is not there")
+            if file.name.endswith(".rdb") and not self.disk.size(self.path_of(file)):  # even no keys take some bytes
+                logger.warning("%s is empty: the keys that it held are lost", file.name)
+        if self.exists:
+            self._warn_of_found()
+
+    def _warn_of_found(self) -> None:
+        if self._found:
+            names = ", ".join(sorted(self._found))
+            logger.warning("no manifest names %s: the server neither reads nor changes these files", names)
 
     def clean(self) -> None:
         """Delete what a crash left undeleted."""
@@ -119,6 +131,16 @@ class LogFolder:
         waiting = self._waiting_path()
         if self.disk.exists(waiting):
             self.disk.unlink(waiting)
+
+    def delete_unfinished_bases(self) -> None:
+        """Delete the files of rewrites that a crash has ended.  Each may be as large as the data.  Raises OSError.
+
+        If the folder holds the log of another server too, such a file may be in use.  Then all of them stay.
+        """
+        names = self.disk.listdir(self.path)
+        if matching(names, "*.manifest") == [self.manifest_name]:
+            for name in matching(names, UNFINISHED_BASE.format("*")):
+                self.disk.unlink(join(self.path, name))
 
     # -- files to append to ---------------------------------------------------------------------------------------
 
@@ -147,35 +169,28 @@ class LogFolder:
         Raises OSError.
         """
         first = self.manifest.next_increment(self.prefix)
-        if not self._found:
-            return "w"
         if set(self._found) == {first.name} and ends_whole(self.disk, self.path_of(first)):
             logger.warning(
                 "no manifest names %s: new writes are appended to it, and the next start reads all of it", first.name
             )
             self._found.clear()
             return "a"
-        logger.warning(
-            "no manifest names %s: the server neither reads nor changes these files", ", ".join(sorted(self._found))
-        )
+        self._warn_of_found()
         return "w"
 
     def open_last(self) -> File:
-        """Open the last increment, or create one if there is none, and make it durable.  Raises OSError.
+        """Make the whole log durable, and open its last increment, or a new one if there is none.  Raises OSError.
 
-        A killed process leaves bytes and names that are written but not durable.  They have been loaded and will be
-        shown to clients, so from now on a power failure must not take them back.
+        A killed process leaves bytes and names that are written but not durable, and so does copying a backup.  They have
+        been loaded and will be shown to clients, so from now on a power failure must not take them back.
         """
+        for each in self.manifest.files:
+            with closing(self.disk.open(self.path_of(each))) as file:
+                file.fsync_now()
         if not self.manifest.increments:
             return self.open_next()
-        file = self.disk.open(self.path_of(self.manifest.increments[-1]), "a")
-        try:
-            file.fsync_now()
-            self.disk.fsync_dir(self.path)
-        except OSError:
-            file.close()
-            raise
-        return file
+        self.disk.fsync_dir(self.path)
+        return self.disk.open(self.path_of(self.manifest.increments[-1]), "a")
 
     def open_next(self) -> File:
         """Add an increment to the log, and return it opened.  After an OSError, keep using the previous one."""

@@ -33,9 +33,9 @@ from miniredis.wire.requests import COUNTS, LENGTHS, Request
 
 logger = logging.getLogger("miniredis")
 
-CHUNK = 256 * 1024  # bytes read at once
-SPLIT_MAX = 4 * CHUNK  # bytes; more means one huge command, and splitting that might take ten times its size
-STEP = 64  # commands between two pauses
+CHUNK = 64 * 1024  # bytes that are read and parsed at once
+SPLIT_MAX = 1024 * 1024  # bytes; more means one huge command, and splitting that might take ten times its size
+STEP = 8  # commands between two pauses
 ERRORS_LOGGED = 5
 NEVER = -1
 SNAPSHOT = b"REDIS"  # how a snapshot begins

@@ -11,7 +11,8 @@ After a failure, writes are refused with MISCONF:
     a snapshot failed      until one succeeds, if there are save points and `stop-writes-on-bgsave-error` is on
     the log failed         until a write succeeds; after a failed fsync, until a rewrite has built a new log
 
-If the log fails under `appendfsync always`, the process ends, because only durable changes may be acknowledged.
+The server tries each of these again by itself.  If the log fails under `appendfsync always`, the process ends, because
+only durable changes may be acknowledged.
 
 Source: Redis 7.2 `rdb.c`, `aof.c`, and in `server.c` serverCron, writeCommandsGetDiskErrorMessage, finishShutdown.
 """
@@ -54,7 +55,7 @@ __all__ = [
 
 logger = logging.getLogger("miniredis")
 
-SLICE_US = 10_000  # how long loading runs before clients are served again
+SLICE_US = 3_000  # how long loading runs before clients are served again
 SLICE_STEPS = 1_000  # the limit of a slice in the simulator, where computing takes no time
 
 SNAPSHOT_FAILED = (
@@ -101,6 +102,7 @@ class FilePersistence:
         self.slice_steps = SLICE_STEPS
         self.rest: Callable[[], Awaitable[None]] = partial(asyncio.sleep, 0)  # others get their turn between slices
         self.settings.on_change(self._switch_log, "appendonly")
+        self.settings.on_change(lambda _: self._judge_writes(), "save", "stop-writes-on-bgsave-error")
 
     def _new_folder(self) -> LogFolder:
         settings = self.settings
@@ -142,7 +144,10 @@ class FilePersistence:
             engine.refresh_time()
             if settings.appendonly:
                 self._open_log(restore.found)
+            elif self.folder.exists and not restore.found:
+                logger.warning("appendonly is off and there is no snapshot: %s is not read", self.folder.path)
             self.folder.clean()
+            self._saver.warn_of_unfinished()
         except UNREADABLE as error:
             raise LoadFailed(f"cannot read {restore.reading or 'the data'}: {error}") from error
         engine.loading = False
@@ -158,7 +163,7 @@ class FilePersistence:
         for done in range(self.slice_steps):
             if next(steps, self) is self:
                 return False
-            if done % 16 == 15 and clock.monotonic_us() > until_us:
+            if done % 4 == 3 and clock.monotonic_us() > until_us:
                 break
         return True
 
@@ -170,6 +175,7 @@ class FilePersistence:
                 logger.warning("appendonly is on and there is no log: %s is not read", self.snapshot_path)
             file = self.folder.begin(snapshot_bytes(self.engine, Progress(), base=True))
         self.log.open(file)
+        self.folder.delete_unfinished_bases()
         self.engine.propagate_to = self.log.append
         base = self.folder.manifest.base
         self._measure(self.disk.size(self.folder.path_of(base)) if base else 0)
@@ -242,6 +248,7 @@ class FilePersistence:
     def _log_failed(self, error: OSError | None) -> None:
         """Handle a failed write or fsync of the log.  None means that the log works again."""
         self.state.last_write_ok = error is None
+        self._rewriter.short_of_room |= error is not None
         if error is not None and self.settings.appendfsync == "always":
             self._on_fatal(f"cannot write the append-only file, and appendfsync is always ({error})")
         self._judge_writes()
@@ -288,7 +295,7 @@ class FilePersistence:
     def _start_what_is_due(self, now_ms: int) -> None:
         state, settings, dirty = self.state, self.settings, self.engine.dirty
         rewrite_allowed = self._rewriter.may_try(now_ms)
-        if state.rewrite_scheduled and rewrite_allowed:
+        if (state.rewrite_scheduled and rewrite_allowed) or (self.log.is_open and self._rewriter.can_free_room()):
             self.begin_rewrite()
             return
         may_try = self._saver.may_try(now_ms)
@@ -300,8 +307,8 @@ class FilePersistence:
         if self.log.is_open and rewrite_allowed and self._rewriter.log_has_grown():
             logger.info("the append-only file has grown from %d to %d bytes", state.log_base_size, state.log_size)
             self.begin_rewrite()
-        elif state.save_scheduled and may_try:
-            self.begin_save()
+        elif (state.save_scheduled or self.engine.write_error == SNAPSHOT_FAILED) and may_try:
+            self.begin_save()  # while writes are refused, the changes that a save point waits for cannot come
 
     # -- snapshots and rewrites -----------------------------------------------------------------------------------
 

@@ -1,7 +1,8 @@
 """Rewriting the log: a child writes a new base, which replaces the old base and the commands after it.
 
 A rewrite shortens a log that has grown.  It also completes a log that was just switched on, or whose fsync failed.
-files.py decides when to rewrite, and aof_folder.py exchanges the files.
+And it gives back the space of deleted data after the disk was full.  files.py decides when to rewrite, and
+aof_folder.py exchanges the files.
 
 Source: Redis 7.2 `aof.c`.
 """
@@ -15,7 +16,7 @@ from posixpath import join
 from typing import TYPE_CHECKING, Any
 
 from miniredis.persistence.aof import Log
-from miniredis.persistence.aof_folder import LogFolder
+from miniredis.persistence.aof_folder import UNFINISHED_BASE, LogFolder
 from miniredis.persistence.child import RETRY_MS, Child, remove_temporary, temporary_name
 
 if TYPE_CHECKING:
@@ -42,6 +43,7 @@ class Rewriter:
         self._child = child
         self._on_rewritten = on_rewritten
         self._rewrite_after_ms = 0
+        self.short_of_room = False  # the log or a rewrite could not be written, and no rewrite has begun since
 
     def may_try(self, now_ms: int) -> bool:
         """Return False while the delay after failed rewrites lasts."""
@@ -55,12 +57,23 @@ class Rewriter:
         growth = state.log_size * 100 // (state.log_base_size or 1) - 100
         return growth >= int(percentage)
 
+    def can_free_room(self) -> bool:
+        """Return whether the disk was short of room, and a rewrite would now give back much of it.
+
+        Redis waits until the log has grown.  But on a full disk it cannot grow, however much of its data is deleted.
+        """
+        allowed = self.settings.auto_aof_rewrite_percentage and self.log.error is None
+        return bool(self.short_of_room and allowed and self._is_mostly_dead())
+
+    def _is_mostly_dead(self) -> bool:
+        return self.state.log_size > 2 * self.engine.eviction.used()
+
     def begin(self) -> bool:
         """Start a child that writes the base of a new log; commands go to a new increment from now on."""
         if self._child.running:
             return False
         state = self.state
-        state.rewrite_scheduled = False
+        state.rewrite_scheduled = self.short_of_room = False
         state.rewrites += 1
         try:
             self.disk.mkdir(self.folder.path)
@@ -73,7 +86,7 @@ class Rewriter:
             logger.error("cannot begin to rewrite the append-only file: %s", error)
             self._failed()
             return False
-        path = join(self.folder.path, temporary_name(self.engine, "temp-rewriteaof-bg-{}.aof"))
+        path = join(self.folder.path, temporary_name(self.engine, UNFINISHED_BASE))
         done = partial(self._ended, self.log.is_open, self.log.incomplete)
         if not self._child.begin("aof", path, done):
             self._failed()
@@ -108,6 +121,7 @@ class Rewriter:
         state = self.state
         state.last_rewrite_ok = False
         state.rewrite_failures += 1
+        self.short_of_room = not self._is_mostly_dead()  # if even so little data does not fit, only the delay helps
         if self.log.incomplete and self.log.error is not None:
             self._rewrite_after_ms = self.engine.clock.now_ms() + RETRY_MS  # until then all writes are refused
         elif (extra := state.rewrite_failures - REWRITE_FAILURES) >= 0:

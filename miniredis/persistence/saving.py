@@ -10,6 +10,8 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable
+from contextlib import suppress
+from fnmatch import filter as matching
 from posixpath import join
 from typing import TYPE_CHECKING, Any
 
@@ -22,6 +24,8 @@ if TYPE_CHECKING:
     from miniredis.engine import Engine
 
 logger = logging.getLogger("miniredis")
+
+UNFINISHED = "temp-{}.rdb"  # with the id of the process
 
 
 class Saver:
@@ -42,6 +46,14 @@ class Saver:
         settings = self.settings
         return join(str(settings.dir), str(settings.dbfilename))
 
+    def warn_of_unfinished(self) -> None:
+        """Name the files of saves that a crash may have ended.  They stay, because other servers may share the folder."""
+        with suppress(OSError):
+            if names := matching(self.disk.listdir(self.settings.dir), UNFINISHED.format("*")):
+                logger.warning(
+                    "delete these unfinished snapshots, unless another server writes them: %s", " ".join(names)
+                )
+
     def may_try(self, now_ms: int) -> bool:
         """Return False while the delay after a failed background save lasts."""
         return self.state.last_save_ok or now_ms - self._tried_ms > RETRY_MS
@@ -50,7 +62,7 @@ class Saver:
         """Write a snapshot now, while everyone waits."""
         state, engine = self.state, self.engine
         self._child.cancel("rdb")  # it writes to a file of the same name, and its older copy would replace this one
-        aside = join(self.settings.dir, temporary_name(self.engine, "temp-{}.rdb"))
+        aside = join(self.settings.dir, temporary_name(self.engine, UNFINISHED))
         state.saves += 1
         try:
             file = self.disk.open(aside, "w")
@@ -83,7 +95,7 @@ class Saver:
         self.state.save_scheduled = False
         self._dirty_before = self.engine.dirty
         self._tried_ms = self.engine.clock.now_ms()
-        path = join(self.settings.dir, temporary_name(self.engine, "temp-{}.rdb"))
+        path = join(self.settings.dir, temporary_name(self.engine, UNFINISHED))
         if not self._child.begin("rdb", path, self._ended):
             self.state.last_save_ok = False
             self._on_result()

@@ -48,7 +48,7 @@ BUGS = [
         Change(Replay._end_is_cut, "file.truncate(self.position)", "pass"),
         verdict="Bad file format", needs=CRASHES, seed=3),
     Bug("no-fsync-after-loading", "The loaded log counts as durable, although it may be only in the page cache.",
-        Change(LogFolder.open_last, "file.fsync_now()", "return file"),
+        Change(LogFolder.open_last, "file.fsync_now()", "pass"),
         verdict="after it had read", needs=CRASHES, seed=27),
     Bug("half-a-transaction", "The commands of a MULTI are replayed although its EXEC is missing from the log.",
         Change(Replay._replay, "unit.append((command, request, end))", "self._run(command, request, end)"),

@@ -271,6 +271,14 @@ def test_files_without_their_manifest_are_never_written_over(disk, found, read_n
         assert {name: disk.read(f"appendonlydir/appendonly.aof.{name}") for name in found} == found
 
 
+def test_an_increment_whose_line_is_cut_from_the_manifest_is_not_written_over(disk):
+    append(folder_on(disk).begin([b"base;"]), OLD)
+    append(disk.open("appendonlydir/appendonly.aof.manifest", "w"), b"file appendonly.aof.1.base.rdb seq 1 type b\n")
+    append(folder_on(disk).open_last(), b"new;")
+    assert content(folder_on(disk)) == b"base;new;"
+    assert disk.read("appendonlydir/appendonly.aof.1.incr.aof") == OLD
+
+
 def test_a_log_that_is_switched_on_spares_such_files_too(disk):
     disk.mkdir("appendonlydir")
     append(disk.open("appendonlydir/appendonly.aof.1.incr.aof", "w"), OLD)

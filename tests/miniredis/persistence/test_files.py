@@ -7,7 +7,7 @@ from random import Random
 import pytest
 
 from durable.disk import DiskError
-from miniredis.persistence.files import LoadFailed
+from miniredis.persistence.files import RETRY_MS, LoadFailed
 from miniredis.process.host import ShutdownWish
 from simulation.disk import SimulatedDisk
 from tests.miniredis.persistence.kept_engine import Server, killed_and_started, new_disk, started
@@ -212,6 +212,18 @@ async def test_a_full_disk_refuses_writes_until_there_is_room():
     assert sorted(again.data()[0]) == [b"a", b"b", b"d"]
 
 
+@pytest.mark.parametrize(("percentage", "rewrites"), [(100, 1), (0, 0)])
+async def test_after_a_full_disk_a_log_of_deleted_data_is_rewritten_however_small_it_is(percentage, rewrites):
+    server = await started(new_disk(), appendonly=True, auto_aof_rewrite_percentage=percentage)
+    server.disk.fail_next("append", errno.ENOSPC)
+    server("SET", "a", "x" * 5000)
+    await server.later(1200)
+    assert (server.state.last_write_ok, server.state.rewrites) == (True, 0)
+    server("DEL", "a")
+    await server.later(1200)
+    assert server.state.rewrites == rewrites
+
+
 async def test_under_always_a_failed_write_ends_the_server_before_it_answers():
     server = await started(new_disk(), appendonly=True, appendfsync="always")
     server.disk.fail_next("append", errno.EIO)
@@ -319,10 +331,11 @@ async def test_a_failed_snapshot_refuses_writes_until_one_succeeds():
     assert server("GET", "a") == b"$1\r\n1\r\n"
     assert server.disk.listdir(".") == []
     server("CONFIG", "SET", "stop-writes-on-bgsave-error", "no")
-    await server.later(100)
     assert server("SET", "b", 1) == b"+OK\r\n"
     server("CONFIG", "SET", "stop-writes-on-bgsave-error", "yes")
-    assert server("SAVE") == b"+OK\r\n"
+    assert server("SET", "c", 1).startswith(b"-MISCONF")
+    await server.later(RETRY_MS + 100)  # long before the save point
+    await server.child_ends()
     assert server("SET", "c", 1) == b"+OK\r\n"
 
 
@@ -410,6 +423,25 @@ async def test_the_log_is_all_that_counts_where_there_is_one():
     server("SET", "a", 1)
     server("SAVE")
     assert (await killed_and_started(server, appendonly=True)).data() == {}
+
+
+async def test_a_start_that_passes_over_the_only_data_says_so(caplog):
+    server = await started(new_disk(), appendonly=True)
+    server("SET", "a", 1)
+    assert (await killed_and_started(server)).data() == {}
+    assert "appendonlydir is not read" in caplog.text
+
+
+@pytest.mark.parametrize("shared", [False, True])
+async def test_a_start_deletes_an_unfinished_rewrite_unless_it_may_be_that_of_another_server(shared, caplog):
+    server = await started(new_disk(), appendonly=True)
+    base = "appendonlydir/temp-rewriteaof-bg-7.aof"
+    server.disk.restore(
+        {base: b"REDIS", "temp-7.rdb": b"REDIS"} | ({"appendonlydir/b.manifest": b""} if shared else {})
+    )
+    await killed_and_started(server, appendonly=True)
+    assert server.disk.exists(base) == shared
+    assert server.disk.exists("temp-7.rdb") and "temp-7.rdb" in caplog.text
 
 
 async def test_a_stop_saves_as_the_save_points_ask_or_as_it_is_told():
