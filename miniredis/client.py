@@ -82,7 +82,14 @@ class Client(Connection):
             session.run(requests)
         elif reader.buffered:
             self.check_query_buffer(reader.buffered)
-        if session.careful or session.blocked or session.closing or reader.error or not reader.authenticated:
+        if (
+            session.careful
+            or session.blocked
+            or session.queue
+            or session.closing
+            or reader.error
+            or not reader.authenticated
+        ):
             self._settle()
         if session.out:
             self.server.queue_replies(self)
@@ -106,7 +113,7 @@ class Client(Connection):
         return len(self.backlog)
 
     def _settle(self) -> None:
-        """Handle the unusual results of requests: a login, a subscription, a protocol error, or a blocked client."""
+        """Handle the unusual results of requests: a login, a subscription, a protocol error, or a wait."""
         session = self.session
         must_log_in = not session.authenticated and self.engine.acl.login_required
         if must_log_in:
@@ -116,7 +123,9 @@ class Client(Connection):
         # The output limit of STRANGER holds until the first login.  RESET does not bring it back.
         if session.type != self.kind and not (must_log_in and self.kind == STRANGER):
             self._enter_class(session.type)
-        if isinstance(self.reader.error, CrossProtocol) and not session.blocked and not self.closing:
+        if session.queue and not session.blocked and not session.closing:
+            self.give_way()  # an error of the reader comes after the queued requests
+        elif isinstance(self.reader.error, CrossProtocol) and not session.blocked and not self.closing:
             self.server.log_foreigner(session.address)
             session.out.clear()
             self.abort("HTTP")
@@ -135,6 +144,8 @@ class Client(Connection):
 
     def resumed(self) -> None:
         """Run the requests that arrived while the client was held back."""
+        if self.session.queue and self.backlog:
+            self.give_way()  # the queued requests are the work of this turn
         self.session.go_on()
         self._settle()
         if self.session.out:

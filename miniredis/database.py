@@ -371,6 +371,23 @@ class Database:
         self._empty()
         return count
 
+    def clear_lazily(self) -> int:
+        """Remove everything as `clear` does, but free the memory of a large database over the next turns."""
+        if self.shards:
+            self._free_soon([self.shards, self.keys.lists, self.expiring.lists], SHARDS)
+        return self.clear()
+
+    def _free_soon(self, garbage: list[list[Any]], steps: int) -> None:
+        """Drop an equal part of each list in each of the next `steps` turns.  Python frees an object when it is dropped."""
+
+        def step() -> None:
+            for each in garbage:
+                del each[len(each) - len(each) // steps :]
+            if steps > 1:
+                self._free_soon(garbage, steps - 1)
+
+        self.engine.call_later(0, step)
+
     def _empty(self) -> None:
         self.engine.eviction.booked -= sum(sum(shard.weights.values()) for shard in self.all_shards)
         self.values, self.expires, self.touched, self.weights = {}, {}, {}, {}

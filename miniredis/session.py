@@ -52,6 +52,12 @@ MAY = Flag.LOADING | Flag.STALE
 REPLY_BUFFER = 16 * 1024
 """Bytes that no output limit counts: in Redis they fit into a buffer that each client has."""
 
+RUN_US_MAX = 3_000
+"""How long one pipeline may run before the other clients are served.  It is checked once a millisecond.
+
+The connection cuts its input into slices (serving/fairness.py).  But few bytes can ask for much work, as PUBLISH does.
+"""
+
 
 class Session:
     """The state of one client."""
@@ -83,7 +89,7 @@ class Session:
         self.out: list[bytes] = []  # what is to be sent, in order
         self.output_limit = 0  # bytes that one turn may collect in `out`; 0 is no limit
         self.collected = 0  # bytes in `out`, counted while there is a limit
-        self.queue: deque[Request] = deque()  # read, but not to be run before a blocked command has its reply
+        self.queue: deque[Request] = deque()  # read, but waiting for a blocked command or for the next turn
         self.blocked = False
         self.closing: str | None = None  # why the connection ends once `out` is sent
         self.scheduled = False  # the session is in engine.to_flush
@@ -127,16 +133,17 @@ class Session:
     # -- requests in ----------------------------------------------------------------------------------------------
 
     def run(self, requests: Iterable[Request]) -> None:
-        """Carry out `requests` in order.  When one must wait, those behind it wait in `queue`."""
+        """Carry out `requests` in order.  When one must wait or the time is used, the rest waits in `queue`."""
         if self.blocked or self.queue:
             self.queue.extend(requests)
             return
         engine = self.engine
         out = self.out
         now_us = engine.clock.monotonic_us
-        started = now_us()
+        began = started = now_us()
         if started > engine.refresh_at_us:
             engine.refresh_time()
+        look_at_us = engine.refresh_at_us  # a copy, because a command may refresh the time by itself
         remaining = iter(requests)
         command = None
         for request in remaining:
@@ -152,6 +159,8 @@ class Session:
                 started = now_us()
                 if started > engine.refresh_at_us:
                     engine.refresh_time()
+                if started - began > RUN_US_MAX and self._postpone(remaining):
+                    break
                 continue
 
             # Run the command.  CPython calls a function much faster if the arguments are spelled out.
@@ -211,16 +220,26 @@ class Session:
             else:
                 self._note_slow(command, request, spent)
             started = ended
-            if ended > engine.refresh_at_us:
-                engine.refresh_time()
             if self.closing:
                 break
+            if ended > look_at_us:
+                engine.refresh_time()
+                look_at_us = engine.refresh_at_us
+                if ended - began > RUN_US_MAX and self._postpone(remaining):
+                    break
         if command is not None and command.fewest <= command.most:
             self.last_command = command.name
         self.last_used_ms = engine.now_ms
 
+    def _postpone(self, requests: Iterable[Request]) -> bool:
+        """Leave `requests` for the next turn, and return True.  Without a running event loop there is no next turn."""
+        if self.connection is None or self.engine.interrupted:
+            return False
+        self.queue.extend(requests)
+        return True
+
     def go_on(self) -> None:
-        """Run the requests that arrived while the session was blocked."""
+        """Run the requests that have waited in `queue`."""
         if self.queue and not self.blocked and not self.closing:
             requests, self.queue = self.queue, deque()
             self.run(requests)
@@ -312,10 +331,14 @@ class Session:
 
     def push(self, value: Any) -> None:
         """Queue a message or a notification.  If this client's own command caused it, it follows that command's reply."""
+        self.push_encoded(self.encode(value))
+
+    def push_encoded(self, data: bytes) -> None:
+        """Queue a push that is already encoded in this client's protocol."""
         if self.held_pushes is not None:
-            self.held_pushes.append(self.encode(value))
+            self.held_pushes.append(data)
             return
-        self._queue_output(self.encode(value))
+        self._queue_output(data)
         self.schedule()
 
     def release_pushes(self) -> None:

@@ -30,22 +30,16 @@ class PubSub:
     def publish(self, channel: bytes, message: bytes) -> int:
         """Send `message` to the listeners of `channel` and of patterns that match; returns how many."""
         receivers = 0
-        for session in self.channels.get(channel, ()):
-            session.push(Push([b"message", channel, message]))
-            receivers += 1
+        if listeners := self.channels.get(channel):
+            receivers += _send(listeners, Push([b"message", channel, message]))
         for pattern, listeners in self.patterns.items():
             if self._compiled[pattern].fullmatch(channel):
-                for session in listeners:
-                    session.push(Push([b"pmessage", pattern, channel, message]))
-                    receivers += 1
+                receivers += _send(listeners, Push([b"pmessage", pattern, channel, message]))
         return receivers
 
     def publish_shard(self, channel: bytes, message: bytes) -> int:
         """Send `message` to the listeners of a shard channel, and return their number.  Patterns do not apply."""
-        listeners = self.shard_channels.get(channel, ())
-        for session in listeners:
-            session.push(Push([b"smessage", channel, message]))
-        return len(listeners)
+        return _send(self.shard_channels.get(channel, {}), Push([b"smessage", channel, message]))
 
     def unsubscribe(self, table: dict[bytes, dict[Session, None]], name: bytes, session: Session) -> None:
         """Remove a subscription from one of the three tables.  A pattern without subscribers is forgotten."""
@@ -63,3 +57,13 @@ class PubSub:
         del listeners[session]
         if not listeners:
             del table[name]
+
+
+def _send(listeners: dict[Session, None], push: Push) -> int:
+    """Send `push` to all `listeners`, and return their number.  It is encoded only once for each protocol."""
+    encoded: dict[int, bytes] = {}
+    for session in listeners:
+        if session.protocol not in encoded:
+            encoded[session.protocol] = session.encode(push)
+        session.push_encoded(encoded[session.protocol])
+    return len(listeners)

@@ -5,15 +5,16 @@ Source: Redis 7.2 `db.c`.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from miniredis.command import FAST, READONLY, WRITE, command
+from miniredis.database import Database
 from miniredis.errors import RedisError, SyntaxFault
 from miniredis.numbers import parse_integer
 from miniredis.wire.replies import OK, Status
 
 if TYPE_CHECKING:
-    from miniredis.database import Database
     from miniredis.session import Session
 
 
@@ -26,9 +27,9 @@ def dbsize(db: Database) -> int:
 @command("FLUSHDB [ASYNC | SYNC]", WRITE, group="server")
 def flushdb(db: Database, *how: bytes) -> Status:
     """Remove every key of this database.  O(N) in its keys."""
-    _check_how(how)
+    clear = _way_to_clear(how)
     dirty = db.engine.dirty
-    db.engine.dirty += db.clear()
+    db.engine.dirty += clear(db)
     db.engine.tracking.invalidate_all()
     _write_down(db, (b"FLUSHDB", *how), dirty)
     return OK
@@ -37,19 +38,20 @@ def flushdb(db: Database, *how: bytes) -> Status:
 @command("FLUSHALL [ASYNC | SYNC]", WRITE, group="server")
 def flushall(db: Database, *how: bytes) -> Status:
     """Remove every key of every database.  O(N) in all keys."""
-    _check_how(how)
+    clear = _way_to_clear(how)
     engine, dirty = db.engine, db.engine.dirty
-    engine.dirty += sum(database.clear() for database in engine.databases)
+    engine.dirty += sum(map(clear, engine.databases))
     engine.tracking.invalidate_all()
     engine.persistence.everything_removed()
     _write_down(db, (b"FLUSHALL", *how), dirty)
     return OK
 
 
-def _check_how(how: tuple[bytes, ...]) -> None:
-    """Check the option ASYNC or SYNC.  In Redis it chooses the thread that frees the memory; here it has no effect."""
+def _way_to_clear(how: tuple[bytes, ...]) -> Callable[[Database], int]:
+    """Return the method that the option ASYNC or SYNC chooses.  Raises SyntaxFault."""
     if how and (len(how) > 1 or how[0].upper() not in (b"ASYNC", b"SYNC")):
         raise SyntaxFault
+    return Database.clear_lazily if how and how[0].upper() == b"ASYNC" else Database.clear
 
 
 def _write_down(db: Database, request: tuple[bytes, ...], dirty: int) -> None:

@@ -40,6 +40,11 @@ class Buckets:
     def __len__(self) -> int:
         return self.count
 
+    @property
+    def lists(self) -> list[list[bytes]]:
+        """The buckets themselves, for an owner that has dropped this index and frees it in steps."""
+        return self._buckets
+
     def add(self, key: bytes) -> None:
         digest = xxh3_64_intdigest(key, self._seed)
         index = digest & self._mask

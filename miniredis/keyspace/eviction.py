@@ -12,7 +12,8 @@ LRU algorithm").  The number is the key's *stamp* in `Database.touched`:
 not help either: it does not shrink when a key is removed, so eviction would never stop.  We therefore keep our own
 total while `maxmemory` is set.  After each change, the key's *weight* is computed again from its bytes and Python's
 overhead.  For a collection, the container is measured and the elements are sampled, as in MEMORY USAGE.  The
-interpreter itself, some 30 MB, is not counted.
+interpreter itself, some 30 MB, is not counted.  If CONFIG SET brings the limit, the present keys are weighed over several
+turns, and the total is too low until then.
 
 **When.**  Keys are evicted before a client's command, never within it.  So a transaction or a script finds what it has
 written itself, and stays one unit in the log.  Nothing is evicted during loading, because later commands in the log
@@ -25,7 +26,8 @@ Source: Redis 7.2 `evict.c`.
 from __future__ import annotations
 
 from bisect import insort
-from itertools import islice
+from collections.abc import Iterator
+from itertools import islice, repeat
 from sys import getsizeof
 from typing import TYPE_CHECKING, Any
 
@@ -49,6 +51,8 @@ LFU_INITIAL = 5  # above 0, so that a new key is not the first to be evicted
 LFU_MAX = 255
 POOL_SIZE = 16
 EVICTIONS_MAX = 2_000  # per command: a server that has much to free stays responsive, as in Redis
+EVICTING_US_MAX = 2_000  # the same limit as a time; the count is for the simulator, where computing takes none
+WEIGHINGS_MAX = 2_000  # per turn, after CONFIG SET has switched `maxmemory` on
 
 KEY_OVERHEAD = 150  # bytes: entries in the dicts of values, stamps and weights, and a pointer in a bucket
 EXPIRY_OVERHEAD = 90
@@ -100,6 +104,7 @@ class Eviction:
         self.next_database = 0
         self.full = False  # the last command began with too much data, and no key could be evicted
         self.timer: Timer | None = None  # it evicts what a command has left over
+        self._weigher: Timer | None = None  # it weighs the keys that were there before `maxmemory` was set
         self.configure()
 
     def configure(self) -> None:
@@ -111,8 +116,10 @@ class Eviction:
         weighing = self.limit > 0
         if weighing and not self.engine.weighing:
             self.engine.weighing = True
-            self._weigh_everything()
+            self._weigh_some(self._all_keys())
         elif not weighing:
+            if self._weigher is not None:
+                self._weigher.cancel()
             self.engine.weighing = False
             self.booked = 0
             for database in self.engine.databases:
@@ -126,15 +133,26 @@ class Eviction:
 
     # -- memory use -----------------------------------------------------------------------------------------------
 
-    def _weigh_everything(self) -> None:
-        self.booked = 0
-        for database in self.engine.databases:
-            for shard in database.all_shards:
-                for key, value in shard.values.items():
-                    if type(value) is Stream:
-                        value.weigh_groups()
-                    shard.weights[key] = weight_of(key, value)
-                self.booked += sum(shard.weights.values())
+    def _all_keys(self) -> Iterator[tuple[Database, bytes]]:
+        """Yield every key, until all have a weight.  Clients run meanwhile, and SWAPDB can make a walk miss some keys."""
+        databases = self.engine.databases
+        while unweighed := [database for database in databases if len(database.weights) < len(database)]:
+            for database in unweighed:
+                for shard in database.all_shards:
+                    yield from zip(repeat(database), list(shard.values))
+
+    def _weigh_some(self, keys: Iterator[tuple[Database, bytes]]) -> None:
+        """Weigh the next of `keys`, and leave the rest to a timer."""
+        count = 0
+        for database, key in islice(keys, WEIGHINGS_MAX):
+            if type(value := database.values.get(key)) is Stream:
+                value.weigh_groups()
+            self.weigh(database, key)
+            count += 1
+        if count == WEIGHINGS_MAX:
+            self._weigher = self.engine.call_later(0, lambda: self._weigh_some(keys))
+        elif self.used() > self.limit:
+            self._evict_soon()
 
     def weigh(self, database: Database, key: bytes) -> None:
         """Update the weight of a new or changed `key`.  `Database.delete` subtracts the weight of a removed key."""
@@ -231,16 +249,20 @@ class Eviction:
             raise OutOfMemory
 
     def evict(self) -> bool:
-        """Remove keys until the data fits, or EVICTIONS_MAX of them; False if the policy finds no key to remove."""
+        """Remove keys until the data fits or the turn is used.  Return False if the policy finds no key to remove."""
         if self.policy == "noeviction":
             return False
-        for _ in range(EVICTIONS_MAX):
+        now_us = self.engine.clock.monotonic_us
+        until_us = now_us() + EVICTING_US_MAX
+        for done in range(EVICTIONS_MAX):
             if self.used() <= self.limit:
                 return True
             victim = self._random_victim() if "random" in self.policy else self._worst_victim()
             if victim is None:
                 return False
             self._remove(*victim)
+            if done % 16 == 15 and now_us() > until_us:
+                break
         self._evict_soon()
         return True
 

@@ -10,8 +10,8 @@ import pytest
 
 import miniredis.database
 from lab.faults.redis.simulated import UNTIL_S, judge_miniredis
-from miniredis.keyspace.eviction import weight_of
-from miniredis.keyspace.shards import SPLIT_KEYS
+from miniredis.keyspace.eviction import WEIGHINGS_MAX, weight_of
+from miniredis.keyspace.shards import SHARDS, SPLIT_KEYS
 from miniredis.persistence.rdb import snapshot
 from simulation.runner import run_seed
 from tests.miniredis.engine_fixtures import Redis
@@ -85,6 +85,29 @@ def test_counted_keys_fill_the_shards_about_evenly_but_not_in_step():
     sizes = [len(shard.values) for shard in redis.client.database.all_shards]
     assert max(sizes) < SPLIT_KEYS / 100
     assert len(set(sizes)) > 20
+
+
+def test_an_asynchronous_flush_frees_the_keys_over_many_turns(split_early):
+    redis = Redis()
+    redis("MSET", *range(2000))
+    shards, buckets = redis.client.database.shards, redis.client.database.keys.lists
+    assert (redis.ask("FLUSHALL ASYNC"), redis.ask("DBSIZE"), redis.ask("SET 0 new")) == ("OK", 0, "OK")
+    assert len(shards) == SHARDS
+    redis.timers.timers.pop()[2]()
+    assert len(shards) == SHARDS - 1
+    redis.advance(0)
+    assert (shards, buckets, redis.ask("GET 0")) == ([], [], "new")
+
+
+@pytest.mark.parametrize("meanwhile", ["SWAPDB 0 1", "FLUSHALL", "DEL 0 3998", "SET new 1", "CONFIG SET maxmemory 0"])
+def test_the_keys_are_weighed_rightly_whatever_happens_between_two_turns(split_early, meanwhile):
+    at_once, in_turns = Redis(maxmemory=1 << 30), Redis()
+    for redis in (at_once, in_turns):
+        redis("MSET", *range(3 * WEIGHINGS_MAX))
+        redis.ask("CONFIG SET maxmemory 1gb")
+        redis.ask(meanwhile)
+        redis.advance(0)
+    assert in_turns.engine.eviction.booked == at_once.engine.eviction.booked
 
 
 def test_the_order_of_keys_does_not_depend_on_the_hash_seed():

@@ -1,0 +1,392 @@
+"""miniredis as the subject of the contracts.  An item is a key with a string.
+
+CONFIG REWRITE and ACL SAVE have no case in POWER, because they do not write to the `Disk` that holds the data.
+"""
+
+import asyncio
+from contextlib import suppress
+from contextvars import Context
+
+import pytest
+
+from lab.faults.frame import wait_until
+from lab.faults.planted import Change
+from lab.faults.redis.host import EndedByClients
+from lab.faults.redis.wire import Client, ReplyError, as_bytes, encode
+from miniredis.keyspace.eviction import Eviction
+from miniredis.persistence.aof_folder import LogFolder
+from miniredis.persistence.rewriting import Rewriter
+from miniredis.persistence.snapshotter import StepSnapshotter
+from miniredis.server import Server
+from miniredis.session import Session
+from miniredis.settings.options import OPTIONS
+from serving.readers import read_arguments
+from tests.contracts.cases import Folder, Job, Limit, Procedure, write_and_delete
+from tests.contracts.subject import PATIENCE_S, Refused, Subject
+
+PORT = 6379
+LOG = "data/appendonlydir"
+
+
+class ChildSnapshotter(StepSnapshotter):
+    """Computes the bytes outside the server's process, as a forked child does.  So they are not the server's work."""
+
+    def begin(self, path, chunks, done):
+        return super().begin(path, lambda progress: Context().run(list, chunks(progress)), done)
+
+
+class WithLog(Subject):
+    """A server whose reply says that the write is durable."""
+
+    options = "--appendonly yes --appendfsync always --save"
+    until_durable = ()  # the commands that a client sends after its writes
+
+    def build(self, host, request_stop):
+        host.disk.mkdir(self.folder)
+        line = f"--bind * --protected-mode no --dir data --rdbcompression no --enable-debug-command yes {self.options}"
+        settings = OPTIONS.load(read_arguments(line.split() + [""] * line.endswith("--save")).given)
+        snapshotter = ChildSnapshotter(host.disk, asyncio.get_running_loop().call_later)
+        server = Server(settings, clock=host.clock, random=host.random, disk=host.disk, snapshotter=snapshotter)
+        server.use_host(EndedByClients(server))
+        server.request_stop = request_stop
+        return server
+
+    @property
+    def engine(self):
+        return self.servers["n1"].engine
+
+    @property
+    def disk(self):
+        return self.world.host("n1").disk
+
+    async def connect(self):
+        return Client(await asyncio.open_connection("n1", PORT))
+
+    async def send(self, *commands):
+        """Send commands as one pipeline, and return their replies.  A command is a tuple or a line.  Raises Refused."""
+        client = await self.connect()
+        try:
+            replies = await client.pipeline(as_bytes(each.split() if type(each) is str else each) for each in commands)
+        finally:
+            await client.close()
+        for reply in replies:
+            if isinstance(reply, ReplyError):
+                raise Refused(str(reply))
+        return replies
+
+    async def write(self, items):
+        await self.send(*(("SET", number, item) for number, item in items.items()), *self.until_durable)
+
+    async def delete(self, numbers):
+        await self.send(("DEL", *numbers), *self.until_durable)
+
+    async def read(self):
+        (keys,) = await self.send("KEYS *")
+        return await self.send(*(("GET", key) for key in keys))
+
+    async def child_ends(self):
+        await wait_until("the child's end", lambda: not self.engine.persistence.state.child, PATIENCE_S, 0.001)
+
+    async def prober(self):
+        """Ask with TIME, which is also answered during loading.  If the server is down, connect as soon as it listens."""
+        client = await self.connect() if self.runs("n1") else None
+
+        async def ask():
+            nonlocal client
+            with suppress(ConnectionRefusedError):
+                client = client or await self.connect()
+                await client.call("TIME")
+
+        return ask
+
+
+class WithEverysec(WithLog):
+    """A server with the default `appendfsync`.  Its disk is tiny, so a tiny log is worth a rewrite."""
+
+    options = "--appendonly yes --auto-aof-rewrite-min-size 2kb --save"
+    until_durable = ("WAITAOF 1 0 0",)
+
+
+class WithSnapshots(WithLog):
+    options = "--save 1 1"
+    until_durable = ("SAVE",)
+
+    async def send(self, *commands):
+        await self.child_ends()  # or SAVE would be refused
+        return await super().send(*commands)
+
+    async def delete(self, numbers):
+        """Delete as the text of MISCONF advises: that error refuses DEL too."""
+        await self.send("CONFIG SET stop-writes-on-bgsave-error no")
+        await super().delete(numbers)
+        await self.send("CONFIG SET stop-writes-on-bgsave-error yes")
+
+
+class WithDefaults(WithLog):
+    options = ""
+
+
+# -- folders --------------------------------------------------------------------------------------------------------
+
+
+async def write_around_a_rewrite(subject, first):
+    """Leave a base with items, and one more increment after each run.  For that, the rewrite of the second run fails."""
+    if subject.owed:
+        subject.disk.fail_next("append", path="temp-rewriteaof")
+    await subject.put(range(first + 30, first + 35))
+    await subject.send("BGREWRITEAOF")
+    await subject.child_ends()
+    await write_and_delete(subject, first)
+
+
+NO_LENGTH = "Nothing says how long an increment is, or whose it is.  Any sequence of whole commands is a valid one."
+FOLDERS = {
+    "log": Folder(
+        WithLog,
+        says_loss="bytes are gone|no manifest names|is empty",
+        run=write_around_a_rewrite,
+        unseen={
+            (LOG, "missing emptied"): "The first start finds the same.",
+            (LOG, "older foreign"): "This folder is all that the server has.",
+            ("*.base.rdb", "foreign"): "The manifest has only the name of the base.",
+            ("*.incr.aof", "emptied older foreign"): NO_LENGTH,
+            ("*.incr.aof", "bit"): "Commands have no checksum, so a changed key or value is believed.",
+        },
+    ),
+    "snapshots": Folder(
+        WithSnapshots,
+        says_loss="is not read",
+        unseen={
+            ("data/dump.rdb", "missing"): "The first start finds the same.",
+            ("data/dump.rdb", "older foreign"): "This file is all that the server has.",
+        },
+    ),
+}
+
+# -- power ----------------------------------------------------------------------------------------------------------
+
+
+class WithLogOnceItExists(WithLog):
+    """A server whose operator writes `appendonly yes` into its configuration when the first log is complete."""
+
+    @property
+    def options(self):
+        return WithLog.options if self.disk.exists(f"{LOG}/appendonly.aof.manifest") else ""
+
+
+async def two_items(subject):
+    await subject.put([0, 1])
+
+
+async def save(subject):
+    await subject.remove([0])
+
+
+async def save_in_background(subject):
+    subject.allowed.add(subject.item(2))
+    await subject.send(("SET", 2, subject.item(2)), "BGSAVE")
+    await subject.child_ends()
+    subject.owed.add(subject.item(2))
+
+
+async def shut_down(subject):
+    """Stop during a background save, which the last snapshot must replace."""
+    subject.allowed |= {subject.item(0), subject.item(1)}
+    with suppress(EOFError):
+        await subject.send(("SET", 0, subject.item(0)), "BGSAVE", ("SET", 1, subject.item(1)), "SHUTDOWN")
+    await wait_until("the stop", lambda: not subject.runs("n1"), PATIENCE_S)
+    subject.owed |= subject.allowed
+
+
+async def save_in_vain(subject):
+    subject.disk.fail_next("fsync")
+    with pytest.raises(Refused):
+        await subject.put([2])
+
+
+async def rewrite(subject):
+    await subject.send("BGREWRITEAOF")
+    await subject.remove([0])
+    await subject.child_ends()
+    await subject.put([2])
+
+
+async def rewrite_in_vain(subject):
+    """Let the new base fail to be written, and then the manifest that would name it."""
+    for path in ("temp-rewriteaof", "manifest"):
+        await subject.send("BGREWRITEAOF")
+        subject.disk.fail_next("append", path=path)
+        await subject.child_ends()
+    await subject.put([2])
+
+
+async def two_saved_items(subject):
+    await subject.put([0, 1])
+    await subject.send("SAVE")
+
+
+async def switch_on(subject):
+    """Write while the first base is written.  As in Redis, such a write is durable only when that base is."""
+    subject.allowed.add(subject.item(2))
+    await subject.send("CONFIG SET appendfsync always appendonly yes", ("SET", 2, subject.item(2)))
+    await subject.child_ends()
+    await subject.put([3])
+    subject.owed.add(subject.item(2))
+
+
+async def switch_off_and_on(subject):
+    subject.allowed.add(subject.item(4))
+    await subject.send("CONFIG SET appendfsync no", ("SET", 4, subject.item(4)), "CONFIG SET appendonly no")
+    subject.owed.add(subject.item(4))
+    await switch_on(subject)
+
+
+def append(disk, path, data):
+    """Append to a file, and leave the bytes in the page cache."""
+    disk.open(path, "a").append(data)
+
+
+async def log_of_redis_6(subject):
+    """Leave the single file of a Redis 6 that was killed before it could sync its last write."""
+    await subject.stop()
+    for name in subject.disk.listdir(LOG):
+        subject.disk.unlink(f"{LOG}/{name}")
+    subject.disk.fsync_dir(LOG)
+    subject.disk.restore({"data/appendonly.aof": encode((b"SET", b"0", subject.item(0)))})
+    append(subject.disk, "data/appendonly.aof", encode((b"SET", b"1", subject.item(1))))
+    subject.owed, subject.allowed = {subject.item(0)}, {subject.item(0), subject.item(1)}
+
+
+async def kill_during_a_write(subject):
+    """Leave half of a command, and the temporary files of a rewrite."""
+    await subject.put([0, 1])
+    subject.world.kill("n1")
+    append(subject.disk, f"{LOG}/appendonly.aof.1.incr.aof", b"*3\r\n$3\r\nSE")
+    subject.disk.restore({f"{LOG}/temp-appendonly.aof.incr": b"*", f"{LOG}/temp-rewriteaof-bg-7.aof": b"REDIS"})
+
+
+async def start_and_write(subject):
+    """Start the server.  What a client has read then must stay, as must a new write."""
+    await subject.start()
+    subject.owed |= set(await subject.read())
+    await subject.put([2])
+
+
+async def nothing(subject):
+    pass
+
+
+POWER = {
+    "SAVE": Procedure(WithSnapshots, two_items, save),
+    "SAVE that fails": Procedure(WithSnapshots, two_items, save_in_vain),
+    "BGSAVE": Procedure(WithSnapshots, two_items, save_in_background),
+    "SHUTDOWN": Procedure(WithDefaults, nothing, shut_down),
+    "rewrite": Procedure(WithLog, two_items, rewrite),
+    "rewrites that fail": Procedure(WithLog, two_items, rewrite_in_vain),
+    "appendonly on": Procedure(WithLogOnceItExists, two_saved_items, switch_on),
+    "appendonly off and on": Procedure(WithLog, two_items, switch_off_and_on),
+    "upgrade of a single file": Procedure(WithLog, log_of_redis_6, start_and_write),
+    "torn tail": Procedure(WithLog, kill_during_a_write, start_and_write),
+}
+IN_NO_PROCEDURE = {
+    "miniredis/persistence/fork_snapshotter.py: _remove": "It deletes the temporary file of a real child process.",
+}
+
+# -- fairness -------------------------------------------------------------------------------------------------------
+
+
+def sending(*commands):
+    return lambda subject: subject.send(*commands)
+
+
+def crowd(count, line):
+    """Return a `prepare` after which so many clients have sent `line`, and stay connected."""
+
+    async def prepare(subject):
+        subject.crowd = [await subject.connect() for _ in range(count)]
+        for client in subject.crowd:
+            client.send([as_bytes(line.split())])
+        await asyncio.sleep(0.01)
+
+    return prepare
+
+
+async def idle_consumers(subject):
+    await subject.send("XGROUP CREATE jobs workers $ MKSTREAM")
+    await crowd(150, "XREADGROUP GROUP workers w BLOCK 0 STREAMS jobs >")(subject)
+
+
+async def keys_that_expire_together(subject):
+    await subject.send("DEBUG POPULATE 8000")
+    database = subject.engine.databases[0]
+    for key in database.values:
+        database.set_expiry(key, subject.engine.now_ms)
+
+
+async def until_few_keys_are_left(subject):
+    await wait_until("the removal", lambda: len(subject.engine.databases[0]) < 100, PATIENCE_S)
+
+
+async def evict(subject):
+    await subject.send("CONFIG SET maxmemory 1kb maxmemory-policy allkeys-lru")
+    await until_few_keys_are_left(subject)
+
+
+async def set_a_limit(subject):
+    await subject.send("CONFIG SET maxmemory 1gb")
+    database = subject.engine.databases[0]
+    await wait_until("all weights", lambda: len(database.weights) == len(database), PATIENCE_S)
+
+
+async def snapshot_and_rewrite(subject):
+    for line in ("BGSAVE", "BGREWRITEAOF"):
+        await subject.send(line)
+        await subject.child_ends()
+
+
+def stopped_after(*commands):
+    async def prepare(subject):
+        await subject.send(*commands)
+        await subject.stop()
+
+    return prepare
+
+
+SETS = [("SET", number, "") for number in range(9000)]
+FAIRNESS = {
+    "pipeline": Job(WithLog, nothing, sending(*SETS)),
+    "pipeline behind a blocked command": Job(WithLog, nothing, sending("BLPOP list 0.01", *SETS)),
+    "wide publish": Job(WithDefaults, crowd(150, "SUBSCRIBE news"), sending(*["PUBLISH news x"] * 300)),
+    "many blocked clients": Job(WithDefaults, idle_consumers, sending(*["XADD jobs * a b"] * 60)),
+    "active expiry": Job(WithLog, keys_that_expire_together, until_few_keys_are_left),
+    "eviction": Job(WithLog, sending("DEBUG POPULATE 1600"), evict),
+    "setting maxmemory": Job(WithDefaults, sending("DEBUG POPULATE 36000"), set_a_limit),
+    "FLUSHALL ASYNC": Job(WithLog, sending("DEBUG POPULATE 25000"), sending("FLUSHALL ASYNC"), constant=True),
+    "snapshots": Job(WithLog, sending("DEBUG POPULATE 15000"), snapshot_and_rewrite, constant=True),
+    "loading a snapshot": Job(WithDefaults, stopped_after("DEBUG POPULATE 8000"), Subject.start),
+    "loading the log": Job(WithLog, stopped_after(*SETS), Subject.start),
+}
+
+# -- limits ---------------------------------------------------------------------------------------------------------
+
+
+class WithLittleMemory(WithLog):
+    options = f"--maxmemory 20kb {WithLog.options}"
+
+
+# There is no case for `appendfsync always`: as in Redis, the server then ends at the first write that fails.
+FULL_DISK = {
+    "log": Limit(WithEverysec, 10_000, needs_room="A deletion is appended to the log, so MISCONF refuses it too."),
+    "snapshots": Limit(WithSnapshots, 10_000, needs_room="A new snapshot is written before the old one is deleted."),
+}
+MEMORY_LIMIT = {"noeviction": Limit(WithLittleMemory)}
+
+# fmt: off
+PUT_BACK = {
+    "FOLDERS": ("log", Change(LogFolder.check, "if self.exists:", "if False:")),
+    "POWER": ("upgrade of a single file", Change(LogFolder.open_last, "manifest.files", "manifest.increments")),
+    "FAIRNESS": ("wide publish", Change(Session._postpone, "self.connection is None", "True")),
+    "FULL_DISK": ("log", Change(Rewriter.can_free_room, "self.short_of_room", "False")),
+    "MEMORY_LIMIT": ("noeviction", Change(Eviction.make_room, "if grows:", "if command.writes:")),
+}
+# fmt: on
