@@ -119,6 +119,11 @@ def run_bug(server: str, name: str, until: float, options: dict[str, Any]) -> in
 APPENDFSYNC = click.Option(
     ["--appendfsync"], type=click.Choice(["always", "everysec"]), default="always", show_default=True
 )
+REDIS_APPENDFSYNC = click.Option(
+    ["--appendfsync"],
+    type=click.Choice(["always", "everysec", "no"]),
+    help="Keep a log with this policy in every seed.  By default each draws how its data is kept.",
+)
 STRESS = click.Option(
     ["--stress"],
     type=click.Choice(simulated_redis.STRESSES),
@@ -130,7 +135,7 @@ TRANSACTIONS = click.Option(
 
 # fmt: off
 redis = command(
-    "redis", simulated_redis.judge_miniredis, simulated_redis.UNTIL_S, APPENDFSYNC, STRESS,
+    "redis", simulated_redis.judge_miniredis, simulated_redis.UNTIL_S, REDIS_APPENDFSYNC, STRESS,
     help="Crashes, power failures, pauses and cuts, and everything read back after each.")
 raft = command(
     "raft", simulated_raft.judge_raft, simulated_raft.UNTIL_S, seeds=500,

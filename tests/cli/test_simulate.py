@@ -18,8 +18,9 @@ def run(words):
 @pytest.mark.parametrize(
     ("words", "name", "arguments"),
     [
-        ("redis", "redis --appendfsync always", {"appendfsync": "always", "stress": None}),
-        ("redis --stress memory", "redis --appendfsync always --stress memory", {"stress": "memory"}),
+        ("redis", "redis", {"appendfsync": None, "stress": None}),
+        ("redis --appendfsync always", "redis --appendfsync always", {"appendfsync": "always"}),
+        ("redis --stress memory", "redis --stress memory", {"stress": "memory"}),
         ("kafka", "kafka", {"transactions": False}),
         ("kafka --transactions", "kafka --transactions", {"transactions": True}),
     ],

@@ -1,7 +1,7 @@
 """The promises of Redis about crashes, checked by comparing the server's keys with the history of the clients.
 
-    durability   An acknowledged write survives, and so does a value that a client has read.  A power failure may lose only
-                 the last `window_s` seconds, as appendfsync allows.  `History.must_stand` applies this rule.
+    durability   An acknowledged write survives, and so does a value that a client has read.  A crash may lose only what
+                 the settings allow (promise.py).  `History.must_stand` applies this rule.
     prefix       The keys of one connection hold the result of its first n commands, for some n (`Session`, model.py).
     atomicity    A transaction or a script survives completely or not at all.
     once         A value in a shared key was sent by a client, and is there only once (`Claim`).
@@ -105,10 +105,18 @@ class History:
     violations: list[str] = field(default_factory=list)
     lost: int = 0  # acknowledged and not found by the last check, whether or not that was allowed
     streams: StreamHistory = field(default_factory=StreamHistory)
+    losses: list[tuple[float, float]] = field(
+        default_factory=list
+    )  # a crash may have lost the writes between two times
+
+    @property
+    def may_have_lost(self) -> bool:
+        """Whether any crash so far was allowed to lose acknowledged writes."""
+        return bool(self.power_failures or self.losses)
 
     def must_stand(self, acknowledged_at: float | None) -> bool:
         """Return whether a write that was acknowledged at this time must have survived every fault so far."""
-        if acknowledged_at is None:
+        if acknowledged_at is None or any(since < acknowledged_at <= until for since, until in self.losses):
             return False
         return not self.window_s or not any(
             failed_at - self.window_s < acknowledged_at <= last_reply_at
@@ -200,7 +208,7 @@ class History:
         if value < shown_before:
             self.violations.append(f"shared:counter is {value}; {shown_before} was seen")
         numbers = [count for count, _ in self.counted]
-        if not self.power_failures and len(numbers) != len(set(numbers)):
+        if not self.may_have_lost and len(numbers) != len(set(numbers)):
             self.violations.append("INCR gave the same number twice")
 
     def check_claims(self, place: str, claims: list[Claim], found: list[bytes]) -> None:
@@ -234,7 +242,7 @@ class History:
             self.violations.append(f"{name}: {shown(lost)} is missing, and {pool.unknown} takers got no reply")
         if invented := sorted((present | taken) - {claim.value for claim in pool.added}):
             self.violations.append(f"{name}: {len(invented)} values that nobody put there, {shown(invented)}")
-        if not self.power_failures and len(taken) < len(pool.removed):
+        if not self.may_have_lost and len(taken) < len(pool.removed):
             self.violations.append(f"{name}: a value was taken twice")
 
     async def _check_leases(self, client: Client) -> None:

@@ -10,7 +10,7 @@ data is loading.  Servers often have bugs in both situations, so this module cau
 
 import asyncio
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
 from random import Random
@@ -80,18 +80,23 @@ class EndedByClients(NoHost):
 
 
 async def miniredis(
-    host: Host, appendfsync: str, maxmemory: Callable[[], int] | None = None, interruption: Interruption | None = None
+    host: Host,
+    appendfsync: str,
+    maxmemory: Callable[[], int] | None = None,
+    interruption: Interruption | None = None,
+    more: Sequence[str] = ("--appendonly", "yes", "--save", ""),
 ) -> None:
     """Run miniredis with the clock, random generator and disk of `host`.
 
     maxmemory      is called at each start, and returns bytes
     interruption   if given, loading takes time, and scripts are busy now and then
+    more           further arguments of the server
     """
-    directives = f"--port {PORT} --bind * --protected-mode no --appendonly yes --appendfsync {appendfsync}"
+    directives = f"--port {PORT} --bind * --protected-mode no --appendfsync {appendfsync}"
     if maxmemory is not None:
         policy = host.random.choice(("allkeys-lru", "allkeys-lfu", "allkeys-random"))
         directives += f" --maxmemory {maxmemory()} --maxmemory-policy {policy}"
-    arguments = [*directives.split(), "--save", ""]
+    arguments = [*directives.split(), *more]
     settings = OPTIONS.load(read_arguments(arguments).given)
     snapshotter = StepSnapshotter(host.disk, asyncio.get_running_loop().call_later)
     server = Server(settings, clock=host.clock, random=host.random, disk=host.disk, snapshotter=snapshotter)

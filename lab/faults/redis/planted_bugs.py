@@ -4,7 +4,8 @@ from functools import partial
 
 from durable.appender import Appender
 from lab.faults.planted import Bug, Change
-from lab.faults.redis.simulated import judge_miniredis
+from lab.faults.redis.shapes import Shape
+from lab.faults.redis.simulated import judge_shape
 from miniredis.commands import sets, stream_groups, stream_pending, stream_reading, streams, strings
 from miniredis.engine import Engine
 from miniredis.keyspace.eviction import Eviction
@@ -13,16 +14,19 @@ from miniredis.persistence.aof_folder import LogFolder
 from miniredis.persistence.aof_reader import Replay
 from miniredis.persistence.files import FilePersistence
 from miniredis.persistence.rdb_streams import write_stream
+from miniredis.persistence.saving import Saver
 from miniredis.persistence.snapshotter import SteppedCopy
 from miniredis.scripting.functions import Functions
 from miniredis.server import Server
 from miniredis.session import Session
 
-CRASHES = partial(judge_miniredis, appendfsync="always", stress="crashes")
-EVERYSEC = partial(CRASHES, appendfsync="everysec")
-SCRIPTS = partial(CRASHES, stress="scripts")
-MEMORY = partial(CRASHES, stress="memory")
-STREAMS = partial(CRASHES, stress="streams")
+CRASHES = partial(judge_shape, shape=Shape("always", "crashes"))
+EVERYSEC = partial(judge_shape, shape=Shape("everysec", "crashes"))
+SCRIPTS = partial(judge_shape, shape=Shape("always", "scripts"))
+MEMORY = partial(judge_shape, shape=Shape("always", "memory"))
+STREAMS = partial(judge_shape, shape=Shape("always", "streams"))
+SNAPSHOTS = partial(judge_shape, shape=Shape("snapshots", "crashes", settings=(), operations=("SAVE",)))
+SWITCHING = partial(judge_shape, shape=Shape("no", "crashes", operations=("set appendonly",)))
 
 # fmt: off
 BUGS = [
@@ -42,6 +46,21 @@ BUGS = [
     Bug("failed-append-stays", "The bytes of a failed append stay in the middle of the log.",
         Change(Appender._cut, "self.file.truncate(self.written)", "pass"),
         verdict="Bad file format", needs=EVERYSEC, seed=33),
+
+    Bug("misconf-refuses-reads", "While the disk fails, reads are refused as well as writes.",
+        Change(Engine.check_memory_and_disk, "& Flag.WRITE", "& (Flag.WRITE | Flag.READONLY)"),
+        verdict="no progress during", needs=EVERYSEC, seed=33),
+    Bug("switched-off-without-fsync", "The log is switched off before its end is durable.",
+        Change(FilePersistence._close_log, "self.log.flush_now()", "self.log.flush(sync=False)"),
+        verdict="must survive", needs=SWITCHING, seed=1),
+
+    # Snapshots
+    Bug("snapshot-name-not-synced", "SAVE replies before the name of the new snapshot is durable.",
+        Change(Saver._put_in_place, "self.disk.fsync_dir(self.settings.dir)", "pass"),
+        verdict="must survive", needs=SNAPSHOTS, seed=1),
+    Bug("failed-snapshot-not-retried", "After a failed snapshot, writes are refused until the next save point.",
+        Change(FilePersistence._start_what_is_due, " or self.engine.write_error == SNAPSHOT_FAILED", ""),
+        verdict="until the server takes writes", needs=SNAPSHOTS, seed=1),
 
     # Loading
     Bug("torn-tail-stays", "Half a command at the end of the log is not cut off at the start.",

@@ -6,15 +6,15 @@
             │                    may be missing, nothing may appear twice or unsent, no job may be in two lists
             ├─ cache writers     keys that may be evicted, while memory is short (cache.py)
             ├─ stream writers    producers and consumers of shared streams, and functions (streams.py)
+            ├─ operator          changes settings, saves, rewrites and kills clients between two faults (operations.py)
             └─ nemesis           kill -9, power failure, SHUTDOWN, pause, cut, failing disk; a start; a check; and again
 
 A client that loses its connection never learns what became of its last commands, so it ends its *session* there and
 begins another with fresh keys: in each session the unknown commands are the last ones.  While the server is down a
 gate keeps the clients away, and the check reads a database that nobody is writing to.
 
-What must survive is the documented promise.  If the process is killed, every acknowledged write survives.  If the power
-fails, those older than `WINDOW_S[appendfsync]` survive.  Under `always`, whose window is zero, what the checker has
-once read after a crash must also be there at every later check.
+What must survive is the documented promise of the server's settings (promise.py).  Under `appendfsync always`, what the
+checker has once read after a crash must also be there at every later check.
 
 Source: redis.io/docs, "Redis persistence"; the check relies on recovery replaying a prefix of the log.
 Next: real.py runs this against real processes, and simulated.py under virtual time.
@@ -47,11 +47,12 @@ from lab.faults.redis.cache import CacheWriter
 from lab.faults.redis.checker import DATABASES, Claim, History, Session, Unit
 from lab.faults.redis.errands import Errands
 from lab.faults.redis.model import Model, draw
+from lab.faults.redis.operations import OPERATIONS, REWRITTEN, Operator
+from lab.faults.redis.promise import WINDOW_S as WINDOW_S
+from lab.faults.redis.promise import Promise
 from lab.faults.redis.streams import StreamWriter
 from lab.faults.redis.wire import Client, Command, PatientReader, Reply, ReplyError
 
-# Seconds of acknowledged writes that a power failure may take; everysec waits up to two for a slow fsync to end.
-WINDOW_S = {"always": 0.0, "everysec": 2.0}
 CHECK_DEADLINE_S = 60.0
 CRASHES = ("kill", "power_failure", "shutdown")
 RECONNECT_S = 0.02
@@ -93,6 +94,9 @@ class Plan:
     start_deadline_s: float = 60.0
     recovery_deadline_s: float = 30.0  # how soon after its disk is repaired the server must accept writes
     stream_writers: int = 0
+    appendonly: bool = True
+    operations: tuple[str, ...] = ()  # of OPERATIONS; one of them comes before each fault
+    protocol: int = 2  # of all writers except those of streams
 
 
 @dataclass
@@ -109,6 +113,7 @@ class Report(frame.Report):
     longest_unavailability_s: float = 0.0
     faults: dict[str, int] = field(default_factory=dict)
     violations: list[str] = field(default_factory=list)
+    operations: list[str] = field(default_factory=list)  # those that the server has carried out
 
     def rows(self) -> dict[str, object]:
         return {
@@ -134,8 +139,9 @@ class Arena:
         self._nobody = asyncio.Event()
         self._connected = 0
         self._stopped = False
-        pin = not WINDOW_S[plan.appendfsync] or "power_failure" not in plan.faults
-        self.history = History(WINDOW_S[plan.appendfsync], pin, self._now)
+        pin = plan.appendonly and (plan.appendfsync == "always" or "power_failure" not in plan.faults)
+        self.history = History(WINDOW_S["everysec"], pin, self._now)
+        self._promise = Promise(self.history, plan.appendfsync, plan.appendonly)
 
     async def run(self) -> Report:
         """Run the whole scenario against a server that has been started, and leave it running."""
@@ -169,20 +175,36 @@ class Arena:
     # The nemesis
 
     async def _nemesis(self, random: Random) -> None:
+        operator = Operator(self.server.connect, self._promise, random, self._now)
         for turn in range(1, self.plan.rounds + 1):
+            if self.plan.operations:
+                await self._operate(operator, random)
             fault = await next_fault(random, self.plan.faults, self.plan.load_s, self.report.faults)
             if fault == "pause":
                 await self._disturb(random, self.server.pause, self.server.resume)
             elif fault == "cut":
                 await self._disturb(random, self.server.cut, self.server.heal)
             elif fault in DISK_FAULTS:
-                await self._fail_disk(fault, random)
+                await self._fail_disk(fault, random, operator)
             else:
                 await self._crash(fault, random)
             acknowledged = sum(unit.acknowledged_at is not None for s in self.history.sessions for unit in s.units)
             self.note(f"round {turn}/{self.plan.rounds}: {fault}, {acknowledged} private writes acknowledged so far")
             if self.history.violations:
                 return
+
+    async def _operate(self, operator: Operator, random: Random) -> None:
+        await asyncio.sleep(random.uniform(*self.plan.load_s) / 2)
+        name = random.choice(self.plan.operations)
+        self.note(f"the operator: {name}")
+        try:
+            await OPERATIONS[name](operator)
+        except ReplyError as error:
+            self.note(f"refused: {error}")
+        except LOST as error:
+            raise Violated(f"the server does not answer its operator's {name}: {error!r}") from None
+        else:
+            self.report.operations.append(name)
 
     async def _disturb(self, random: Random, begin: Deed, end: Deed) -> None:
         """Make the server unreachable for a while.  Clients time out or lose their connections, but no data is lost."""
@@ -191,27 +213,32 @@ class Arena:
         await self._until_ready()
         self._unavailable(since)
 
-    async def _fail_disk(self, fault: str, random: Random) -> None:
+    async def _fail_disk(self, fault: str, random: Random, operator: Operator) -> None:
         """Let the disk fail for a while, and check that no acknowledged write is lost.
 
-        Under `always` the server may exit.  Otherwise it must refuse writes until it can store them.
+        Under `always` the server may exit.  Otherwise it must answer reads, and refuse writes until it can store them.
 
         No crash happens during this fault, because under `everysec` an acknowledged write may be only queued until the
         disk works again.  After a failed fsync, the page cache may show what the disk does not hold.  So the next crash
         waits for a rewrite, which is also what operators are told to run.
         """
-        since, server = self._now(), cast(ServerWithDisk, self.server)
+        since, server, policy = self._now(), cast(ServerWithDisk, self.server), self._promise.appendfsync
         await server.break_disk(fault)
         while random.random() < self.plan.rewrite_chance:
             await self._rewrite(random)
             await asyncio.sleep(random.uniform(0, 0.5))
         await asyncio.sleep(random.uniform(*self.plan.pause_s))
+        if policy != "always":
+            await operator.demand_a_read(fault)
         ended = await server.mend_disk()
         await self._close_gate()
         if ended:
-            if self.plan.appendfsync != "always":
-                raise Violated(f"the server ended because of {fault}, with appendfsync {self.plan.appendfsync}")
+            if policy != "always":
+                raise Violated(f"the server ended because of {fault}, with appendfsync {policy}")
+            self._promise.crashed(since, power_failed=False)
             await self.server.start()
+            await self._until_ready()
+            self._promise.started()
             self.report.restarts += 1
         await self._until("takes writes", ("SET", "shared:probe", "1"), lambda reply: reply == b"OK")
         await self._check(nothing_in_flight=ended)
@@ -219,14 +246,11 @@ class Arena:
             await self._until_rewritten()
         self._unavailable(since)
         self._gate.set()
-        await asyncio.sleep(2 * WINDOW_S[self.plan.appendfsync])
+        await asyncio.sleep(2 * WINDOW_S.get(self._promise.appendfsync, 0))
 
     async def _until_rewritten(self) -> None:
         def rewritten(reply: Reply) -> bool:
-            lines = cast(bytes, reply).split()
-            return {b"aof_rewrite_in_progress:0", b"aof_rewrite_scheduled:0", b"aof_last_bgrewrite_status:ok"} <= {
-                *lines
-            }
+            return set(cast(bytes, reply).split()) >= REWRITTEN
 
         await self._until("begins a rewrite", ("BGREWRITEAOF",), lambda reply: True)
         await self._until("ends its rewrite", ("INFO", "persistence"), rewritten)
@@ -274,6 +298,7 @@ class Arena:
             await self._end_server(fault)
             await self.server.start()
         await self._until_ready()
+        self._promise.started()
         self._unavailable(since)
         self.report.restarts += 1
         await self._check(nothing_in_flight=True)
@@ -287,8 +312,7 @@ class Arena:
             await self.server.kill()
         ended = self._now()
         await self._close_gate()
-        if fault == "power_failure":
-            self.history.power_failures.append((ended, self._now()))  # replies may have been on their way
+        self._promise.crashed(ended, power_failed=fault == "power_failure")
 
     async def _rewrite(self, random: Random) -> None:
         command = random.choice(("BGREWRITEAOF", "BGREWRITEAOF", "BGSAVE"))
@@ -348,6 +372,8 @@ class Arena:
                 client = await asyncio.wait_for(Client.connected(self.server.connect), self.plan.request_deadline_s)
                 self._connected += 1
                 try:
+                    if self.plan.protocol == 3 and role != self._stream_session:
+                        await asyncio.wait_for(client.call("HELLO", 3), self.plan.request_deadline_s)
                     await role(client, number, turn, random)
                 finally:
                     await client.close()

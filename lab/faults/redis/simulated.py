@@ -1,7 +1,7 @@
 """`mini simulate redis`: the Redis scenario under virtual time, seed after seed.
 
-A seed decides everything: how hard the clients push, which faults strike and when, and how the network and the disk
-behave.  The same seed gives the same run again, which is what `--replay` is for.
+A seed decides everything: the server's settings (shapes.py), how hard the clients push, which faults strike and when, and
+how the network and the disk behave.  The same seed gives the same run again, which is what `--replay` is for.
 
 The simulator, the scenario and the server do not know each other.  This module joins them.
 """
@@ -11,10 +11,13 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from random import Random
+from unittest.mock import patch
 
 from lab.faults.redis import scenario
 from lab.faults.redis.errands import LEASES
 from lab.faults.redis.host import PORT, Interruption, miniredis, streaming_plan
+from lab.faults.redis.shapes import STRESSES as STRESSES
+from lab.faults.redis.shapes import Shape, draw_shape
 from lab.faults.redis.wire import encode
 from lab.faults.simulated import CLIENTS as CLIENTS
 from lab.faults.simulated import LAST_BREATH_S, STRIKE_WITHIN_S, SingleServer
@@ -23,9 +26,7 @@ from simulation.world import Software, World
 HOST = "redis"
 UNTIL_S = 900.0
 STRIKES = ((0, ""), (0, ""), (8, ""), (4, "manifest"), (8, "appendonlydir"))  # see SingleServer
-STRESSES = ("crashes", "scripts", "memory", "streams")
-"""What a seed puts a server under: crashes alone; scripts that take too long, and SHUTDOWN as well; too little memory;
-and the faults of "scripts" while clients use streams, consumer groups and functions."""
+FAULTS = (*scenario.CRASHES, "pause", "cut", *scenario.DISK_FAULTS)
 MEMORY = (4_000, 8_000, 12_000, 30_000, 0)  # bytes; each start draws one, so the limit may shrink or grow
 
 
@@ -92,6 +93,10 @@ async def redis_run(
     server = SimulatedServer(world, software, interruption or Interruption())
     await server.start()
     report = await scenario.run(server, plan, world.random("scenario"), world.note)
+    for fault in report.faults:
+        world.meet("fault", fault, among=FAULTS)
+    for operation in report.operations:
+        world.meet("operator", operation, among=plan.operations)
     return report.verify()
 
 
@@ -103,22 +108,34 @@ def evicting_plan(plan: scenario.Plan, random: Random) -> scenario.Plan:
     )
 
 
-async def judge_miniredis(world: World, appendfsync: str, stress: str | None = None) -> object:
-    """Run the plan that the seed of `world` draws.
+async def judge_miniredis(world: World, appendfsync: str | None = None, stress: str | None = None) -> object:
+    """Run the shape and the plan that the seed of `world` draws.
 
-    stress   one of STRESSES; without it, the seed chooses one
+    appendfsync   the policy of a log that stays on; without it, the seed chooses how the data is kept
+    stress        one of STRESSES; without it, the seed chooses one
     """
-    plan = drawn_plan(world.random("plan"), appendfsync)
-    random = world.random("stress")
-    stress = stress or random.choice(STRESSES)
-    if stress == "crashes":
-        return await redis_run(world, partial(miniredis, appendfsync=appendfsync), plan)
-    interruption = Interruption()
-    plan = replace(plan, leases=tuple(LEASES), faults=(*plan.faults, "shutdown"))
-    software = partial(miniredis, appendfsync=appendfsync, interruption=interruption)
-    if stress == "memory":
+    return await judge_shape(world, draw_shape(world, appendfsync, stress))
+
+
+async def judge_shape(world: World, shape: Shape) -> object:
+    """Run a server of this shape, with the plan that the seed draws."""
+    logged = shape.mode != "snapshots"
+    plan = drawn_plan(world.random("plan"), shape.mode if logged else "everysec")
+    plan = replace(plan, appendonly=logged, operations=shape.operations, protocol=shape.protocol)
+    more = ("--appendonly", "yes" if logged else "no", *shape.settings)
+    software = partial(miniredis, appendfsync=plan.appendfsync, more=more)
+    random, interruption = world.random("stress"), Interruption()
+    if shape.stress != "crashes":
+        plan = replace(plan, leases=tuple(LEASES), faults=(*plan.faults, "shutdown"))
+        software = partial(software, interruption=interruption)
+    if shape.stress == "memory":
         plan = evicting_plan(plan, random)
         software = partial(software, maxmemory=lambda: random.choice(MEMORY))
-    elif stress == "streams":
+    elif shape.stress == "streams":
         plan = streaming_plan(plan, random)
-    return await redis_run(world, software, plan, interruption)
+    world.note(f"shape {shape}")
+    with patch("miniredis.database.SPLIT_KEYS", shape.split_keys):
+        return await redis_run(world, software, plan, interruption)
+
+
+JUDGE = judge_miniredis

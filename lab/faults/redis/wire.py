@@ -1,10 +1,11 @@
-"""The smallest Redis client: RESP2 on asyncio streams.
+"""The smallest Redis client, on asyncio streams.
 
 Scenarios must not share code with the server they judge, so they bring a client of their own: requests are always
 arrays of bulk strings, replies are read token by token.  It is slow, but easy to verify.
 
     simple and bulk strings -> bytes       integers -> int       arrays -> list       nulls -> None
     errors -> a ReplyError, returned inside pipelines and raised by `call`
+    the nulls, doubles and maps of RESP3 -> what RESP2 would have given
 
 Source: Redis serialization protocol specification, "RESP2".  Next: model.py says what the replies ought to be.
 """
@@ -71,7 +72,7 @@ class Client:
     async def receive(self) -> Reply:
         line = await self._reader.readuntil(b"\r\n")
         kind, rest = line[:1], line[1:-2]
-        if kind == b"+":
+        if kind in (b"+", b","):
             return rest
         if kind == b":":
             return int(rest)
@@ -81,6 +82,10 @@ class Client:
             return None if rest == b"-1" else (await self._reader.readexactly(int(rest) + 2))[:-2]
         if kind == b"*":
             return None if rest == b"-1" else [await self.receive() for _ in range(int(rest))]
+        if kind == b"%":
+            return [await self.receive() for _ in range(2 * int(rest))]
+        if kind == b"_":
+            return None
         raise ValueError(f"not a RESP2 reply: {line!r}")
 
     async def close(self) -> None:
@@ -91,7 +96,7 @@ class Client:
 
 
 class PatientReader(Client):
-    """A client that only reads, and retries when a running script makes the server answer BUSY."""
+    """A client that retries when a running script makes the server answer BUSY.  Its pipelines may only read."""
 
     async def call(self, *command: bytes | str | int) -> Reply:
         (reply,) = await self.pipeline([as_bytes(command)])

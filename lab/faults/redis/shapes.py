@@ -1,0 +1,74 @@
+"""The shape of one seed: the server's settings, what it is put under, and what its operator may do."""
+
+from dataclasses import dataclass
+
+from lab.faults.redis.operations import OPERATIONS
+from miniredis.keyspace.shards import SPLIT_KEYS
+from simulation.world import World
+
+STRESSES = ("crashes", "scripts", "memory", "streams")
+"""What a seed puts a server under: crashes alone; scripts that take too long, and SHUTDOWN as well; too little memory;
+and the faults of "scripts" while clients use streams, consumer groups and functions."""
+MODES = ("always", "always", "everysec", "everysec", "no", "snapshots")
+"""The values of `appendfsync`, and a server without a log.  promise.py says what each promises."""
+SETTINGS = {
+    "save": ("1 1", "3600 1"),
+    "rdbcompression": ("yes", "no"),
+    "rdb-version": ("10", "11"),
+    "auto-aof-rewrite-min-size": ("64mb", "2kb"),
+    "aof-timestamp-enabled": ("no", "yes"),
+}
+ENCODING_LIMITS = (
+    "hash-max-listpack-entries",
+    "list-max-listpack-size",
+    "set-max-intset-entries",
+    "set-max-listpack-entries",
+    "zset-max-listpack-entries",
+)
+
+
+@dataclass(frozen=True)
+class Shape:
+    """The choices of one seed.
+
+    mode         one of MODES
+    settings     further arguments of the server
+    split_keys   a database with more keys is split into shards
+    protocol     the version of RESP that the writers speak, except those of streams
+    operations   names from OPERATIONS; a repeated one is done more often
+    """
+
+    mode: str
+    stress: str
+    settings: tuple[str, ...] = ("--save", "")
+    split_keys: int = SPLIT_KEYS
+    protocol: int = 2
+    operations: tuple[str, ...] = ()
+
+
+def draw_shape(world: World, appendfsync: str | None = None, stress: str | None = None) -> Shape:
+    """Return the shape of this seed.  If `appendfsync` is given, the log is on with that policy for the whole run."""
+    settings, operations = [], list(OPERATIONS)
+    if world.draw("settings", ("defaults", "drawn", "drawn")) == "defaults":
+        mode = appendfsync or "snapshots"
+    else:
+        mode = appendfsync or world.draw("persistence", MODES)
+        settings += ["--enable-debug-command", "yes"]
+        for name, choices in SETTINGS.items():
+            settings += [f"--{name}", *world.draw(name, choices).split()]
+        if world.draw("encodings", ("as in Redis", "up to 2 elements")) != "as in Redis":
+            settings += [word for name in ENCODING_LIMITS for word in (f"--{name}", "2")]
+    if appendfsync:
+        operations = [name for name in operations if name not in ("set appendonly", "set appendfsync")]
+    elif mode == "snapshots":
+        operations += ["SAVE", "BGSAVE"] * 3  # without them, nothing would have to survive
+    else:
+        operations += ["set appendonly", "set appendfsync"]
+    return Shape(
+        mode,
+        stress or world.draw("stress", STRESSES),
+        tuple(settings),
+        split_keys=world.draw("shards above", (SPLIT_KEYS, 3)),
+        protocol=world.draw("RESP", (2, 3)),
+        operations=tuple(operations),
+    )
