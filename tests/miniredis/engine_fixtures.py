@@ -93,7 +93,7 @@ class Redis:
     def advance(self, ms: int) -> None:
         """Let time pass; timers that come due are fired in order."""
         until = self.clock.us + ms * 1000
-        while due := sorted(timer for timer in self.timers.timers if timer[0] <= until):
+        while due := sorted((timer for timer in self.timers.timers if timer[0] <= until), key=lambda timer: timer[0]):
             at, _, callback, handle = due[0]
             self.timers.timers.remove(due[0])
             self.clock.us = max(self.clock.us, at)

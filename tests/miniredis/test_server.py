@@ -51,7 +51,7 @@ async def test_a_pipeline_that_gives_way_keeps_its_order_to_the_end(monkeypatch,
     async with live_server() as live:
         client = await live.dial()
         client.send(request("CONFIG", "SET", "maxmemory", maxmemory) + b"INCR n\r\n" * 3000 + last)
-        assert await client.reader.read() == b"+OK\r\n" + b"".join(b":%d\r\n" % n for n in range(1, 3001)) + answer
+        assert await client.rest() == b"+OK\r\n" + b"".join(b":%d\r\n" % n for n in range(1, 3001)) + answer
 
 
 async def test_a_request_may_come_byte_by_byte():

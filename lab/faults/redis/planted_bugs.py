@@ -60,7 +60,7 @@ BUGS = [
         verdict="must survive", needs=SNAPSHOTS, seed=1),
     Bug("failed-snapshot-not-retried", "After a failed snapshot, writes are refused until the next save point.",
         Change(FilePersistence._start_what_is_due, " or self.engine.write_error == SNAPSHOT_FAILED", ""),
-        verdict="until the server takes writes", needs=SNAPSHOTS, seed=1),
+        verdict="until the server takes writes", needs=SNAPSHOTS, seed=35),
 
     # Loading
     Bug("torn-tail-stays", "Half a command at the end of the log is not cut off at the start.",
@@ -106,7 +106,7 @@ BUGS = [
     # Eviction
     Bug("eviction-while-loading", "Keys are evicted while the log is being loaded.",
         Change(Eviction.allowed, "engine.loading or ", ""),
-        verdict="may only be", needs=MEMORY, seed=22),
+        verdict="may only be", needs=MEMORY, seed=28),
     Bug("eviction-not-logged", "An eviction is not logged, so the key is back after a restart.",
         Change(Eviction._remove, "engine.propagate(", "if False: engine.propagate("),
         verdict="it was gone and has come back", needs=MEMORY, seed=1),
@@ -119,7 +119,7 @@ BUGS = [
     # Streams and consumer groups
     Bug("rewrite-forgets-last-id", "A rewrite forgets the last id of an empty stream.",
         Change(write_stream, "split_id(stream.last_id)", "split_id(stream.last_id if stream.length else 0)"),
-        verdict="is used again", needs=STREAMS, seed=7),
+        verdict="is used again", needs=STREAMS, seed=12),
     Bug("rewrite-loses-pending-entry", "A rewrite loses the first pending entry of each group.",
         Change(write_stream, "stream.sorted_groups():",
                "stream.copy().sorted_groups():\n    for lost in group.pending_ids[:1]:\n        group.acknowledge(lost)"),
@@ -145,7 +145,7 @@ BUGS = [
         verdict="is forgotten", needs=STREAMS, seed=1),
     Bug("redelivery-not-logged", "A repeated delivery is not logged.",
         Change(stream_groups.log_redelivery, "db.engine.propagate(db.index, request)", "pass"),
-        verdict="is forgotten", needs=STREAMS, seed=1),
+        verdict="is forgotten", needs=STREAMS, seed=2),
     Bug("consumer-not-logged", "A new consumer is not logged.",
         Change(Engine.propagate, "not self.loading", 'not self.loading and b"CREATECONSUMER" not in request'),
         verdict="the consumer", needs=STREAMS, seed=1),

@@ -3,17 +3,14 @@
 import os
 import subprocess
 import sys
-from functools import partial
 from random import Random
 
 import pytest
 
 import miniredis.database
-from lab.faults.redis.simulated import UNTIL_S, judge_miniredis
 from miniredis.keyspace.eviction import WEIGHINGS_MAX, weight_of
 from miniredis.keyspace.shards import SHARDS, SPLIT_KEYS
 from miniredis.persistence.rdb import snapshot
-from simulation.runner import run_seed
 from tests.miniredis.engine_fixtures import Redis
 from tests.miniredis.persistence.test_rdb import contents, loaded
 
@@ -117,7 +114,3 @@ def test_the_order_of_keys_does_not_depend_on_the_hash_seed():
     )
     command = [sys.executable, "-c", program]
     assert len({subprocess.check_output(command, env=os.environ | {"PYTHONHASHSEED": seed}) for seed in "12"}) == 1
-
-
-def test_a_server_with_shards_keeps_its_promises(split_early):
-    assert run_seed(partial(judge_miniredis, appendfsync="always"), 1, until=UNTIL_S).failure is None

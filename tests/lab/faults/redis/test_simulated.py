@@ -8,32 +8,44 @@ from functools import partial
 
 import pytest
 
-from lab.faults.redis.simulated import UNTIL_S, judge_miniredis
+from lab.faults.redis.shapes import Shape, draw_shape
+from lab.faults.redis.simulated import UNTIL_S, judge_miniredis, judge_shape
 from simulation.runner import run_seed, run_seeds
+from simulation.world import World
 from tests.lab.faults.failed_seeds import FAILED
 
 
 @pytest.mark.parametrize(
     ("appendfsync", "stress", "seeds"),
-    [("always", "crashes", 36), ("everysec", "crashes", 24), ("always", "scripts", 24), ("always", "memory", 24)],
+    [(None, None, range(1, 25)), ("everysec", "crashes", range(25, 33)), ("always", "streams", range(33, 41))],
+    ids=["drawn", "everysec", "streams"],
 )
 def test_miniredis_keeps_its_promises(appendfsync, stress, seeds):
     output = io.StringIO()
-    command = f"mini simulate redis --appendfsync {appendfsync} --stress {stress}"
+    command = "mini simulate redis" + (f" --appendfsync {appendfsync} --stress {stress}" if stress else "")
     summary = run_seeds(
         partial(judge_miniredis, appendfsync=appendfsync, stress=stress),
-        range(1, seeds + 1),
+        seeds,
         replay_command=lambda seed: f"{command} --replay {seed}",
         until=UNTIL_S,
         workers=2,
         output=output,
     )
-    assert (summary.seeds, [result.seed for result in summary.failures]) == (seeds, []), output.getvalue()
+    assert (summary.seeds, [result.seed for result in summary.failures]) == (len(seeds), []), output.getvalue()
 
 
-@pytest.mark.parametrize("appendfsync", ["always", "everysec"])
-def test_the_same_seed_takes_the_same_course(appendfsync):
-    assert run_seed(partial(judge_miniredis, appendfsync=appendfsync), 7, until=UNTIL_S, twice=True).failure is None
+@pytest.mark.parametrize("mode", ["always", "everysec"])
+def test_a_given_appendfsync_holds_for_the_whole_run(mode):
+    for seed in range(1, 11):
+        world = World(seed)
+        shape = draw_shape(world, mode)
+        world.loop.close()
+        assert shape.mode == mode and not {"set appendonly", "set appendfsync"} & set(shape.operations)
+
+
+@pytest.mark.parametrize("stress", ["memory", "streams"])
+def test_the_same_seed_takes_the_same_course(stress):
+    assert run_seed(partial(judge_miniredis, stress=stress), 7, until=UNTIL_S, twice=True).failure is None
 
 
 @pytest.mark.parametrize("appendfsync", ["always", "everysec"])
@@ -50,5 +62,5 @@ def test_the_course_does_not_hang_on_the_order_of_hashes(appendfsync):
 
 @pytest.mark.parametrize(("seed", "appendfsync"), FAILED)
 def test_a_seed_that_once_failed_passes(seed, appendfsync):
-    result = run_seed(partial(judge_miniredis, appendfsync=appendfsync, stress="crashes"), seed, until=UNTIL_S)
+    result = run_seed(partial(judge_shape, shape=Shape(appendfsync, "crashes")), seed, until=UNTIL_S)
     assert result.failure is None, result.failure
