@@ -60,10 +60,10 @@ class PubSub:
 
 
 def _send(listeners: dict[Session, None], push: Push) -> int:
-    """Send `push` to all `listeners`, and return their number.  It is encoded only once for each protocol."""
-    encoded: dict[int, bytes] = {}
+    """Send `push` to all `listeners`, and return their number.  It is encoded again only if the protocol changes."""
+    protocol, data = 0, b""
     for session in listeners:
-        if session.protocol not in encoded:
-            encoded[session.protocol] = session.encode(push)
-        session.push_encoded(encoded[session.protocol])
+        if session.protocol != protocol:
+            protocol, data = session.protocol, session.encode(push)
+        session.push_encoded(data)
     return len(listeners)
