@@ -3,7 +3,6 @@
 from dataclasses import dataclass
 
 from lab.faults.redis.operations import OPERATIONS
-from miniredis.keyspace.shards import SPLIT_KEYS
 from simulation.world import World
 
 STRESSES = ("crashes", "scripts", "memory", "streams")
@@ -11,6 +10,8 @@ STRESSES = ("crashes", "scripts", "memory", "streams")
 and the faults of "scripts" while clients use streams, consumer groups and functions."""
 MODES = ("always", "always", "everysec", "everysec", "no", "snapshots")
 """The values of `appendfsync`, and a server without a log.  promise.py says what each promises."""
+SPLIT_KEYS = (20_000, 3)
+"""The server's own limit, which no seed reaches, and one that every seed reaches."""
 SETTINGS = {
     "save": ("1 1", "3600 1"),
     "rdbcompression": ("yes", "no"),
@@ -41,7 +42,7 @@ class Shape:
     mode: str
     stress: str
     settings: tuple[str, ...] = ("--save", "")
-    split_keys: int = SPLIT_KEYS
+    split_keys: int = SPLIT_KEYS[0]
     protocol: int = 2
     operations: tuple[str, ...] = ()
 
@@ -68,7 +69,7 @@ def draw_shape(world: World, appendfsync: str | None = None, stress: str | None 
         mode,
         stress or world.draw("stress", STRESSES),
         tuple(settings),
-        split_keys=world.draw("shards above", (SPLIT_KEYS, 3)),
+        split_keys=world.draw("shards above", SPLIT_KEYS),
         protocol=world.draw("RESP", (2, 3)),
         operations=tuple(operations),
     )
