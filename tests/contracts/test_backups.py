@@ -29,6 +29,7 @@ def test_a_backup_is_restored_and_a_copy_runs_beside_its_original(name):
         server.stop()
         do("back up", home)
         shutil.rmtree(server.folder)
+        server.folder.mkdir()
         server.restart()  # with an empty folder, which the restored one must not be mixed with
         server.stop()
         do("restore", home)
