@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import os
 import sys
 from collections.abc import Sequence
@@ -44,6 +45,8 @@ def build(process: Process) -> Server:
     """The server of this process.  Raises StartError."""
     settings = process.settings
     allow_many_files()
+    if settings.log_file and not log_file(settings):
+        logging.getLogger("minirabbit").warning("log.file has no effect, since the log goes to the console alone")
     if settings.dir:
         settings.dir = os.path.abspath(settings.dir)  # the log says where it is
     memory = total_memory()

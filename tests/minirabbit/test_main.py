@@ -8,6 +8,7 @@ import pytest
 
 from lab.processes.child import Child, ChildError, free_port, our_program
 from lab.processes.rabbit import mini_rabbit, rabbit_answers
+from mini_infra.testing import Rabbit
 from minirabbit.main import build
 from serving.program import Process
 from tests.minirabbit.brokers import make_settings
@@ -106,3 +107,8 @@ def test_sigterm_ends_it_in_good_order(tmp_path):
     child.wait_ready(lambda: rabbit_answers(port))
     assert child.stop() == 0
     assert child.last_lines().splitlines()[-1].endswith("minirabbit: Stopped")
+
+
+def test_a_log_file_beside_the_console_is_named_as_without_effect(tmp_path):
+    with Rabbit({"log.console": "true", "log.file": tmp_path / "rabbit.log"}) as rabbit:
+        assert "log.file has no effect" in rabbit.log

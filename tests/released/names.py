@@ -59,7 +59,7 @@ def signature_of(thing) -> inspect.Signature | None:
     if inspect.isclass(thing):
         if not (inspect.isfunction(thing.__init__) or hasattr(thing, "_fields")) or getattr(thing, "_is_protocol", 0):
             return None
-    elif not (inspect.isfunction(thing) or inspect.ismethod(thing)):
+    elif not (inspect.isfunction(thing) or inspect.ismethod(thing) or hasattr(thing, "cache_info")):
         return None
     return inspect.Signature(
         [
