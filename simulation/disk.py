@@ -192,6 +192,10 @@ class SimulatedFile:
         self._check()
         return len(self._inode.written)
 
+    def durable_size(self) -> int:
+        """Return how many bytes a power failure would certainly leave.  Checkers ask this, also of a closed file."""
+        return len(self._inode.durable)
+
     def truncate(self, size: int) -> None:
         self._check(writing=True)
         self._disk.begin(self.path)
