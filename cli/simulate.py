@@ -149,7 +149,7 @@ rabbit = command(
     help="Crashes, power failures, clean stops, pauses, cuts and failing disks; every queue read to its end.")
 kv = command(
     "kv", simulated_kv.judge_kv, simulated_kv.UNTIL_S,
-    help="Five nodes that crash, lose disks, are cut apart, join and leave, while clients fight over keys.")
+    help="One to six nodes that crash, lose disks, are cut apart, join and leave, while clients fight over keys.")
 lb = command(
     "lb", simulated_lb.judge_lb, simulated_lb.UNTIL_S,
     help="Backends that slow down, die, freeze, flap and misbehave, behind every algorithm.")

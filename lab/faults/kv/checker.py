@@ -9,7 +9,7 @@ then *supersedes* the values of that read.  So the checker needs no version vect
 
 The last promise holds for every read.  The first two hold only for some reads, which `Timeline.is_owed` selects:
 
-    A strict read (PR=2) must reflect every strict write (PW=2) that was acknowledged before the read began.
+    A strict read (PR=quorum) must reflect every strict write (PW=quorum) that was acknowledged before the read began.
     After all replicas have converged, it must also reflect all other acknowledged writes from before that moment.
     Any other read may be stale, except that of a key which was written once, before the first fault.
     A weak read (R=1) may miss even that key, while an owner that has lost power before its fsync is not repaired.
@@ -25,7 +25,7 @@ from lab.faults.frame import Violated as Violated  # programs import it from her
 
 ACKNOWLEDGED, REFUSED, OPEN = "acknowledged", "refused", "open"
 STRICT, SLOPPY, WEAK = "strict", "sloppy", "weak"
-"""How many replicas a request waits for: two owners, any two, or one."""
+"""How many replicas a request waits for: most of the owners, as many of any nodes, or one."""
 
 
 @dataclass

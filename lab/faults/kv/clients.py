@@ -8,6 +8,7 @@ constant keys   are written before the first fault, so a read must always return
 import asyncio
 from collections import defaultdict
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 from itertools import count
 from random import Random
 from typing import Any
@@ -16,8 +17,26 @@ from lab.faults.kv.checker import ACKNOWLEDGED, OPEN, REFUSED, SLOPPY, STRICT, W
 from lab.faults.redis.wire import Client, ReplyError
 
 CONSTANT_KEYS = 24
-READ_OPTIONS = {STRICT: ("PR", 2), SLOPPY: (), WEAK: ("R", 1)}
-WRITE_OPTIONS = {STRICT: ("PW", 2), SLOPPY: (), WEAK: ("W", 1)}
+
+Count = int | str
+
+
+@dataclass(frozen=True)
+class Asked:
+    """The R and PR of a read, or the W and PW of a write.  Each is a number, "quorum" or "all"."""
+
+    votes: Count = "quorum"
+    owners: Count = 0
+
+    @property
+    def kind(self) -> str:
+        """What the checker may expect of such a request."""
+        return STRICT if self.owners else WEAK if self.votes == 1 else SLOPPY
+
+
+USUAL = "usual"
+"""A usual request names no quorum, so the options of the nodes count."""
+ASKED = {STRICT: Asked(owners="quorum"), SLOPPY: Asked(), WEAK: Asked(1)}
 
 Seen = tuple[bytes, list[bytes]]
 """A context, and the values that came with it."""
@@ -30,6 +49,7 @@ class Workload:
     address_of    returns where a node serves Redis clients
     nodes         the nodes that clients may ask; the nemesis changes this list
     quorums       the quorums from which each request draws one
+    usual         what the options of the nodes ask of a read, and of a write
     """
 
     def __init__(
@@ -40,12 +60,14 @@ class Workload:
         hot_keys: int,
         quorums: Sequence[str],
         patience_s: float,
+        usual: tuple[Asked, Asked],
     ) -> None:
+        self.reads_ask, self.writes_ask = (ASKED | {USUAL: each} for each in usual)
         self._address_of, self._nodes, self._random, self._patience_s = address_of, nodes, random, patience_s
         self._quorums, self._now = quorums, asyncio.get_running_loop().time
         self._prefix = f"{random.getrandbits(16):04x}"  # so that each seed has its keys in other partitions
         self._hot = [f"hot-{self._prefix}-{number}" for number in range(hot_keys)]
-        self._constant = [f"constant-{self._prefix}-{number}" for number in range(CONSTANT_KEYS)]
+        self.constant = [f"constant-{self._prefix}-{number}" for number in range(CONSTANT_KEYS)]
         self._cold: list[str] = []
         self._numbers = count(1)
         self._idle: defaultdict[str, list[Client]] = defaultdict(list)
@@ -55,8 +77,8 @@ class Workload:
 
     async def prepare(self) -> None:
         """Write the constant keys, and some cold keys to be deleted later."""
-        for key in self._constant:
-            await asyncio.gather(self._write(key, UNSEEN, STRICT), self._create_cold(STRICT))
+        for key in self.constant:
+            await asyncio.gather(self.write(key, UNSEEN, STRICT), self._create_cold(STRICT))
 
     async def step(self) -> None:
         """Do one thing that a client might do."""
@@ -69,47 +91,56 @@ class Workload:
     async def _change_hot(self, quorum: str) -> None:
         key, draw = self._random.choice(self._hot), self._random.random()
         if draw < 0.15:
-            await self._write(key, self._old_reads.get(key, UNSEEN) if draw < 0.07 else UNSEEN, quorum)
+            await self.write(key, self._old_reads.get(key, UNSEEN) if draw < 0.07 else UNSEEN, quorum)
         else:
-            seen = await self._read(key, quorum) or UNSEEN
+            seen = await self.read(key, quorum) or UNSEEN
             if draw < 0.3:
                 self._old_reads[key] = seen
-            await self._write(key, seen, quorum, deletes=draw > 0.92 and bool(seen[1]))
+            await self.write(key, seen, quorum, deletes=draw > 0.92 and bool(seen[1]))
+
+    def new_key(self) -> str:
+        return f"cold-{self._prefix}-{next(self._numbers)}"
 
     async def _create_cold(self, quorum: str) -> None:
-        key = f"cold-{self._prefix}-{next(self._numbers)}"
-        await self._write(key, UNSEEN, quorum)
+        key = self.new_key()
+        await self.write(key, UNSEEN, quorum)
         self._cold.append(key)
 
     async def _delete_cold(self, quorum: str) -> None:
         if self._cold:
             key = self._cold.pop(self._random.randrange(len(self._cold)))
-            if (seen := await self._read(key, quorum)) and seen[1]:
-                await self._write(key, seen, quorum, deletes=True)
+            if (seen := await self.read(key, quorum)) and seen[1]:
+                await self.write(key, seen, quorum, deletes=True)
 
     async def _read_constant(self, quorum: str) -> None:
-        await self._read(self._random.choice(self._constant), quorum)
+        await self.read(self._random.choice(self.constant), quorum)
 
-    async def _read(self, key: str, quorum: str) -> Seen | None:
-        began = self._now()
-        outcome, reply = await self._call("KV.GET", key, *READ_OPTIONS[quorum])
+    async def read(self, key: str, quorum: str, node: str | None = None) -> Seen | None:
+        """Read a key through `node`, or through any node.  Return None if that fails."""
+        began, asked = self._now(), self.reads_ask[quorum]
+        options = () if quorum == USUAL else ("R", asked.votes, "PR", asked.owners)
+        outcome, reply = await self._call(node, "KV.GET", key, *options)
         if outcome != ACKNOWLEDGED:
             self.failed_reads += 1
             return None
-        self.histories[key].reads.append(Read(reply[1], quorum, began, self._now()))
+        self.histories[key].reads.append(Read(reply[1], asked.kind, began, self._now()))
         return reply[0], reply[1]
 
-    async def _write(self, key: str, seen: Seen, quorum: str, deletes: bool = False) -> None:
-        write = Write(None if deletes else b"v%d" % next(self._numbers), seen[1], quorum, self._now())
+    async def write(self, key: str, seen: Seen, quorum: str, deletes: bool = False, node: str | None = None) -> bool:
+        """Write a key through `node`, or through any node.  Return whether that was acknowledged."""
+        asked = self.writes_ask[quorum]
+        options = () if quorum == USUAL else ("W", asked.votes, "PW", asked.owners)
+        write = Write(None if deletes else b"v%d" % next(self._numbers), seen[1], asked.kind, self._now())
         self.histories[key].writes.append(write)
         command = ("KV.DEL", key) if write.value is None else ("KV.PUT", key, write.value)
-        write.outcome, _ = await self._call(*command, seen[0], *WRITE_OPTIONS[quorum])
+        write.outcome, _ = await self._call(node, *command, seen[0], *options)
         write.ended = self._now()
+        return write.outcome == ACKNOWLEDGED
 
-    async def _call(self, *command: bytes | str | int) -> tuple[str, Any]:
+    async def _call(self, node: str | None, *command: bytes | str | int) -> tuple[str, Any]:
         """Send a command to one node, once.  Return its outcome, and the reply if it was acknowledged."""
         try:
-            name, client = await self._connection()
+            name, client = await self._connection([node] if node else self._nodes)
         except OSError:
             return REFUSED, None
         try:
@@ -126,9 +157,9 @@ class Workload:
         self._idle[name].append(client)
         return result
 
-    async def _connection(self) -> tuple[str, Client]:
+    async def _connection(self, nodes: Sequence[str]) -> tuple[str, Client]:
         """Return a connection to a random node that accepts one.  Raises OSError."""
-        for name in self._random.sample(self._nodes, len(self._nodes)):
+        for name in self._random.sample(nodes, len(nodes)):
             if self._idle[name]:
                 return name, self._idle[name].pop()
             try:

@@ -6,7 +6,7 @@ It remembers all that each node has ever stored, reads state, and changes none.
 
 from collections import defaultdict
 
-from kvstore.cluster.buckets import Quorum
+from kvstore.cluster.buckets import Quorum, n_finder
 from kvstore.cluster.ring import Ring
 from kvstore.keys import partition_of
 from kvstore.network.peers import Reply
@@ -42,7 +42,7 @@ class Watcher:
 
         def watched_write(key: bytes, change: Change, quorum: Quorum, wants_copy: bool, reply: Reply) -> None:
             def on_result(result: object) -> None:
-                if isinstance(result, bytes) and self._newest_version() == ring.version:
+                if isinstance(result, bytes) and self._newest_version() == ring.version and len(ring.members) > 1:
                     self._acknowledged(ring, key, quorum, decode(result))
                 reply(result)
 
@@ -63,7 +63,7 @@ class Watcher:
         """Check that PW of the old owners and PW of the new owners have got an acknowledged write."""
         for each in (ring, ring.moved()):
             owners = each.preference(partition_of(key), quorum.n).owners
-            if sum(self._has_got(owner, key, copy) for owner in owners) < quorum.pw:
+            if sum(self._has_got(owner, key, copy) for owner in owners) < min(quorum.pw, len(owners)):
                 self.violations.append(f"a write of {key!r} was acknowledged with too few of {owners}")
 
     def _stored(self, name: str, key: bytes, before: Versions, after: Versions) -> None:
@@ -78,7 +78,7 @@ class Watcher:
 
     def _dropped(self, node: Node, key: bytes, copy: Versions) -> None:
         name, ring = node.view.name, node.view.ring
-        holders = ring.preference(partition_of(key), ring.n_val).holders
+        holders = ring.preference(partition_of(key), n_finder(node.view.n_values)(key)).holders
         if name in holders:
             self._reaped[key] = join(self._reaped[key], copy.vector)
             if copy.exists:

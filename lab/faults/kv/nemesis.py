@@ -1,7 +1,7 @@
 """The faults of the store's scenario.  Several overlap in one round, each on nodes of its own, and each undoes itself.
 
 Two copies cannot survive two losses.  So a round destroys data on one node at most, and the next round begins only when the
-trees are equal again.
+trees are equal again.  If a write may have only one copy, no round destroys data.
 """
 
 import asyncio
@@ -28,9 +28,11 @@ FAULTS = {
     "clock_jump": 0,
     "join": 0,
     "leave": 0,
+    "set_properties": 0,
 }
-"""Each fault is a method of Nemesis.  The number says how many nodes it needs for itself."""
-MEMBERS_MIN = 4
+"""Each fault is a method of Nemesis.  The number says how many nodes it needs for itself; a blackout takes fewer too."""
+OF_OPERATORS = ("join", "leave", "remove", "set_properties", "change_n_val")
+NEED_TWO_MEMBERS = {"partition", "all_alone", "one_way", "flapping", "leave"}
 
 
 class Stage(Protocol):
@@ -52,11 +54,17 @@ class Stage(Protocol):
 
 
 class Nemesis:
-    """Causes the faults.  It keeps `members` equal to the members that the ring must have when all changes are done."""
+    """Causes the faults.  It keeps `members` equal to the members that the ring must have when all changes are done.
+
+    n             the N of the clients' bucket
+    happened      the names of all faults so far
+    properties    how many changes of the bucket's properties the cluster must remember
+    """
 
     def __init__(
-        self, stage: Stage, members: list[str], random: Random, syncs_always: bool, note: Callable[[str], None]
+        self, stage: Stage, members: list[str], n: int, random: Random, syncs_always: bool, note: Callable[[str], None]
     ) -> None:
+        self.n, self.happened, self.properties = n, set[str](), 0
         self._stage, self._members, self._random, self._note = stage, members, random, note
         self._destructive = {"wipe", "remove"} if syncs_always else {"wipe", "remove", "power_loss"}
         self._new_names = (f"n{number}" for number in count(len(members) + 1))
@@ -69,21 +77,33 @@ class Nemesis:
         """Let `faults` overlap.  Each begins within the shorter of `seconds`, and lasts between the two."""
         random, self._unfit_to_leave = self._random, []
         spared, chosen = random.sample(self._members, len(self._members)), dict[str, list[str]]()
+        copies = min(self.n // 2 + 1, len(spared) - ("leave" in faults))
         for fault in faults:
-            is_second_loss = fault in self._destructive and not self._destructive.isdisjoint(chosen)
-            if FAULTS[fault] <= len(spared) and not is_second_loss:
-                chosen[fault], spared = spared[: FAULTS[fault]], spared[FAULTS[fault] :]
+            is_too_much = fault in self._destructive and (copies < 2 or not self._destructive.isdisjoint(chosen))
+            lacks_members = fault in NEED_TWO_MEMBERS and len(self._members) < 2
+            needed = min(FAULTS[fault], len(self._members)) if fault == "blackout" else FAULTS[fault]
+            if needed <= len(spared) and not is_too_much and not lacks_members:
+                chosen[fault], spared = spared[:needed], spared[needed:]
                 if fault in ("wipe", "remove", "disk_full"):  # these make a node forget that it was asked to leave
                     self._unfit_to_leave += chosen[fault]
 
         async def inject(fault: str, victims: list[str]) -> None:
             await asyncio.sleep(random.uniform(0, seconds[0]))
             duration = random.uniform(*seconds)
-            self.log.append(f"{' '.join([fault, *victims])} for {duration:.1f} s")
-            self._note(self.log[-1])
+            self.record(fault, *victims, f"for {duration:.1f} s")
             await getattr(self, fault)(duration, *victims)
 
+        if len(self._unfit_to_leave) == len(self._members):
+            chosen.pop("leave", None)
+        remembered = self.properties
         await asyncio.gather(*(inject(fault, victims) for fault, victims in chosen.items()))
+        if "wipe" in chosen or "remove" in chosen or "disk_full" in chosen:  # only that node may have known a change
+            self.properties = remembered
+
+    def record(self, fault: str, *details: str) -> None:
+        self.happened.add(fault)
+        self.log.append(" ".join([fault, *details]))
+        self._note(self.log[-1])
 
     async def _for_a_while(self, do: str, undo: str, seconds: float, name: str) -> None:
         await self._stage.act(do, name)
@@ -133,7 +153,8 @@ class Nemesis:
             self._stage.heal(*path)
 
     async def partition(self, seconds: float) -> None:
-        members, few = self._members, self._random.sample(self._members, self._random.randint(1, 2))
+        members = self._members
+        few = self._random.sample(members, min(self._random.randint(1, 2), len(members) - 1))
         await self._cut_for(
             seconds, [(one, other) for one in members for other in members if (one in few) != (other in few)]
         )
@@ -143,13 +164,13 @@ class Nemesis:
 
     async def one_way(self, seconds: float) -> None:
         paths = list(permutations(self._members, 2))
-        await self._cut_for(seconds, self._random.sample(paths, self._random.randint(1, 6)))
+        await self._cut_for(seconds, self._random.sample(paths, min(self._random.randint(1, 6), len(paths))))
 
     async def flapping(self, seconds: float) -> None:
         for _ in range(4):
             await self.partition(seconds / 4)
 
-    # The ring
+    # Operators
 
     async def join(self, seconds: float) -> None:
         self._members.append(name := next(self._new_names))
@@ -158,15 +179,23 @@ class Nemesis:
         await asyncio.sleep(seconds / 2)
 
     async def leave(self, seconds: float) -> None:
-        if len(self._members) > MEMBERS_MIN:
-            name = self._random.choice([name for name in self._members if name not in self._unfit_to_leave])
-            self._members.remove(name)
-            await self._stage.act("leave", name)
-            await asyncio.sleep(seconds / 2)
+        name = self._random.choice([name for name in self._members if name not in self._unfit_to_leave])
+        self._members.remove(name)
+        await self._stage.act("leave", name)
+        await asyncio.sleep(seconds / 2)
 
     async def remove(self, seconds: float, name: str) -> None:
-        if len(self._members) > MEMBERS_MIN:
-            self._members.remove(name)
-            self.timeline.destroyed.append(self._now())
-            await self._for_a_while("kill", "remove", seconds / 2, name)
-            await asyncio.sleep(seconds / 2)
+        self._members.remove(name)
+        self.timeline.destroyed.append(self._now())
+        await self._for_a_while("kill", "remove", seconds / 2, name)
+        await asyncio.sleep(seconds / 2)
+
+    async def set_properties(self, seconds: float) -> None:
+        await self._stage.act("set_properties", "")
+        self.properties += 1
+
+    async def change_n_val(self, n: int) -> None:
+        """Change the bucket's N.  Reads may miss keys until the cluster has settled, so no client may be at work."""
+        self.record("change_n_val", f"to {n}")
+        await self._stage.act("change_n_val", str(n))
+        self.n = n

@@ -11,6 +11,7 @@ from kvstore.node import Node
 from kvstore.repair.hints import Hints
 from kvstore.repair.merkle import Tree
 from kvstore.repair.tombstones import Tombstones
+from kvstore.repair.transfer import Transfer
 from kvstore.replica import Replica
 from kvstore.requests.coordinator import Coordinator
 from kvstore.requests.read import Read
@@ -40,10 +41,10 @@ BUGS = [
     # Quorums
     Bug("ack-before-quorum", "A write is acknowledged before W replicas have it.",
         Change(Write.begin, "self.ask_holders()", "self.answer(copy)\nself.ask_holders()"),
-        verdict="lost", needs=under("flapping", quorums=(STRICT,)), seed=1),
+        verdict="lost", needs=under("flapping", quorums=(STRICT,)), seed=2),
     Bug("ack-before-fsync", "With `--sync always`, a write is acknowledged before it is durable.",
         Change(Node.__init__, 'settings.sync == "always"', "False"),
-        verdict="lost", needs=under("blackout", sync="always"), seed=3),
+        verdict="lost", needs=under("blackout", sync="always"), seed=4),
     Bug("fallback-counts-as-owner", "A fallback node counts for PW, which only the owners of a key may do.",
         Change(Tally.votes, "return votes, primary", "return votes, votes"),
         verdict="lost", needs=under("flapping", quorums=(STRICT,)), seed=2),
@@ -52,18 +53,21 @@ BUGS = [
         verdict="lost", needs=under("kill_two", "crash"), seed=2),
     Bug("wiped-owner-counts", "An owner that has lost its disk counts for a read's quorum before it is refilled.",
         Change(View.enter, "self.name in ring.members", "False"),
-        verdict="lost", needs=under("wipe"), seed=1),
+        verdict="lost", needs=under("wipe"), seed=2),
     Bug("write-forwarded-twice", "A write is forwarded to a second node although the first may have executed it.",
         Change(Coordinator._on_forwarded, "isinstance(result, Unavailable)", "isinstance(result, (Unavailable, NoAnswer))"),
-        verdict="two siblings", needs=under("pause"), seed=8),
+        verdict="two siblings", needs=under("pause"), seed=13),
+    Bug("no-fallback", "No fallback node stands in for an owner that does not answer.",
+        Change(Tally.give_up, "if is_new_owner or not self.fallbacks", "if True"),
+        verdict="no progress during", needs=under("clock_jump", rounds=0, outage="crash"), seed=1),
 
     # Versions
     Bug("dot-reused-after-wipe", "A node that has lost its disk gives out the same version numbers again.",
         Change(Replica.make_version, "next(self._new_actors)", "self._on_loss.__self__.view.name.encode()[-1]"),
-        verdict="the same dot", needs=under("wipe", hot_keys=10, rounds=3), seed=6),
+        verdict="the same dot", needs=under("wipe", hot_keys=10, rounds=3), seed=10),
     Bug("dot-reused-after-handoff", "A node that has handed a key off gives out the same version numbers again.",
         Change(Replica._changed, "self._actors.pop(key, None)", "pass"),
-        verdict="the same dot", needs=under("all_alone", quorums=(WEAK,), seconds=(4.0, 5.0)), seed=3),
+        verdict="the same dot", needs=under("all_alone", quorums=(WEAK,), seconds=(4.0, 5.0)), seed=7),
     Bug("merge-drops-sibling", "A merge keeps only one of two concurrent values.",
         Change(versions.merge, "other.vector), siblings)", "other.vector), sorted(siblings)[-1:])"),
         verdict="lost", needs=under("partition"), seed=1),
@@ -84,6 +88,9 @@ BUGS = [
     Bug("hint-dropped-early", "A hint is dropped while one of its owners is down.",
         Change(Hints.round, "if up == owners and failed.isdisjoint(owners)", "if True"),
         verdict="never got", needs=under("crash"), seed=1),
+    Bug("push-answered-before-fsync", "An owner confirms a handoff before the copies are durable.",
+        Change(Transfer._on_push, "self._replica.store.when_durable(partial(reply, None))", "reply(None)"),
+        verdict="push before", needs=under("crash", rounds=1), seed=1),
     Bug("tombstone-dropped-early", "A tombstone is dropped without asking whether all members have it.",
         Change(Tombstones.round, "ring = self._view, self._view.ring",
                "ring = self._view, self._view.ring\nself._on_reap(self._replica.tombstones.copy())"),

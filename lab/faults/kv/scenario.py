@@ -1,10 +1,12 @@
 """The scenario of the key-value store, for simulated and for real nodes.
 
     form a ring ── write the constant keys ── rounds: clients work while faults overlap, then the cluster settles
-                ── wait until the tombstones are gone ── read every node's own copies ── check
+                ── an outage, during which requests must succeed ── wait until the tombstones are gone
+                ── read every node's own copies ── check
 
 The cluster has settled when the ring is stable, no hint is left, and all Merkle trees are equal.  That must happen within
-SETTLE_S after the faults have stopped.  clients.py has the workload, nemesis.py the faults, checker.py the promises.
+SETTLE_S after the faults have stopped.  clients.py has the workload, nemesis.py the faults, checker.py the promises,
+and outage.py the requests that must succeed.
 """
 
 import asyncio
@@ -16,12 +18,12 @@ from typing import Any
 
 from lab.faults import frame
 from lab.faults.frame import Layout, Note, Violated
-from lab.faults.kv.checker import ACKNOWLEDGED, OPEN, REFUSED, SLOPPY, STRICT, History, Read, violations_of
-from lab.faults.kv.clients import Workload
+from lab.faults.kv.checker import ACKNOWLEDGED, OPEN, REFUSED, STRICT, History, Read, violations_of
+from lab.faults.kv.clients import USUAL, Asked, Workload
 from lab.faults.kv.nemesis import Nemesis, Stage
+from lab.faults.kv.outage import Outage
 
 NODES = ("n1", "n2", "n3", "n4", "n5")
-N = 3
 SETTLE_S = 90.0
 LOOK_S = 0.5
 
@@ -33,6 +35,10 @@ class Plan:
     overlap    how many of `faults` are drawn for each round
     seconds    the shortest and the longest duration of a fault
     pause_s    the mean time between two steps of one client
+    usual      the R and PR, and the W and PW, in the options of the nodes
+    new_n_val  the N that an operator gives to the bucket after the first round, or 0
+    outage     the kind of outage after the last round, or ""
+    tuned      False leaves all options of the nodes at their defaults; the other fields must then name those
     """
 
     faults: tuple[str, ...]
@@ -43,16 +49,31 @@ class Plan:
     pause_s: float = 0.01
     patience_s: float = 6.0
     hot_keys: int = 20
-    quorums: tuple[str, ...] = (SLOPPY,)
+    quorums: tuple[str, ...] = (USUAL,)
     sync: str = "everysec"
     request_timeout: float = 3.0
+    nodes: int = len(NODES)
+    n_val: int = 3
+    usual: tuple[Asked, Asked] = (Asked(), Asked())
+    file_size: str = "32mb"
+    failure_timeout: float = 3.0
+    new_n_val: int = 0
+    outage: str = ""
+    tuned: bool = True
+
+    def names(self) -> list[str]:
+        """Return the names of the first members."""
+        return [f"n{number + 1}" for number in range(self.nodes)]
 
     def options(self) -> list[str]:
         """Return the options of every node."""
-        return [
-            *("--allow-mult", "true", "--sync", self.sync, "--request-timeout", str(self.request_timeout)),
-            *("--hint-interval", "0.5", "--anti-entropy-interval", "3"),
-        ]
+        read, write = self.usual
+        options = (
+            f"--n-val {self.n_val} --r {read.votes} --pr {read.owners} --w {write.votes} --pw {write.owners} "
+            f"--allow-mult true --sync {self.sync} --file-size {self.file_size} --request-timeout {self.request_timeout} "
+            f"--failure-timeout {self.failure_timeout} --hint-interval 0.5 --anti-entropy-interval 3"
+        )
+        return options.split() if self.tuned else []
 
 
 @dataclass
@@ -61,6 +82,7 @@ class Report(frame.Report):
 
     violations: list[str] = field(default_factory=list)
     faults: list[str] = field(default_factory=list)
+    happened: set[str] = field(default_factory=set)
     histories: list[History] = field(default_factory=list)
     failed_reads: int = 0
     stall_s: float = 0.0
@@ -86,14 +108,16 @@ class Report(frame.Report):
 
 
 class Run:
-    """One run of a plan on a stage whose NODES have been started."""
+    """One run of a plan on a stage whose nodes have been started."""
 
     def __init__(self, stage: Stage, plan: Plan, random: Random, note: Note) -> None:
         self._stage, self._plan, self._random, self._note = stage, plan, random, note
-        self._members, self._now = list(NODES), asyncio.get_running_loop().time
-        self._nemesis = Nemesis(stage, self._members, Random(random.random()), plan.sync == "always", note)
-        self._workload = Workload(stage.address_of, self._members, random, plan.hot_keys, plan.quorums, plan.patience_s)
-        self._report = Report(faults=self._nemesis.log)
+        self._members, self._now = plan.names(), asyncio.get_running_loop().time
+        self._nemesis = Nemesis(stage, self._members, plan.n_val, Random(random.random()), plan.sync == "always", note)
+        self._workload = Workload(
+            stage.address_of, self._members, random, plan.hot_keys, plan.quorums, plan.patience_s, plan.usual
+        )
+        self._report = Report(faults=self._nemesis.log, happened=self._nemesis.happened)
 
     async def run(self) -> Report:
         report, workload = self._report, self._workload
@@ -101,8 +125,14 @@ class Run:
             await self._until_settled()
             await workload.prepare()
             await self._settle()
-            for _ in range(self._plan.rounds):
+            for number in range(self._plan.rounds):
                 await self._round()
+                if self._plan.new_n_val and not number:
+                    await self._nemesis.change_n_val(self._plan.new_n_val)
+                    await self._settle()
+            if self._plan.outage:
+                await Outage(self._stage, self._nemesis, workload, self._members, self._random).play(self._plan.outage)
+                await self._settle()
             self._note("waiting until the tombstones are gone")
             await self._until_settled(without_tombstones=True)
             await self._read_everything()
@@ -166,6 +196,10 @@ class Run:
             for other, its_stats in seen.items():
                 if stats["tree_roots"][other] != its_stats["tree_roots"][name]:
                     return f"the trees of {name} and {other} differ"
+                if stats.get("properties") != its_stats.get("properties"):
+                    return f"{name} and {other} know different properties of the bucket"
+            if len(changes := stats.get("properties", {}).keys() - {"n_val", "notfound_ok"}) < self._nemesis.properties:
+                return f"{name} remembers only these changes of the bucket: {sorted(changes)}"
             seen[name] = stats
         self._report.hints_delivered = sum(stats["hints_delivered"] for stats in seen.values())
         return None
@@ -173,8 +207,9 @@ class Run:
     async def _read_everything(self) -> None:
         """Compare the nodes' own copies without trusting their trees, and add each key's last read to its history."""
         copies = [await self._workload.local_copies(name) for name in self._members]
+        n = min(self._nemesis.n, len(self._members))
         for key, history in self._workload.histories.items():
             held = [of_node[key] for of_node in copies if of_node[key][1]]
-            if held and held != [held[0]] * N:
-                self._report.violations.append(f"{key}: the replicas are not {N} equal ones: {held}")
+            if held and held != [held[0]] * n:
+                self._report.violations.append(f"{key}: the replicas are not {n} equal ones: {held}")
             history.reads.append(Read(held[0][1] if held else [], STRICT, self._now(), self._now()))

@@ -1,26 +1,32 @@
 """`mini simulate kv`: the scenario of scenario.py on simulated hosts.
 
-The seed draws the faults, the load, the quorums and the settings.  Besides the scenario's own checks, invariants.py
-looks at every record that a node appends.
+The seed draws the number of nodes, their settings, the faults and the load.  Besides the scenario's own checks,
+invariants.py looks at every record that a node appends, and durability.py at every reply that promises durability.
 """
 
 from dataclasses import replace
 from random import Random
 
+from kvstore.node import Node
 from lab.faults.frame import Violated
 from lab.faults.kv.checker import ACKNOWLEDGED, SLOPPY, STRICT, WEAK
+from lab.faults.kv.clients import USUAL, Asked, Count
+from lab.faults.kv.durability import Promises
 from lab.faults.kv.invariants import Watcher
-from lab.faults.kv.nemesis import FAULTS
-from lab.faults.kv.scenario import NODES, Plan, Run
+from lab.faults.kv.nemesis import FAULTS, OF_OPERATORS
+from lab.faults.kv.outage import OUTAGES
+from lab.faults.kv.scenario import Plan, Run
 from lab.faults.kv.simulated_cluster import SimulatedCluster
 from simulation.world import World
 
 UNTIL_S = 900.0
-OPTIONS = ("--file-size", "2kb", "--failure-timeout", "1.5")  # small files, so that every seed merges some
+N_VALUES = (1, 2, 3, 3, 5)
+VOTES: tuple[Count, ...] = (1, "quorum", "quorum", "all")
+OWNERS: tuple[Count, ...] = (0, 0, "quorum")
 
 
 def drawn_plan(random: Random) -> Plan:
-    """Return the plan of one seed.  It has either short faults under a high load, or faults that outlast a tombstone."""
+    """Return the faults and the load for five nodes: short faults under a high load, or faults that outlast a tombstone."""
     seconds, pause_s = random.choice((((0.3, 2.0), 0.07), ((1.0, 5.0), 0.13), ((2.0, 12.0), 0.3)))
     return Plan(
         faults=tuple(random.sample(list(FAULTS), 5)),
@@ -34,6 +40,32 @@ def drawn_plan(random: Random) -> Plan:
         quorums=random.choice(((SLOPPY, STRICT), (SLOPPY, STRICT, WEAK), (STRICT,), (SLOPPY, SLOPPY, SLOPPY, WEAK))),
         sync=random.choice(("everysec", "always")),
         request_timeout=1.5,
+        failure_timeout=1.5,
+        file_size="2kb",  # so that the run merges some
+    )
+
+
+def draw_shape(world: World) -> Plan:
+    """Return the plan of one seed."""
+    plan = drawn_plan(world.random("plan"))
+    plan = replace(
+        plan,
+        nodes=world.draw("nodes", (1, 2, 3, 3, 4, 5, 5, 6)),
+        quorums=tuple(USUAL if quorum == SLOPPY else quorum for quorum in plan.quorums),
+        new_n_val=world.draw("later n_val", (0,) * 10 + N_VALUES),
+        outage=world.draw("outage", list(OUTAGES)),
+    )
+    if world.draw("settings", ("defaults", "drawn", "drawn")) == "defaults":
+        return replace(plan, tuned=False, sync="everysec", patience_s=6.0)
+    return replace(
+        plan,
+        n_val=world.draw("n_val", N_VALUES),
+        usual=(
+            Asked(world.draw("r", VOTES), world.draw("pr", OWNERS)),
+            Asked(world.draw("w", VOTES), world.draw("pw", OWNERS)),
+        ),
+        sync=world.draw("sync", ("everysec", "always")),
+        file_size=world.draw("file size", ("1kb", "2kb", "16kb")),
     )
 
 
@@ -43,8 +75,15 @@ async def kv_run(world: World, plan: Plan) -> None:
     # Splitting every write would spend most of a seed's time on frames, and little on faults.
     world.network.options = replace(world.network.options, split=min(world.network.options.split, 0.1))
     watcher = Watcher()
-    cluster = SimulatedCluster(world, NODES, [*plan.options(), *OPTIONS], watcher.watch)
+
+    def watch(node: Node) -> None:
+        watcher.watch(node)
+        Promises(node, watcher.violations)
+
+    cluster = SimulatedCluster(world, plan.names(), plan.options(), watch)
     report = await Run(cluster, plan, world.random("scenario"), world.note).run()
+    for what, names in (("fault", [name for name in FAULTS if name not in OF_OPERATORS]), ("operator", OF_OPERATORS)):
+        world.met[what] = {name: name in report.happened for name in names}
     violations = watcher.violations[:3] + report.violations[:10]
     violations += [f"{name} has ended with an error" for name, code in cluster.exit_codes.items() if code]
     if not any(write.outcome == ACKNOWLEDGED for history in report.histories for write in history.writes):
@@ -55,4 +94,7 @@ async def kv_run(world: World, plan: Plan) -> None:
 
 async def judge_kv(world: World) -> None:
     """Play the plan that the seed of `world` draws."""
-    await kv_run(world, drawn_plan(world.random("plan")))
+    await kv_run(world, draw_shape(world))
+
+
+JUDGE = judge_kv

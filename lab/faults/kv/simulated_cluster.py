@@ -7,6 +7,7 @@ from contextlib import suppress
 from typing import Any
 
 from kvstore.errors import KvError
+from kvstore.keys import DEFAULT_TYPE, prefix_of
 from kvstore.node import Node
 from kvstore.options import OPTIONS
 from kvstore.server import Server
@@ -21,6 +22,7 @@ logging.getLogger("kvstore").addHandler(logging.NullHandler())  # simulated trou
 
 RESP_PORT, PEER_PORT = 7001, 7101
 DAY_MS = 86_400_000
+BUCKET = prefix_of(DEFAULT_TYPE, b"redis")
 
 
 class SimulatedCluster(Stage):
@@ -78,9 +80,18 @@ class SimulatedCluster(Stage):
         self.world.network.heal((source, target))
 
     async def stats(self, name: str) -> dict[str, Any] | None:
-        return stats_of(self.nodes[name]) if name in self._serving else None
+        if name not in self._serving:
+            return None
+        return stats_of(self.nodes[name]) | {"properties": self.nodes[name].view.catalog.own(BUCKET)}
 
     async def act(self, action: str, name: str) -> None:
+        if action == "change_n_val":
+            return await self._set_properties({"n_val": int(name)})
+        if (
+            action == "set_properties"
+        ):  # one that changes how reads count, and one that shows whether the change is kept
+            mark = f"changed at {self.world.loop.now}"
+            return await self._set_properties({"notfound_ok": self._random.random() < 0.5, mark: True})
         world, host = self.world, self.world.host(name)
         if action in ("kill", "power_loss", "wipe"):
             self._serving.discard(name)
@@ -110,6 +121,23 @@ class SimulatedCluster(Stage):
                     await asyncio.sleep(2)
             case _:
                 self.apply(action, name)
+
+    async def _set_properties(self, changes: dict[str, Any]) -> None:
+        """Ask one node after another to change the clients' bucket, until one has acknowledged that."""
+
+        async def is_taken(node: Node) -> bool:
+            with suppress(KvError):
+                await node.set_properties(BUCKET, changes, node.view.properties(BUCKET)["n_val"])
+                return not node.view.leaving
+            return False
+
+        while True:
+            await self.until(lambda: self._serving)
+            name = self._random.choice(sorted(self._serving))
+            done, _ = await asyncio.wait([self.world.spawn(name, is_taken(self.nodes[name]))], timeout=3)
+            if done and done.pop().result():
+                return
+            await asyncio.sleep(0.1)
 
     def _is_known_as_gone(self, name: str) -> bool:
         return bool(self._serving) and all(name in dict(self.nodes[other].view.ring.gone) for other in self._serving)

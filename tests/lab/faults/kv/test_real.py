@@ -17,14 +17,15 @@ from lab.up.servers import kv_server
 from tests.lab.up.test_supervisor import eventually, lab
 
 
-@pytest.mark.parametrize("name", DRILLS)
-def test_real_nodes_keep_their_promises(name):
-    drill = DRILLS[name]
-    short = replace(drill.plan, seconds=(1.5, 2.0), pause_s=0.03, request_timeout=1.5)
+def test_real_nodes_keep_their_promises_under_the_faults_of_all_drills_at_once():
+    drill, faults = DRILLS["kv-wipe-disk"], tuple(fault for each in DRILLS.values() for fault in each.plan.faults)
+    short = replace(
+        drill.plan, faults=faults, overlap=len(faults), seconds=(1.5, 2.0), pause_s=0.03, request_timeout=1.5
+    )
     report = run(replace(drill, plan=short), note=print, rounds=1)
     assert report.violations == []
     assert sum(write.outcome == ACKNOWLEDGED for history in report.histories for write in history.writes) > 60
-    assert report_lines(report)[0].split() == ["faults", "1"]
+    assert report_lines(report)[0].split() == ["faults", "3"]
 
 
 async def test_a_node_that_has_left_joins_the_next_mini_up_as_a_new_one(tmp_path):

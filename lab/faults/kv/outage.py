@@ -1,0 +1,93 @@
+"""An outage: some nodes fail and stay away.  Every request that its quorum still allows must succeed meanwhile.
+
+    a write needs   PW of its owners, and W nodes, since a fallback stands in for each owner that is away
+    a read needs    PR of its owners and at least one, and R nodes
+
+A request may be tried a few times, because the nodes must first notice who is away.
+"""
+
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
+from itertools import product
+from random import Random
+
+from kvstore.cluster.buckets import count_of
+from kvstore.cluster.ring import Ring
+from kvstore.keys import DEFAULT_TYPE, partition_of, prefix_of
+from kvstore.options import OPTIONS
+from lab.faults.frame import Violated
+from lab.faults.kv.clients import UNSEEN, Asked, Workload
+from lab.faults.kv.nemesis import Nemesis, Stage
+
+OUTAGES = {
+    "crash": ("kill", "start"),
+    "pause": ("pause", "resume"),
+    "disk_full": ("fill_disk", "free_disk"),
+    "partition": (),
+}
+"""The kinds of outages, with the actions that begin and end them on each victim."""
+REQUESTS, ATTEMPTS = 12, 4
+BUCKET = prefix_of(DEFAULT_TYPE, b"redis")
+
+
+class Outage:
+    """One outage of a cluster that has settled."""
+
+    def __init__(
+        self, stage: Stage, nemesis: Nemesis, workload: Workload, members: Sequence[str], random: Random
+    ) -> None:
+        self._stage, self._nemesis, self._workload, self._random = stage, nemesis, workload, random
+        self._members = names = tuple(members)
+        self._ring = Ring(1, b"", nemesis.n, OPTIONS.load([]).virtual_nodes, names, names, names)
+
+    async def play(self, kind: str) -> None:
+        """Let some nodes fail, send requests, and end the outage.  Raises Violated."""
+        members, stage = self._members, self._stage
+        if len(members) == 1:  # a single node can survive nothing else
+            kind = "disk_full"
+        victims = self._random.sample(members, self._random.randint(1, max(len(members) - 1, 1)))
+        others = [name for name in members if name not in victims]
+        paths = [*product(victims, others), *product(others, victims)] if kind == "partition" else []
+        self._nemesis.record(kind, *victims, "as an outage")
+        for path in paths:
+            stage.cut(*path)
+        for name in victims if OUTAGES[kind] else ():
+            await stage.act(OUTAGES[kind][0], name)
+
+        # Both sides of a partition go on.  A node with a full disk still serves reads.
+        for _ in range(REQUESTS):
+            side = self._random.choice((victims, others)) if paths else others
+            await self._try_read(members if kind == "disk_full" else side)
+            if side:
+                await self._try_write(side)
+
+        for path in paths:
+            stage.heal(*path)
+        for name in victims if OUTAGES[kind] else ():
+            await stage.act(OUTAGES[kind][1], name)
+
+    async def _try_read(self, nodes: Sequence[str]) -> None:
+        workload, random = self._workload, self._random
+        key, quorum, node = random.choice(workload.constant), random.choice([*workload.reads_ask]), random.choice(nodes)
+        if self._allows(key, workload.reads_ask[quorum], nodes, owners_min=1):
+            await self._demand(f"a {quorum} read of {key} at {node}", partial(workload.read, key, quorum, node))
+
+    async def _try_write(self, nodes: Sequence[str]) -> None:
+        workload, random = self._workload, self._random
+        key, quorum, node = workload.new_key(), random.choice([*workload.writes_ask]), random.choice(nodes)
+        if self._allows(key, workload.writes_ask[quorum], nodes, owners_min=0):
+            write = partial(workload.write, key, UNSEEN, quorum, node=node)
+            await self._demand(f"a {quorum} write of {key} at {node}", write)
+
+    def _allows(self, key: str, asked: Asked, nodes: Sequence[str], owners_min: int) -> bool:
+        """Return whether `nodes` are enough for a request."""
+        n = self._nemesis.n
+        owners = self._ring.preference(partition_of(BUCKET + key.encode()), n).owners
+        votes, primary = (min(count_of("pr", count, n), len(owners)) for count in (asked.votes, asked.owners))
+        return len(nodes) >= votes and len(set(owners).intersection(nodes)) >= max(primary, owners_min)
+
+    async def _demand(self, what: str, request: Callable[[], Awaitable[object]]) -> None:
+        for _ in range(ATTEMPTS):
+            if await request():
+                return
+        raise Violated(f"no progress during {self._nemesis.log[-1]}: {what} has failed {ATTEMPTS} times")
