@@ -169,8 +169,16 @@ def play(kind, scenario, seed=1):
 @contextmanager
 def recorded(records):
     """Append every warning and error of the block to `records`."""
+
+    def emit(record):
+        record.msg, record.args = (
+            record.getMessage(),
+            None,
+        )  # pytest keeps the record, whose arguments hold a whole world
+        records.append(record)
+
     handler = logging.Handler(logging.WARNING)
-    handler.emit = records.append
+    handler.emit = emit
     logging.getLogger().addHandler(handler)
     try:
         yield
