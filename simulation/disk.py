@@ -145,6 +145,7 @@ class NameChange:
     old: str | None
     new: str | None
     inode: Inode
+    together: object = None  # the same object in all changes that rename one folder
 
     @cached_property
     def folders(self) -> set[str]:
@@ -288,7 +289,7 @@ class SimulatedDisk:
         torn      whether half of that lost change reaches the disk, if it is an append
         """
         names = dict(self._durable_names)
-        for renaming in filter(survives, self._pending_names):
+        for renaming in self._surviving_names(survives):
             renaming.apply(names)
         image: Image = dict.fromkeys(sorted(self._folders - {".", "/", ""}))
         for name, inode in sorted(names.items()):
@@ -300,6 +301,21 @@ class SimulatedDisk:
                 apply(content, change)
             image[name] = bytes(content)
         return image
+
+    def _surviving_names(self, survives: Callable[[NameChange], bool]) -> list[NameChange]:
+        """Return the pending changes of names that survive.
+
+        As on a real disk, a folder is renamed as a whole, and before a new folder of its old name has any file.
+        """
+        kept: list[NameChange] = []
+        renamed: dict[object, bool] = {}
+        for change, keep in reversed([(change, survives(change)) for change in self._pending_names]):
+            if change.together is not None:
+                used_again = any(later.concerns(dirname(change.old or "")) for later in kept)
+                keep = renamed.setdefault(change.together, keep or used_again)
+            if keep:
+                kept.append(change)
+        return kept[::-1]
 
     def restore(self, image: Image) -> None:
         """Put the folders and files of `image` on this disk, durably."""
@@ -415,14 +431,15 @@ class SimulatedDisk:
             self._change_name(NameChange(normpath(old), target, inode))
 
     def _rename_folder(self, old: str, new: str, path: str) -> None:
-        """Rename a folder file by file.  Unlike on a real disk, a power failure may undo only some of these renames."""
+        """Rename a folder file by file.  Unlike on a real disk, `power_loss` may undo only some of these renames."""
         if self.exists(new):
             raise FileExistsError(errno.EEXIST, os.strerror(errno.EEXIST), path)
         self.begin(path)
         for folder in [each for each in self._folders if each == old or each.startswith(old + "/")]:
             self._folders.add(new + folder.removeprefix(old))
+        together = object()
         for name in [each for each in self._names if each.startswith(old + "/")]:
-            self._change_name(NameChange(name, new + name.removeprefix(old), self._names[name]))
+            self._change_name(NameChange(name, new + name.removeprefix(old), self._names[name], together))
         self._folders = {each for each in self._folders if each != old and not each.startswith(old + "/")}
 
     def rmdir(self, path: str) -> None:
