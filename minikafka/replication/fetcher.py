@@ -230,7 +230,7 @@ class Fetcher:
             records = response.records
             if records:
                 self.bytes_in += len(records)
-                if response.log_start_offset >= partition.log.log_end_offset:
+                if max(response.log_start_offset, partition.log.log_start_offset) >= partition.log.log_end_offset:
                     self._begin_with_whole_batch(partition, PREFIX.unpack_from(records)[0])
                 partition.append_from_leader(records, wall_ms)
                 self._changed[key] = None
@@ -243,7 +243,7 @@ class Fetcher:
             self._back_off(key, error.code, now_ms)
 
     def _begin_with_whole_batch(self, partition: Partition, base_offset: int) -> None:
-        """Restart our log at `base_offset` if the leader's log starts inside that batch, as DeleteRecords allows."""
+        """Restart our log at `base_offset` if it or the leader's log starts inside that batch, as DeleteRecords allows."""
         if base_offset < partition.log.log_end_offset:
             partition.log.truncate_fully_and_start_at(base_offset)
             self.truncated(partition)
