@@ -30,6 +30,7 @@ from minikafka.controller_channel import ControllerChannel, ControllerUnavailabl
 from minikafka.handlers.producer_ids import ProducerIds
 from minikafka.lifecycle import Lifecycle
 from minikafka.log.data_folders import DataFolders
+from minikafka.log.segment import NoRoom
 from minikafka.replication.fetcher import FetchSettings
 from minikafka.replication.fetchers import Address, Fetchers
 from minikafka.replication.isr_changes import IsrChanges
@@ -428,8 +429,10 @@ class Broker:
                 partition.storage_failed()
 
     def log_failed(self, partition: Partition, error: KafkaError) -> None:
-        """Take its log directory offline if a partition has a KAFKA_STORAGE_ERROR."""
-        if error.code is ErrorCode.KAFKA_STORAGE_ERROR:
+        """Take its log directory offline if a partition has a KAFKA_STORAGE_ERROR, unless the disk is only full."""
+        if isinstance(error.__cause__, NoRoom):
+            self.folders.found_full(partition.log, others_in_sync=self.me in partition.isr and len(partition.isr) > 1)
+        elif error.code is ErrorCode.KAFKA_STORAGE_ERROR:
             logger.error("%s-%d: %s", partition.topic, partition.index, error)
             self.folders.went_offline(partition.log)
             self.lifecycle.hurry()

@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
 from minikafka.groups.placement import partition_for
 from minikafka.groups.timers import Moment
 from minikafka.log.partition_log import Appended, Origin
-from minikafka.records.batch import BadBatch, Buffer, build_batch, walk
+from minikafka.records.batch import BadBatch, Buffer, build_batch, checksum_holds, walk
 from minikafka.records.record import Record
 from minikafka.replication.waiting import Deadline
 from minikafka.turns import Turns
@@ -91,13 +91,16 @@ class CoordinatorLog(Generic[CoordinatorType]):
         try:
             while offset < end and self.current:
                 data = memoryview(log.read(offset, LOAD_BYTES, end).records)
-                whole = 0
+                first = offset
                 for position, batch in walk(data):
-                    whole, offset = position + batch.size, batch.base_offset + batch.last_offset_delta + 1
-                if not whole:
+                    if not checksum_holds(data, position, batch):
+                        raise BadBatch(f"the batch at {batch.base_offset} is damaged: put back or remove {log.folder}")
+                    for _ in self.coordinator.load(data[position : position + batch.size]):
+                        await turns.give()
+                    offset = batch.last_offset + 1
+                    await turns.give()  # after each batch, because most have too few records for a slice
+                if offset == first:
                     break
-                for _ in self.coordinator.load(data[:whole]):
-                    await turns.give()
             while self.current and log.high_watermark < end:
                 self._moved.clear()
                 await self._moved.wait()

@@ -17,6 +17,7 @@ from durable.real_disk import RealDisk
 from minikafka import KAFKA_VERSION
 from minikafka.addresses import name_this_machine, parse_address
 from minikafka.compaction.child import clean_in_child
+from minikafka.log.full_disk import RESERVE_BYTES
 from minikafka.node import Node
 from minikafka.settings.broker_options import OF_A_LISTENER, refuse_if_lacking
 from minikafka.settings.java_values import trimmed
@@ -119,6 +120,7 @@ def build(process: Process) -> Node:
             disk=RealDisk(),
             background=process.background,
             dial=dict(dial),
+            reserve_bytes=RESERVE_BYTES,
         )
     except SettingError as error:
         raise StartError(str(error)) from None

@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Coroutine, Sequence
 from functools import partial
 from random import Random
 from typing import Any
@@ -23,6 +23,7 @@ from typing import Any
 from durable.disk import Disk
 from durable.journal import CorruptJournal
 from durable.real_disk import make_private
+from durable.reserve import ReservingDisk
 from minikafka.addresses import Listener, listeners_of, voters_of
 from minikafka.broker import Broker
 from minikafka.compaction.cleaner import CleanApart, Cleaner
@@ -32,9 +33,11 @@ from minikafka.controller_channel import ControllerChannel, ControllerUnavailabl
 from minikafka.coordination import Coordination
 from minikafka.directory_reports import DirectoryReports
 from minikafka.lifecycle import Lifecycle, RegistrationRefused
+from minikafka.log.closed_metadata import check_end, note_end
 from minikafka.log.data_folder import DataFolder
 from minikafka.log.data_folders import DataFolders
 from minikafka.log.folder_identity import FolderError
+from minikafka.log.full_disk import share_of_reserve
 from minikafka.metadata_follower import MetadataFollower
 from minikafka.registration import registration_request
 from minikafka.replication.partition import Partition
@@ -57,8 +60,9 @@ LAG_CHECKS = 2
 class Node:
     """One process of the cluster, on the running event loop.
 
-    dial    id -> address at which to dial a broker instead of where it says it is (`mini.dial.<id>`); controllers are
-            dialled where this node's own controller.quorum.voters says
+    dial           id -> address at which to dial a broker instead of where it says it is (`mini.dial.<id>`); controllers
+                   are dialled where this node's own controller.quorum.voters says
+    reserve_bytes  the room that each log directory keeps for a full disk (log/full_disk.py)
     """
 
     def __init__(
@@ -70,6 +74,7 @@ class Node:
         disk: Disk,
         background: Background | None = None,
         dial: dict[int, tuple[str, int]] | None = None,
+        reserve_bytes: int = 0,
     ) -> None:
         self.settings = settings
         self.me: int = settings.node_id
@@ -84,6 +89,10 @@ class Node:
         self.is_broker = "broker" in settings.process_roles
         self.is_controller = "controller" in settings.process_roles
         self.server = Server(self)
+        paths = (*(settings.log_dirs or [settings.log_dir]), settings.metadata_log_dir)
+        self._reserved = {path.rstrip("/") for path in paths if path}
+        if reserve_bytes:
+            disk = ReservingDisk(disk, self._reserved, reserve_bytes, share_of_reserve)
         self.folders = DataFolders(settings, disk, clock, random, self._log_dir_failed)
         self.quorum: Quorum | None = None
         self.broker: Broker | None = None
@@ -101,7 +110,7 @@ class Node:
         self.ready = False
         self.loop_lag_s = 0.0
         self._channels: list[ControllerChannel] = []
-        self._flushing_full: asyncio.Task[None] | None = None
+        self._jobs: dict[str, asyncio.Task[None]] = {}
 
     def addresses(self) -> Sequence[tuple[str, int] | str]:
         return self.server.addresses
@@ -114,6 +123,8 @@ class Node:
             await self.folders.open(partial(was_founded, self.disk) if self.is_controller else None)
             if self.is_controller:
                 await self._start_controller()
+            self._refill_reserves()
+            self.background.every(lambda: 1.0, self._refill_reserves, "reserves")
             if self.is_broker:
                 await self._start_broker()
         except FolderError as error:
@@ -137,12 +148,13 @@ class Node:
     async def _start_controller(self) -> None:
         log_dir = self.folders.metadata_folder
         try:
+            check_end(self.disk, log_dir, was_founded(self.disk, log_dir))
             self.quorum = Quorum(
                 self.settings,
                 me=self.me,
                 voters=self.voters,
                 random=self.random,
-                disk=self.disk,
+                disk=self.folders.disk,
                 folder=log_dir,
                 background=self.background,
                 on_failed=self._metadata_log_failed,
@@ -150,6 +162,8 @@ class Node:
         except OSError as error:
             raise StartError(f"the metadata log in {log_dir} cannot be used: {error.strerror}") from None
         make_private(self.disk, log_dir)  # a dynamic setting may be a password
+        quorum = self.quorum
+        quorum.host.transport.cluster_id = lambda: quorum.image.cluster_id
         for listener in self.listeners:
             if listener.role == "controller":
                 tcp = Tcp(listener.host, listener.port)
@@ -288,7 +302,7 @@ class Node:
             "recovery point checkpoint",
         )
         every(lambda: settings.log_retention_check_interval_ms / 1000, self._start_retention, "retention")
-        every(lambda: 1.0, self.folders.sweep, "deleted logs")
+        every(lambda: 1.0, self._free_space, "deleted logs")
         every(lambda: 1.0, self._flush_by_time, "flush")
         every(lambda: 1.0, self._flush_full_segments, "full segments")
         if self.broker is not None:
@@ -318,6 +332,16 @@ class Node:
     def _start_retention(self) -> None:
         self.background.start(self.folders.retention(self._partitions()), "retention")
 
+    def _free_space(self) -> None:
+        if self.folders.any_full():
+            self._start_once("making room", lambda: self.folders.retention(self._partitions(), needs_room=True))
+        else:
+            self._start_once("deleted logs", self.folders.sweep_in_slices)
+
+    def _refill_reserves(self) -> None:
+        if isinstance(disk := self.folders.disk, ReservingDisk):
+            disk.refill(self._reserved - {each.path for each in self.folders.folders if not each.online})
+
     def _flush_by_time(self) -> None:
         assert self.broker is not None
         now_ms = self.broker.now_ms()
@@ -326,8 +350,12 @@ class Node:
             self.broker.flush_then(due, lambda: None)
 
     def _flush_full_segments(self) -> None:
-        if self._flushing_full is None or self._flushing_full.done():
-            self._flushing_full = self.background.start(self.folders.flush_full_segments(), "full segments")
+        self._start_once("full segments", self.folders.flush_full_segments)
+
+    def _start_once(self, name: str, job: Callable[[], Coroutine[Any, Any, None]]) -> None:
+        """Start `job`, unless the last job of this name still runs."""
+        if name not in self._jobs or self._jobs[name].done():
+            self._jobs[name] = self.background.start(job(), name)
 
     def _watch_lag(self, expected: float) -> None:
         """Measure how late the event loop runs this timer.  `loop_lag_s` is the recent maximum, and decays slowly."""
@@ -363,6 +391,7 @@ class Node:
         await self.server.stop(self.settings.drain_seconds)
         if self.quorum is not None:
             await self.quorum.stop()
+            note_end(self.folders.disk, self.folders.metadata_folder, self.quorum.host.store.journal)
         for channel in self._channels:
             channel.close()
         self.ready = False

@@ -78,6 +78,7 @@ class Store:
             on_durable=self._durable,
             on_broken=on_broken,
             segment_bytes=segment_bytes,
+            opens_when_full=True,
         )
         for name in disk.listdir(self.snapshots):
             if name.endswith(SUFFIX):

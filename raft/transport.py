@@ -10,7 +10,8 @@
 
 A TCP connection to a machine without power looks healthy for many minutes.  So a dialler sends an empty frame once a
 second, and dials again after three seconds without a reply.  The hello names both ends and the cluster, so that a
-mistyped or reassigned address cannot join two clusters.
+mistyped or reassigned address cannot join two clusters.  If a cluster chooses its id in its own log, a dialler that knows
+this id sends it behind the hello.  A node that knows another id ignores all frames of that connection.
 
 The address at which a peer is dialled is separate from the one that it advertises to clients.  So a relay can be put
 between any two peers.  frames.py defines the payloads.  For this job RabbitMQ uses Erlang's distribution, etcd uses
@@ -33,6 +34,7 @@ Receive = Callable[[int, bytes], None]
 
 VERSION = 1
 EMPTY = bytes(4)
+CLUSTER_ID = b"cluster id "  # begins the frame behind the hello; no Raft message begins like this
 PAYLOAD_MAX = 64 * 1024 * 1024  # bytes; a larger frame closes the connection
 QUEUE_BYTES = 8 * 1024 * 1024  # if more is queued for one peer, further frames are dropped
 CONNECT_S = 1.0
@@ -96,16 +98,16 @@ class Frames(asyncio.Protocol):
 class Dialled(Frames):
     """Our connection to one peer, for sending."""
 
-    def __init__(self, hello: bytes) -> None:
+    def __init__(self, hello: bytes, cluster_id: str = "") -> None:
         super().__init__()
         self.welcome = False  # whether the peer has answered
-        self._hello = hello
+        self._hello = frame(hello) + (frame(CLUSTER_ID + cluster_id.encode()) if cluster_id else b"")
         self._heard = 0.0
         self._gathered: list[bytes] = []
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         super().connection_made(transport)
-        self.transport.write(frame(self._hello))
+        self.transport.write(self._hello)
         self._loop = asyncio.get_running_loop()
         self._heard = self._loop.time()
         self._timer = self._loop.call_later(ASK_S, self._ask)
@@ -148,6 +150,7 @@ class Accepted(Frames):
         super().__init__()
         self._owner = owner
         self.sender: int | None = None  # None until the hello arrives
+        self._foreign = False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         super().connection_made(transport)
@@ -159,7 +162,10 @@ class Accepted(Frames):
 
     def payload(self, payload: bytes) -> None:
         if self.sender is not None:
-            self._owner.receive(self.sender, payload)
+            if payload.startswith(CLUSTER_ID):
+                self._foreign = self._owner.is_foreign(self.sender, payload.removeprefix(CLUSTER_ID))
+            elif not self._foreign:
+                self._owner.receive(self.sender, payload)
         elif (sender := self._owner.sender_of(payload)) is None:
             self.transport.abort()
         else:
@@ -175,10 +181,10 @@ class Accepted(Frames):
 class Peer:
     """One other node: its address, and our connection to it if there is one."""
 
-    def __init__(self, address: Address, hello: bytes, random: Random) -> None:
+    def __init__(self, address: Address, hello: bytes, random: Random, cluster_id: Callable[[], str] = str) -> None:
         self.address, self.dropped = address, 0
         self.used = asyncio.get_running_loop().time()
-        self._hello, self._random = hello, random
+        self._new_connection, self._random = lambda: Dialled(hello, cluster_id()), random
         self._connection: Dialled | None = None
         self._dialling = asyncio.get_running_loop().create_task(self._keep_connected())
 
@@ -197,7 +203,7 @@ class Peer:
         while True:
             try:
                 async with asyncio.timeout(CONNECT_S):
-                    _, connection = await loop.create_connection(lambda: Dialled(self._hello), *self.address)
+                    _, connection = await loop.create_connection(self._new_connection, *self.address)
             except (OSError, TimeoutError):
                 pass
             else:
@@ -218,8 +224,9 @@ class Peer:
 class Transport:
     """All connections of one node with its peers.
 
-    accepted   the connections that peers dialled, including those without a hello yet
-    peers      the peers that we dial; `peers[id].dropped` counts the frames that were not sent
+    accepted    the connections that peers dialled, including those without a hello yet
+    peers       the peers that we dial; `peers[id].dropped` counts the frames that were not sent
+    cluster_id  returns the id that the owner's log names, or "" while it is not known
     """
 
     def __init__(self, node_id: int, receive: Receive, *, cluster: str, random: Random) -> None:
@@ -229,6 +236,7 @@ class Transport:
         cluster  nodes of another cluster are refused
         """
         self.node_id, self.cluster, self.receive = node_id, cluster, receive
+        self.cluster_id: Callable[[], str] = str
         self.addresses: dict[int, Address] = {}
         self.peers: dict[int, Peer] = {}
         self.accepted: dict[Accepted, None] = {}
@@ -269,7 +277,7 @@ class Transport:
         if node_id not in self.addresses:
             return None
         hello = cast(bytes, msgpack.packb(["mini-raft", VERSION, self.cluster, self.node_id, node_id]))
-        peer = self.peers[node_id] = Peer(self.addresses[node_id], hello, self._random)
+        peer = self.peers[node_id] = Peer(self.addresses[node_id], hello, self._random, self.cluster_id)
         return peer
 
     def _hang_up_on(self, node_id: int) -> None:
@@ -294,6 +302,14 @@ class Transport:
             "node %d of cluster %s refuses a connection that says %r", self.node_id, self.cluster, hello[:100]
         )
         return None
+
+    def is_foreign(self, sender: int, cluster_id: bytes) -> bool:
+        """Return whether the log of `sender`, which names `cluster_id`, is known to belong to another cluster."""
+        own = self.cluster_id()
+        if not own or own.encode() == cluster_id:
+            return False
+        logger.error("node %d is ignored: its log is of cluster %r, and ours of %s", sender, cluster_id[:100], own)
+        return True
 
     def replace_older(self, sender: int) -> None:
         """Close the older connections of `sender`.  A peer that dials again has given them up."""

@@ -53,13 +53,14 @@ CleanApart = Callable[[Job, float], Awaitable[Cleaned]]
 
 async def clean_in_slices(disk: Disk, job: Job, bytes_per_second: float, slice_bytes: int | None = None) -> Cleaned:
     """Do a job on the running loop, with a pause after each slice.  Raises OSError, BadBatch, CompressionError."""
-    cleaning, handled = Cleaning(disk, job), 0
+    cleaning, handled, turns = Cleaning(disk, job), 0, Turns()
     with closing(cleaning.steps()) as steps:
         for size in steps:
             handled += size
             if handled >= (slice_bytes or SLICE_BYTES):
                 await asyncio.sleep(round(handled / max(bytes_per_second, 1), 6))
                 handled = 0
+            await turns.give()  # a slice of small records takes long
     return cleaning.result
 
 

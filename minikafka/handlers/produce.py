@@ -62,7 +62,7 @@ BEFORE_THE_FORM = {
     ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
 }
 """Errors that Kafka answers before it looks at the records."""
-SENT_AGAIN = (ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.NOT_ENOUGH_REPLICAS)
+SENT_AGAIN = (ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.NOT_ENOUGH_REPLICAS, ErrorCode.KAFKA_STORAGE_ERROR)
 """Errors whose cause may be gone when the next batch arrives.  The producer repeats the refused batch."""
 
 
@@ -177,7 +177,7 @@ def append_all(
                 any_failed = True
                 if error.code is ErrorCode.KAFKA_STORAGE_ERROR and partition is not None:
                     broker.log_failed(partition, error)
-                elif error.code in SENT_AGAIN and partition is not None:
+                if error.code in SENT_AGAIN and partition is not None:
                     expect_again(partition, records, wall_ms)
                 log_start_offset = partition.log.log_start_offset if partition and tells_log_start(error) else -1
                 responses.append(failed(asked.index, error, log_start_offset))

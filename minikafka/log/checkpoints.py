@@ -13,7 +13,7 @@ A checkpoint holds its version (0), the number of entries, and one line "topic p
     <topic>-<n>/partition.metadata       version: 0, topic_id: <base64>
 
 These files are replaced atomically and durably (durable/replace_file.py): a crash leaves the old file or the new one.
-Only partition.metadata is not synced, because a thousand may be created at once and a lost one can be written again.
+Only partition.metadata is synced later, with the first records of its log, because a thousand may be created at once.
 
 Source: Kafka's `CheckpointFile.java`, `OffsetCheckpointFile.java`, `MetaProperties.java`, `CleanShutdownFileHandler.java`.
 """

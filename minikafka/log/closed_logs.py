@@ -3,7 +3,7 @@
     closed-logs    written just before the marker of a clean stop; it only counts with the marker of the same broker epoch
     damaged-logs   the entries of the logs that no longer match; it counts until they are mended (loading.py)
 
-Each file is one line of JSON and its CRC-32.  A start compares sizes and end offsets, and reads no records for this.
+Each file is one line of JSON and its CRC-32.  A start compares sizes, end offsets and one header in each segment.
 
 Apache Kafka has no such files.  It starts with whatever it finds, and may then lead with a short log.
 """
@@ -13,6 +13,7 @@ from __future__ import annotations
 import json
 import logging
 from collections.abc import Mapping
+from contextlib import closing
 from posixpath import join
 from typing import TYPE_CHECKING, NamedTuple
 from zlib import crc32
@@ -21,7 +22,8 @@ from durable.disk import Disk
 from durable.replace_file import replace_file
 from minikafka.log.epochs import FILE_NAME as EPOCHS
 from minikafka.log.leftovers import offset_in
-from minikafka.log.segment import LOG, TRANSACTIONS
+from minikafka.log.segment import LOG, TRANSACTIONS, file_name
+from minikafka.records.batch import HEADER_SIZE
 
 if TYPE_CHECKING:
     from minikafka.log.partition_log import PartitionLog
@@ -47,12 +49,15 @@ class ClosedLog(NamedTuple):
     topic_id: str = ""  # in hexadecimal digits
     size: int = UNKNOWN  # bytes in all segments
     derived_crc: int = UNKNOWN  # see `derived_crc`
+    headers_crc: int = UNKNOWN  # see `headers_crc`
 
     def check_size(self, disk: Disk, folder: str) -> None:
-        """Raise DamagedLog if the segments in `folder` are smaller than they were.  Raises OSError."""
+        """Raise DamagedLog if the segments in `folder` are smaller than they were, or are others.  Raises OSError."""
         size = size_of(disk, folder)
         if size < self.size:
             raise DamagedLog(f"its segments have {size} bytes, but had {self.size} at the last stop")
+        if self.headers_crc not in (UNKNOWN, headers_crc(disk, folder, self.end_offset)):
+            raise DamagedLog("a segment begins with another batch than at the last stop")
 
     def check_end(self, end_offset: int, size: int) -> None:
         """Raise DamagedLog if a log of `size` bytes ends too early, or ends elsewhere although it has not grown."""
@@ -65,8 +70,8 @@ def describe(log: PartitionLog, topic_id: bytes | None) -> ClosedLog:
     # The next start finds the end in the batches.  After a truncation of a compacted log, that is below `log_end_offset`.
     tail = log.active.batches(log.active.index.batch_at(log.active.size))
     end_offset = max((batch.last_offset + 1 for _, batch in tail), default=log.active.base_offset)
-    crc = derived_crc(log.disk, log.folder)
-    return ClosedLog(log.log_start_offset, end_offset, (topic_id or b"").hex(), log.size, crc)
+    crcs = derived_crc(log.disk, log.folder), headers_crc(log.disk, log.folder, end_offset)
+    return ClosedLog(log.log_start_offset, end_offset, (topic_id or b"").hex(), log.size, *crcs)
 
 
 def segments_in(disk: Disk, folder: str) -> list[int]:
@@ -84,6 +89,15 @@ def derived_crc(disk: Disk, folder: str) -> int:
     """Return a checksum of the leader epochs and the transaction indexes.  Both can be rebuilt from the batches."""
     names = sorted(name for name in disk.listdir(folder) if name == EPOCHS or name.endswith(TRANSACTIONS))
     return crc32(b"".join(disk.read(join(folder, name)) for name in names))
+
+
+def headers_crc(disk: Disk, folder: str, end_offset: int) -> int:
+    """Return a checksum of the first batch header of each segment below `end_offset`.  It reveals a foreign segment."""
+    crc = 0
+    for base_offset in (base for base in segments_in(disk, folder) if base < end_offset):
+        with closing(disk.open(join(folder, file_name(base_offset, LOG)))) as file:
+            crc = crc32(file.pread(HEADER_SIZE, 0), crc)
+    return crc
 
 
 def write_closed_logs(

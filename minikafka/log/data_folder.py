@@ -10,6 +10,7 @@
     <log dir>/delete-horizon-checkpoint          when they must be compacted again
     <log dir>/.kafka_cleanshutdown               the last stop was clean; holds the broker's epoch
     <log dir>/closed-logs, damaged-logs          what the logs held at that stop: closed_logs.py
+    <log dir>/.reserve, .full                    room for a full disk, and the sign that it is full: full_disk.py
 
 Next: folder_set.py manages all log directories together.
 """
@@ -50,6 +51,8 @@ from minikafka.wire.types import uuid_bytes, uuid_text
 
 logger = logging.getLogger("minikafka.log")
 
+FULL_MARKER = ".full"
+
 
 class DataFolder:
     """One entry of log.dirs.  Its methods raise OSError; folder_set.py decides what a failing disk means.
@@ -59,12 +62,14 @@ class DataFolder:
     meta       what meta.properties says; empty for a log directory that could not be read at the start
     logs       by topic and partition
     damaged    the logs that could not be opened, as they should be
+    full_ms    when a batch last found no room; None if the disk is not full
     """
 
     def __init__(self, disk: Disk, path: str) -> None:
         self.disk = disk
         self.path = path
         self.online = True
+        self.full_ms: int | None = None
         self.left_by: int | None = None
         self.meta: Meta = {}
         self.lock: Lock | None = None

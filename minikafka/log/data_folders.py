@@ -11,7 +11,8 @@ The logs on the disk do not always match the metadata:
     the metadata names a log directory that is missing        an empty log is created only if another broker leads,
                                                               because then the records can be copied from there
 
-The other jobs of `DataFolders` are in loading.py (the start), removing.py, damaged_logs.py and flushing.py (the stop).
+The other jobs of `DataFolders` are in loading.py (the start), removing.py, damaged_logs.py, full_disk.py and
+flushing.py (the stop).
 
 Source: Kafka `LogManager`; KIP-858.
 """
@@ -27,6 +28,7 @@ from minikafka.log.checkpoints import write_partition_metadata
 from minikafka.log.damaged_logs import DamagedLogs
 from minikafka.log.flushing import CLOSERS as CLOSERS
 from minikafka.log.flushing import LogFlushing
+from minikafka.log.full_disk import FullDisks
 from minikafka.log.loading import PARTITION_METADATA as PARTITION_METADATA
 from minikafka.log.partition_log import LogSettings, PartitionLog
 from minikafka.log.removing import LogRemoval
@@ -39,7 +41,7 @@ if TYPE_CHECKING:
 logger = logging.getLogger("minikafka.log")
 
 
-class DataFolders(LogRemoval, DamagedLogs, LogFlushing):
+class DataFolders(LogRemoval, DamagedLogs, FullDisks, LogFlushing):
     """All log directories of one broker, and the logs in them."""
 
     def open_or_create(

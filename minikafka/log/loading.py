@@ -23,7 +23,7 @@ from typing import Any, NamedTuple
 from durable.disk import Disk
 from minikafka.log.checkpoints import read_partition_metadata, take_clean_shutdown
 from minikafka.log.closed_logs import ClosedLog, DamagedLog, TopicPartition
-from minikafka.log.data_folder import DataFolder
+from minikafka.log.data_folder import FULL_MARKER, DataFolder
 from minikafka.log.folder_identity import FolderError
 from minikafka.log.folder_names import STRAY, is_deleted, partition_of
 from minikafka.log.folder_set import FolderSet
@@ -81,6 +81,8 @@ class LoadedFolders(FolderSet):
         for log_dir in self._online():
             try:
                 log_dir.read_checkpoints()
+                if self.disk.exists(join(log_dir.path, FULL_MARKER)):
+                    log_dir.full_ms = self.clock.now_ms()
                 logs = log_dir.closed_logs() | log_dir.read_damaged()
                 expected |= {(log_dir, partition): closed for partition, closed in logs.items()}
                 found += [(log_dir, partition) for partition in self._list(log_dir)]

@@ -11,7 +11,7 @@ A fetch is a lookup and one read, or a view of the page cache.  An append is onl
 is the only method that is awaited.
 
 A disk error is permanent, because the state of a file is unknown after a failed write or fsync.  The log goes `offline`
-and answers KAFKA_STORAGE_ERROR, and another replica becomes the leader.
+and answers KAFKA_STORAGE_ERROR, and another replica becomes the leader.  A full disk is the exception: full_disk.py.
 
 Offsets may have gaps: compaction removes records, and a follower copies whatever its leader has.
 
@@ -22,6 +22,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Iterator, Sequence
+from contextlib import closing, suppress
 from posixpath import join
 from random import Random
 from typing import NamedTuple
@@ -36,9 +37,9 @@ from minikafka.log.open_files import OpenFiles
 from minikafka.log.producer_snapshot import encode as encode_snapshot
 from minikafka.log.producer_state import ProducerState, SeenBatch
 from minikafka.log.retention import deletable
-from minikafka.log.segment import Segment
+from minikafka.log.segment import NoRoom, Segment
 from minikafka.log.segmented_log import NOTHING, PLACES_MAX, SegmentedLog, Slice
-from minikafka.log.settings import LogSettings
+from minikafka.log.settings import FOREVER, LogSettings
 from minikafka.log.transaction_index import AbortedTransaction
 from minikafka.log.validation import FEW, RECORD_MIN, Origin, RecordsRefused
 from minikafka.records.batch import (
@@ -102,6 +103,7 @@ class PartitionLog(SegmentedLog):
         self.offline: OSError | None = None
         self.snapshot_offset = 0  # of the newest `.snapshot`; 0 needs none
         self.recovered: set[int] = set()  # base offsets of the segments that `open` has checked
+        self._topic_id_is_durable = False
 
     @classmethod
     def open(
@@ -289,7 +291,11 @@ class PartitionLog(SegmentedLog):
             if batch.leader_epoch > latest:
                 self.epochs.assign(batch.leader_epoch, batch.base_offset)
                 latest = batch.leader_epoch
-        segment.append(records[start:end])
+        try:
+            segment.append(records[start:end])
+        except NoRoom:
+            self.epochs.truncate_from_end(self.log_end_offset)  # the next fetch must name the epoch of a stored batch
+            raise
         count = 0
         for position, batch in run:
             self._appended(segment, position + shift, batch.size, batch.base_offset, batch, records[position:])
@@ -348,7 +354,9 @@ class PartitionLog(SegmentedLog):
             raise KafkaError(ErrorCode.KAFKA_STORAGE_ERROR, f"The log of {self.name} is offline: {self.offline}")
 
     def _failed(self, error: OSError) -> KafkaError:
-        """Take the log offline after a disk error, and return the KafkaError to raise."""
+        """Take the log offline after a disk error, unless a batch has only found no room.  Return the error to raise."""
+        if isinstance(error, NoRoom):
+            return KafkaError(ErrorCode.KAFKA_STORAGE_ERROR, f"The disk of {self.name} is full")
         self.offline = self.offline or error
         return KafkaError(ErrorCode.KAFKA_STORAGE_ERROR, f"The log of {self.name} is offline: {error}")
 
@@ -507,15 +515,21 @@ class PartitionLog(SegmentedLog):
             raise self._failed(error) from error
         return True
 
-    def delete_old_segments(self, now_ms: int) -> int:
+    def delete_old_segments(self, now_ms: int, count_max: int = FOREVER, needs_room: bool = False) -> int:
         """Delete segments by `retention.ms`, `retention.bytes` and the log start offset, and return how many.
+
+        count_max   the most segments that this call deletes
+        needs_room  the active segment goes too if all its records are below the log start offset
 
         Their files are renamed, and removed by a call `file.delete.delay.ms` later.  Raises KafkaError.
         """
         self._check_online()
         try:
-            self.remove_doomed(now_ms)
-            count = deletable(self.facts(), self.settings, self.log_start_offset, self.high_watermark, now_ms)
+            self.remove_doomed(now_ms, count_max)
+            if needs_room and self.active.size and self.log_start_offset == self.log_end_offset:
+                self.roll(now_ms)
+            oldest, later_bytes = self.facts(count_max), sum(segment.size for segment in self.segments[count_max:])
+            count = deletable(oldest, self.settings, self.log_start_offset, self.high_watermark, now_ms, later_bytes)
             if count == len(self.segments):
                 self.roll(now_ms)
             self.delete_oldest(count, now_ms + self.settings.file_delete_delay_ms)
@@ -540,9 +554,19 @@ class PartitionLog(SegmentedLog):
             if self.epochs.dirty:
                 await self.epochs.flush()
                 self.names_changed = True
+            if self.unflushed and not self._topic_id_is_durable:
+                await self._flush_topic_id()
+                if here.truncations != self.mark().truncations:
+                    return  # the log was truncated or deleted meanwhile
             await self.sync(here)
         except OSError as error:
             raise self._failed(error) from error
+
+    async def _flush_topic_id(self) -> None:
+        """Sync partition.metadata.  Without it, a later topic of the same name would be given these records."""
+        with suppress(FileNotFoundError), closing(self.disk.open(join(self.folder, recovery.METADATA))) as file:
+            await file.fsync()
+        self._topic_id_is_durable = True
 
     def close(self, now_ms: int) -> None:
         """Make everything durable for a clean stop, so that the next `open` can trust the files."""

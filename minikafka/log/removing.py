@@ -9,13 +9,14 @@ Source: Kafka `LogManager.asyncDelete`, `LogManager.cleanupLogs`.
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from posixpath import join
 from typing import TYPE_CHECKING
 
 from minikafka.log.folder_names import DELETED, STRAY, renamed
 from minikafka.log.loading import LoadedFolders
 from minikafka.log.partition_log import PartitionLog
+from minikafka.log.settings import FOREVER
 from minikafka.turns import Turns
 from minikafka.wire.errors import KafkaError
 
@@ -23,6 +24,8 @@ if TYPE_CHECKING:
     from minikafka.replication.partition import Partition
 
 logger = logging.getLogger("minikafka.log")
+
+SEGMENTS_IN_A_STEP = 4
 
 
 class LogRemoval(LoadedFolders):
@@ -55,34 +58,49 @@ class LogRemoval(LoadedFolders):
         return path
 
     def sweep(self) -> None:
-        """Remove the directories of deleted logs whose delay has passed."""
-        now_ms = self.clock.now_ms()
+        """Remove the directories of deleted logs whose delay has passed.  This call blocks."""
+        for _ in self._sweep(self.clock.now_ms()):
+            pass
+
+    async def sweep_in_slices(self, needs_room: bool = False) -> None:
+        """Do what `sweep` does, a few milliseconds at a time.  With `needs_room`, do not wait for the delay."""
+        turns = Turns()
+        for _ in self._sweep(FOREVER if needs_room else self.clock.now_ms()):
+            await turns.give()
+
+    def _sweep(self, now_ms: int) -> Iterator[None]:
         due = [path for when, path in self._to_remove if when <= now_ms]
         self._to_remove = [(when, path) for when, path in self._to_remove if when > now_ms]
         for path in due:
             try:
                 for name in self.disk.listdir(path):
                     self.disk.unlink(join(path, name))
+                    yield
                 self.disk.rmdir(path)
             except OSError as error:
                 logger.warning("%s cannot be removed: %s", path, error)  # the next start tries again
 
-    async def retention(self, partitions: Iterable[Partition]) -> None:
+    async def retention(self, partitions: Iterable[Partition], needs_room: bool = False) -> None:
         """Roll segments by time and delete them by age and size, a few milliseconds at a time.
 
         Followers do this too, each by its own high watermark.  Otherwise their disks would fill up.
+
+        needs_room  a disk is full, so files are removed without delay
         """
         turns = Turns()
         for partition in partitions:
-            log, now_ms = partition.log, self.clock.now_ms()
-            if log not in self._log_dir_of:
-                continue  # the log was deleted while this loop was paused
-            try:
-                log.roll_if_due(now_ms)
-                log.delete_old_segments(now_ms)
-                log.remove_doomed(now_ms)
-            except KafkaError as error:
-                logger.error("%s: %s", log.name, error)
-                self.went_offline(log)
-            await turns.give()
-        self.sweep()
+            log, busy = partition.log, True
+            while busy:
+                if log not in self._log_dir_of or log.offline is not None:
+                    break  # the log was deleted or has failed while this loop was paused
+                now_ms = self.clock.now_ms()
+                try:
+                    log.roll_if_due(now_ms)
+                    deleted = log.delete_old_segments(now_ms, SEGMENTS_IN_A_STEP, needs_room)
+                    removed = log.remove_doomed(FOREVER if needs_room else now_ms, SEGMENTS_IN_A_STEP)
+                    busy = SEGMENTS_IN_A_STEP in (deleted, removed)
+                except KafkaError as error:
+                    logger.error("%s: %s", log.name, error)
+                    self.went_offline(log)
+                await turns.give()
+        await self.sweep_in_slices(needs_room)

@@ -26,16 +26,25 @@ class SegmentFacts(NamedTuple):
 
 
 def deletable(
-    segments: Sequence[SegmentFacts], settings: LogSettings, log_start_offset: int, high_watermark: int, now_ms: int
+    segments: Sequence[SegmentFacts],
+    settings: LogSettings,
+    log_start_offset: int,
+    high_watermark: int,
+    now_ms: int,
+    later_bytes: int = 0,
 ) -> int:
-    """Return how many segments may be deleted, counted from the oldest."""
+    """Return how many segments may be deleted, counted from the oldest.
+
+    later_bytes  the size of the log behind `segments`, if these are only its oldest ones
+    """
     count = _below(segments, lambda segment: not segment.active and segment.end_offset <= log_start_offset)
     if settings.delete:
         may_go = [segment for segment in segments if segment.end_offset <= high_watermark and segment.size]
         if settings.retention_ms >= 0:
             count = max(count, _below(may_go, lambda segment: now_ms - segment.max_timestamp > settings.retention_ms))
         if settings.retention_bytes >= 0:
-            count = max(count, _by_size(may_go, sum(segment.size for segment in segments) - settings.retention_bytes))
+            size = sum(segment.size for segment in segments) + later_bytes
+            count = max(count, _by_size(may_go, size - settings.retention_bytes))
     return count
 
 

@@ -29,6 +29,7 @@ from weakref import WeakSet
 from zlib import crc32
 
 from durable.disk import Disk, DiskError
+from durable.reserve import FULL
 from minikafka.log.index import TIME_ENTRY, BadIndex, OffsetIndex, TimeIndex
 from minikafka.log.open_files import OpenFiles
 from minikafka.log.transaction_index import TransactionIndex
@@ -53,6 +54,10 @@ RELATIVE_MAX = (1 << 31) - 1  # offsets in an index are relative to the segment'
 WALKED_BELOW = 1 << 20  # bytes; rebuilding the indexes of a smaller segment takes only a few milliseconds
 OLD_HEADER = Struct(">8xiIB")  # formats 0 and 1: offset, size of the rest, CRC-32 from the magic on, magic
 OLD_SIZE_MIN = 14
+
+
+class NoRoom(DiskError):
+    """The disk is full.  Nothing of the batches was kept, so the segment can still be used."""
 
 
 class OldFormat(Exception):
@@ -224,14 +229,19 @@ class Segment:
     def append(self, data: Buffer) -> None:
         """Write whole batches at the end.  The caller must then call `note` for each of them.
 
-        Raises OSError.  A partial write is truncated, unless that fails too.
+        Raises NoRoom or another OSError.  A partial write is truncated, unless that fails too.
         """
         file = self.files.get(self.path)
         size = len(data)
-        written = file.append(data)
+        try:
+            written = file.append(data)
+        except OSError as error:
+            if error.errno not in FULL:
+                raise
+            written = 0
         if written < size:
             file.truncate(self.size)
-            raise DiskError(errno.ENOSPC, os.strerror(errno.ENOSPC), self.path)
+            raise NoRoom(errno.ENOSPC, os.strerror(errno.ENOSPC), self.path)
         self.size += size
 
     def note(self, position: int, size: int, last_offset: int, max_timestamp: int) -> None:

@@ -240,8 +240,9 @@ class SegmentedLog:
 
     # -- deleting at the front -----------------------------------------------------------------------------------
 
-    def facts(self) -> list[SegmentFacts]:
-        ends = [*(segment.base_offset for segment in self.segments[1:]), self.log_end_offset]
+    def facts(self, count_max: int = FOREVER) -> list[SegmentFacts]:
+        """Return what retention needs to know of the oldest `count_max` segments."""
+        ends = [*(segment.base_offset for segment in self.segments[1:][:count_max]), self.log_end_offset]
         return [
             SegmentFacts(
                 segment.size,
@@ -249,12 +250,18 @@ class SegmentedLog:
                 end,
                 segment is self.active,
             )
-            for segment, end in zip(self.segments, ends, strict=True)
+            for segment, end in zip(self.segments[:count_max], ends, strict=False)
         ]
 
     def delete_oldest(self, count: int, when_ms: int) -> None:
-        """Rename the files of the `count` oldest segments; they are removed at `when_ms`."""
+        """Rename the files of the `count` oldest segments; they are removed at `when_ms`.
+
+        Each deletion is durable before the next.  If an older segment came back alone after a power failure, recovery would
+        find a hole behind it, and would remove the rest of the log.
+        """
         for segment in self.segments[:count]:
+            if self.names_changed:
+                self.fsync_folder()
             self._doom(segment, when_ms)
         del self.segments[:count]
         self.unsynced = [segment for segment in self.unsynced if segment in self.segments]
@@ -286,12 +293,15 @@ class SegmentedLog:
         for segment in self.segments:
             segment.let_go()
 
-    def remove_doomed(self, now_ms: int) -> None:
-        """Unlink the files of segments that were deleted long enough ago."""
-        while self._to_remove and self._to_remove[0][0] <= now_ms:
+    def remove_doomed(self, now_ms: int, count_max: int = FOREVER) -> int:
+        """Unlink the files of at most `count_max` segments that were deleted long enough ago.  Return how many."""
+        count = 0
+        while count < count_max and self._to_remove and self._to_remove[0][0] <= now_ms:
+            count += 1
             for path in self._to_remove.pop(0)[1]:
                 with suppress(FileNotFoundError):
                     self.disk.unlink(path)
+        return count
 
     # -- durability ----------------------------------------------------------------------------------------------
 

@@ -455,14 +455,15 @@ def test_a_partition_that_is_held_no_more_has_no_coordinator():
 # -- reading the log ----------------------------------------------------------------------------------------------------
 
 
-def test_a_log_that_cannot_be_read_is_coordinated_by_nobody(caplog):
+@pytest.mark.parametrize("position", [22, -2], ids=["the codec", "the value of a record"])
+def test_a_log_that_cannot_be_read_is_coordinated_by_nobody(position, caplog):
     """Kafka also answers NOT_COORDINATOR then.  A client can ask again, and an operator can see the problem."""
 
     async def story(shop: Shop) -> Any:
         await shop.lead(**ALONE)
         shop.commit(5)
         shop.move(2)
-        damage(shop.partition)
+        damage(shop.partition, position)
         await shop.lead(**ALONE)
         return shop.offsets()
 
@@ -470,11 +471,11 @@ def test_a_log_that_cannot_be_read_is_coordinated_by_nobody(caplog):
     assert "cannot be read" in caplog.text
 
 
-def damage(partition: Partition) -> None:
-    """Mark the first batch as compressed, although it is not."""
+def damage(partition: Partition, position: int) -> None:
+    """Flip a bit in the active segment."""
     log = partition.log
     written = log.disk._names[log.active.path].written  # type: ignore[attr-defined]
-    written[22] |= 1
+    written[position] ^= 1
 
 
 def test_others_have_their_turn_while_it_reads(monkeypatch):

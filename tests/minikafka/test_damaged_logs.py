@@ -204,9 +204,9 @@ def test_a_lost_transaction_index_is_rebuilt():
 def test_a_damaged_header_in_a_full_segment_is_an_error_of_the_reader(position):
     async def story(nodes: Nodes) -> int:
         await nine_records(nodes)
-        flip(nodes.disk(), segment(3), position)
+        flip(nodes.disk(), segment(3), 69 + position)  # in the second batch, which a start does not read
         await restart(nodes, 1)
-        return (await (await nodes.connect()).ask(fetch("orders", 3), 11)).responses[0].partitions[0].error_code
+        return (await (await nodes.connect()).ask(fetch("orders", 4), 11)).responses[0].partitions[0].error_code
 
     assert in_world(story) == ErrorCode.CORRUPT_MESSAGE
 

@@ -13,6 +13,7 @@ from urllib.request import urlopen
 import pytest
 
 from lab.processes.child import free_port
+from minikafka.log.full_disk import RESERVE_BYTES
 from minikafka.main import known_variables, main
 from minikafka.records.batch import build_batch, read_records, walk
 from minikafka.records.record import Record
@@ -175,6 +176,7 @@ def test_what_was_acknowledged_outlives_kill_9_and_sigterm(tmp_path):
         assert broker.produce(b"third") == last + 1
         assert broker.end(signal.SIGTERM) == 0
     assert (tmp_path / "data" / ".kafka_cleanshutdown").exists()
+    assert (tmp_path / "data" / ".reserve").stat().st_size == RESERVE_BYTES
     assert not (tmp_path / "ready").exists()
     with running(tmp_path) as broker:
         assert broker.produce(b"fourth") == last + 2

@@ -80,7 +80,7 @@ def test_a_damaged_metadata_log_is_refused():
     async def story(nodes: Nodes) -> str:
         client = await nodes.connect()
         await client.create("orders")
-        await nodes.stop()
+        await nodes.kill()
         disk = nodes.disk()
         (journal,) = (path for path in disk._names if "metadata-quorum" in path and path.endswith(".journal"))
         written = disk._names[journal].written
@@ -179,12 +179,11 @@ def test_a_topic_of_hundreds_of_partitions_is_made_and_stopped_while_others_are_
 # -- disks that fail ------------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("number", [errno.EIO, errno.ENOSPC])
-def test_a_write_that_fails_is_answered_with_storage_error_and_takes_its_folder_offline(number):
+def test_a_write_that_fails_is_answered_with_storage_error_and_takes_its_folder_offline():
     async def story(nodes: Nodes) -> None:
         client = await nodes.connect()
         await client.create("orders")
-        nodes.disk().fail_next("append", number, "orders")
+        nodes.disk().fail_next("append", errno.EIO, "orders")
         assert (await client.produce("orders", b"x")).error_code == ErrorCode.KAFKA_STORAGE_ERROR
         assert [folder.online for folder in nodes.node[1].folders.folders] == [False, True]
         assert nodes.running()

@@ -1,7 +1,6 @@
 """A partition's log from outside: what it takes, what it gives back, when it rolls, what it does about a broken disk."""
 
 import asyncio
-import errno
 from dataclasses import replace
 from random import Random
 
@@ -345,19 +344,26 @@ def test_what_was_read_stays_whole_when_the_log_is_cut(tmp_path):
 # -- disks that fail ---------------------------------------------------------------------------------------------------
 
 
-def test_a_full_disk_takes_the_log_offline_and_leaves_whole_batches():
+def test_a_full_disk_refuses_a_batch_whole_until_there_is_room():
     on = disk()
     log = open_log(on, LARGE)
     append(log, "a")
     size = log.size
     on.options.capacity = on.used() + 20
     assert code_of(log.append_as_leader, batch("b"), 0, NOW) == ErrorCode.KAFKA_STORAGE_ERROR
-    assert log.offline is not None and log.offline.errno == errno.ENOSPC
+    assert log.offline is None
     assert on.size(log.active.path) == size
     assert log.log_end_offset == 1
     on.options.capacity = None
-    assert code_of(log.append_as_leader, batch("b"), 0, NOW) == ErrorCode.KAFKA_STORAGE_ERROR
-    assert code_of(log.read, 0, 1000, 1) == ErrorCode.KAFKA_STORAGE_ERROR
+    assert append(log, "b") == 1
+
+
+def test_a_follower_forgets_the_epoch_of_a_batch_that_found_no_room():
+    leader, follower = open_log(disk(), LARGE), open_log(disk(), LARGE)
+    append(leader, "a" * 50, epoch=3)
+    follower.disk.options.capacity = follower.disk.used() + 50
+    assert code_of(follower.append_as_follower, leader.read(0, 1000, 1).records, NOW) == ErrorCode.KAFKA_STORAGE_ERROR
+    assert (follower.offline, follower.epochs.entries) == (None, [])
 
 
 def test_a_failed_fsync_is_never_tried_again():

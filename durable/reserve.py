@@ -1,0 +1,105 @@
+"""Space that is set aside in a file, so that a full disk still has room for the small writes that lead out of it.
+
+A server must write before it can delete: it notes its start, its stop and the deletion itself.  `ReservingDisk` is a Disk
+that shortens the reserve when such a write finds no room, and tries again.  It lengthens the reserve as soon as there is
+room, so neither the bulk of the data nor another program gets these bytes.
+
+CockroachDB keeps such a "ballast file" too, but there the operator removes it by hand.
+"""
+
+from __future__ import annotations
+
+import errno
+from collections.abc import Callable, Iterable
+from contextlib import closing, suppress
+from posixpath import join
+from random import Random
+from typing import TypeVar
+
+from durable.disk import Disk, File
+
+T = TypeVar("T")
+
+RESERVE = ".reserve"
+FULL = (errno.ENOSPC, errno.EDQUOT)
+MARGIN_BYTES = 16 * 1024  # a file system hands out whole blocks, and needs some for its own tables
+PIECE_BYTES = 256 * 1024
+
+
+class ReservingDisk:
+    """A Disk with a reserve of `size` bytes in each of `folders`.  No reserve is created before the first `refill`.
+
+    share_of   takes a path, and returns the fraction of the reserve that may be used up for that file
+    """
+
+    def __init__(self, disk: Disk, folders: Iterable[str], size: int, share_of: Callable[[str], float]) -> None:
+        self._disk, self._folders, self._size, self._share_of = disk, list(folders), size, share_of
+        self._short: set[str] = set()  # the folders whose reserves are not whole
+        self._piece = Random(0).randbytes(min(size, PIECE_BYTES))  # zeros would take no room on a disk that compresses
+        self.read, self.exists, self.size, self.listdir = disk.read, disk.exists, disk.size, disk.listdir
+        self.rmdir, self.fsync_dir, self.lock, self.view = disk.rmdir, disk.fsync_dir, disk.lock, disk.view
+
+    def open(self, path: str, mode: str = "r") -> File:
+        if mode == "r":
+            return self._disk.open(path)
+        file = self.with_room(path, 0, lambda: self._disk.open(path, mode))
+        return ReservingFile(self, file) if self._share_of(path) else file
+
+    def mkdir(self, path: str, durable: bool = True) -> None:
+        self.with_room(path, 0, lambda: self._disk.mkdir(path, durable))
+
+    def rename(self, old: str, new: str) -> None:
+        self.with_room(new, 0, lambda: self._disk.rename(old, new))
+        self.refill(self._short)
+
+    def unlink(self, path: str) -> None:
+        self._disk.unlink(path)
+        self.refill(self._short)
+
+    def with_room(self, path: str, size: int, change: Callable[[], T]) -> T:
+        """Return the result of `change`, which writes `size` bytes to `path`.  Use the reserve if the disk is full."""
+        try:
+            return change()
+        except OSError as error:
+            folder = max((each for each in self._folders if path.startswith(f"{each}/")), key=len, default="")
+            if error.errno not in FULL or not folder or not self._disk.exists(join(folder, RESERVE)):
+                raise
+            with closing(self._disk.open(join(folder, RESERVE), "a")) as reserve:
+                floor = int(self._size * (1 - self._share_of(path))) if size else 0
+                if reserve.size() - size < floor:
+                    raise
+                reserve.truncate(max(reserve.size() - size - MARGIN_BYTES, 0))
+        try:
+            return change()
+        finally:
+            self.refill([folder])
+
+    def refill(self, folders: Iterable[str]) -> None:
+        """Lengthen the reserves of `folders` as far as there is room."""
+        for folder in sorted(folders):
+            self._short.add(folder)
+            with suppress(OSError), closing(self._disk.open(join(folder, RESERVE), "a")) as reserve:
+                while (missing := self._size - reserve.size()) > 0:
+                    reserve.append(self._piece[:missing])
+                self._short.discard(folder)
+
+
+class ReservingFile:
+    """A File whose appends may use the reserve."""
+
+    def __init__(self, disk: ReservingDisk, file: File) -> None:
+        self._disk, self._file, self.path = disk, file, file.path
+        self.pread, self.size, self.truncate = file.pread, file.size, file.truncate
+        self.fsync, self.fsync_now, self.close = file.fsync, file.fsync_now, file.close
+
+    def append(self, data: bytes | bytearray | memoryview) -> int:
+        written = 0
+        while written < len(data):
+            rest = memoryview(data)[written:]
+            try:
+                written += self._disk.with_room(self.path, len(rest), lambda rest=rest: self._file.append(rest))  # type: ignore[misc]
+            except OSError:
+                if not written:
+                    raise
+                break
+        return written

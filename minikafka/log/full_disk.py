@@ -1,0 +1,61 @@
+"""What a broker does when the disk of a log directory is full.
+
+    a batch finds no room   it is refused with KAFKA_STORAGE_ERROR, and its producer repeats it; the log stays readable
+    every other write       it uses the reserve (durable/reserve.py), so the broker can stop, start and delete
+    while the disk is full  retention runs every second, and deleted files are removed without `file.delete.delay.ms`
+
+If another replica is in sync, the log directory goes offline instead, so that this replica leads or stays in sync no
+longer, and the partition goes on without it.  That happens only once: after a restart the directory is known to be full.
+
+Kafka takes a full log directory offline in every case, and cannot start until somebody frees space.
+"""
+
+from __future__ import annotations
+
+import logging
+from contextlib import suppress
+from posixpath import basename, dirname, join
+
+from durable.replace_file import leave_marker
+from minikafka.log.data_folder import FULL_MARKER
+from minikafka.log.leftovers import CLEANED
+from minikafka.log.loading import LoadedFolders
+from minikafka.log.partition_log import PartitionLog
+from minikafka.log.segment import LOG
+
+logger = logging.getLogger("minikafka.log")
+
+RESERVE_BYTES = 8 * 1024 * 1024
+COORDINATORS_LOGS = ("__consumer_offsets-", "__transaction_state-")
+FULL_FOR_MS = 10 * 60_000
+"""How long a log directory counts as full after a batch has found no room in it."""
+
+
+def share_of_reserve(path: str) -> float:
+    """Return the fraction of the reserve that a file may use.  Consumers must commit offsets in order to drain a topic."""
+    if not basename(path).removesuffix(CLEANED).endswith(LOG):
+        return 1.0
+    return 0.5 if basename(dirname(path)).startswith(COORDINATORS_LOGS) else 0.0
+
+
+class FullDisks(LoadedFolders):
+    """The part of `DataFolders` that knows which log directories are full."""
+
+    def found_full(self, log: PartitionLog, others_in_sync: bool) -> None:
+        """Note that a batch for `log` has found no room."""
+        log_dir = self._log_dir_of[log]
+        was_full, log_dir.full_ms = log_dir.full_ms is not None, self.clock.now_ms()
+        if not was_full:
+            logger.error("The disk of %s is full: delete records or topics, or free some space", log_dir.path)
+            leave_marker(self.disk, join(log_dir.path, FULL_MARKER))
+            if others_in_sync:
+                self._offline(log_dir, OSError("its disk is full, and other replicas go on; a restart brings it back"))
+
+    def any_full(self) -> bool:
+        """Return whether a log directory counts as full.  One that has refused nothing for FULL_FOR_MS no longer does."""
+        for log_dir in self._online():
+            if log_dir.full_ms is not None and self.clock.now_ms() - log_dir.full_ms > FULL_FOR_MS:
+                log_dir.full_ms = None
+                with suppress(OSError):
+                    self.disk.unlink(join(log_dir.path, FULL_MARKER))
+        return any(log_dir.full_ms is not None for log_dir in self._online())

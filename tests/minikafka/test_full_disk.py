@@ -1,0 +1,35 @@
+"""A full disk in a cluster.  tests/contracts/test_way_out.py has the broker that is alone."""
+
+import asyncio
+
+from minikafka.log.full_disk import FULL_FOR_MS
+from tests.contracts.servers.kafka.subject import ThreeNodes
+from tests.contracts.subject import play
+
+
+class Reserving(ThreeNodes):
+    item_bytes = 5000
+    reserve_bytes = 10_000
+
+
+def test_a_full_leader_gives_way_once_and_catches_up_when_there_is_room():
+    async def scenario(subject):
+        await subject.start()
+        await subject.put([0])
+        assert subject.replica("n1").leading
+        subject.disk.options.capacity = subject.disk.used()
+        await subject.put([1])
+        await subject.until(lambda: not subject.runs("n1"))
+
+        await subject.start("n1")
+        await asyncio.sleep(2)
+        assert subject.runs("n1") and subject.replica("n1").log.log_end_offset == 1
+
+        subject.disk.options.capacity = None
+        await subject.until(lambda: subject.replica("n1").all_in_sync)
+        assert subject.disk.size("data/.reserve") == subject.reserve_bytes and subject.disk.exists("data/.full")
+        subject.world.host("n1").clock.offset_ms += FULL_FOR_MS
+        await subject.until(lambda: not subject.disk.exists("data/.full"))
+        return await subject.what_is_wrong()
+
+    assert play(Reserving, scenario) == ""
