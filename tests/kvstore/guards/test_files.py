@@ -6,6 +6,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from kvstore.cluster.view import View
 from kvstore.errors import Unavailable
 from kvstore.keys import partition_of
 from kvstore.node import Node
@@ -177,3 +178,22 @@ async def test_a_node_that_has_not_found_its_cluster_saves_no_state(cluster):
         cluster.nodes[A].settings, disk := SimulatedDisk(Random(1)), cluster.clock, Random(1), refuse_stop
     ).stop()
     assert not disk.exists("data/node.state")
+
+
+@stepped
+async def test_a_new_data_file_is_in_the_saved_inventory_after_about_a_second(cluster):
+    await cluster.nodes[A].stop()
+    node = cluster.start(A, "--file-size", "1kb")
+    node.begin_work()
+    await sleep(5)  # gossip saves node.state at first, for reasons of its own
+    for key in (KEY, KEY + b"other"):
+        cluster.write(bytes(2000), A, key=key)
+    await sleep(1.1)
+    assert [listed.number for listed in View(node.settings, cluster.disks[A], Random(1), A).inventory] == [1, 2]
+
+
+def test_the_hint_file_of_an_equal_data_file_is_not_believed(disk):
+    put(opened(disk, file_bytes=1), b"key", b"key", b"next")
+    rewrite(disk, "d/00000002.hint", lambda _: disk.read("d/00000001.hint"))
+    (store := opened(disk)).remove_file(1)
+    assert content(store) == {b"key": b"value", b"next": b"value"}

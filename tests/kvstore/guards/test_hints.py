@@ -2,6 +2,7 @@
 
 from functools import partial
 from itertools import islice
+from unittest.mock import patch
 
 import pytest
 
@@ -86,3 +87,14 @@ async def test_an_owner_that_was_silent_for_one_range_counts_as_dead_for_the_nex
     for _ in range(2):
         await cluster.nodes[D].hints.round()
     assert cluster.asked(OFFER) == {A: 3, B: 2, C: 2, E: 1}
+
+
+@stepped
+async def test_no_further_batch_is_collected_when_all_owners_are_silent(cluster, monkeypatch):
+    monkeypatch.setattr(hints, "batches", partial(transfer.batches, size=1))
+    for key in islice(keys_of(*OWNERS), 3):
+        cluster.write(b"v", D, key=key)
+    cluster.silent, replica = {*OWNERS}, cluster.nodes[D].replica
+    with patch.object(replica, "digests_in", wraps=replica.digests_in) as digests_in:
+        await cluster.nodes[D].hints.round()
+    assert digests_in.call_count == 1

@@ -1,8 +1,11 @@
 """A node that has lost data says "not found" with authority only when it has all that the others have.  That node is A."""
 
+from itertools import islice
+
 import pytest
 
 from kvstore.errors import StaleRing
+from kvstore.repair import transfer
 from kvstore.wire.peer import DIGESTS, HASHES, PULL
 from tests.kvstore.guards.stepped import KEY, RING, A, B, E, keys_of, stepped
 
@@ -74,3 +77,12 @@ async def test_a_key_that_the_other_node_drops_during_an_exchange_is_not_written
     cluster.before(PULL, B, lambda _: replica.drop(KEY, replica.digest(KEY)))
     await cluster.nodes[A].anti_entropy.exchange(B, RING.version)
     assert cluster.nodes[A].store.total_bytes == 0
+
+
+@stepped
+async def test_a_batch_ends_with_the_copy_that_reaches_its_bytes(cluster, monkeypatch):
+    monkeypatch.setattr(transfer, "BATCH_BYTES", 1500)
+    keys = list(islice(keys_of(A, B, E), 3))
+    for key in keys:
+        cluster.write(bytes(1000), B, key=key)
+    assert list(await cluster.nodes[A].peers.ask(B, PULL, keys)) == keys[:2]
