@@ -1,0 +1,22 @@
+"""The invariant about refilling.  Seeds seldom reach it, since the pushes of other nodes fill a wiped one first."""
+
+from kvstore.repair.anti_entropy import AntiEntropy
+from lab.faults.kv.durability import Promises
+from tests.kvstore.rig import NO_TREES, fails_with_bug, simulated
+
+
+@simulated(NO_TREES, nodes=3)
+async def test_a_node_counts_as_refilled_only_when_what_it_has_pulled_is_durable(rig):
+    await rig.fill(10)
+    await rig.do("wipe", "n3")
+    await rig.do("start", "n3", then=2.1)
+    node, violations = rig.nodes["n3"], []
+    Promises(node, violations)
+    await rig.world.spawn("n3", node.anti_entropy.round())
+    await rig.call("n1", "KV.GET", "0", "R", 3)
+    assert (node.view.refilling, violations) == (False, [])
+
+
+def test_a_refill_without_an_fsync_is_noticed():
+    test = test_a_node_counts_as_refilled_only_when_what_it_has_pulled_is_durable
+    fails_with_bug(test, AntiEntropy, "round", "await self.until_durable()", "pass")
