@@ -35,7 +35,7 @@ from .repair.anti_entropy import AntiEntropy
 from .repair.hints import Hints
 from .repair.on_command import Repairs
 from .repair.tombstones import Tombstones
-from .repair.transfer import Transfer
+from .repair.transfer import Transfer, finish_regrouping
 from .repair.withheld import check_withheld
 from .replica import Replica
 from .requests.coordinator import Coordinator
@@ -272,6 +272,8 @@ class Node:
         view, old, new = self.view, self._n_values, self.view.n_values
         self.replica.regroup(n_finder(new), tuple(prefix for prefix in old | new if old.get(prefix) != new.get(prefix)))
         self._n_values = new
+        if self.replica.is_regrouping:
+            self.background.start(finish_regrouping(self.replica), "regroup the trees", vital=True)
         if view.is_dismissed and view.leaving:
             logger.info("%s has left the cluster", view.name)
             self._request_stop(0)

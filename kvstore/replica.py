@@ -8,7 +8,6 @@ a lost tail cannot repeat a dot.
 Next: requests/write.py sends a new version to the other owners.
 """
 
-import asyncio
 import logging
 from collections import defaultdict
 from collections.abc import Callable, Iterator
@@ -75,8 +74,6 @@ class Replica:
         self.store, self._n_of, self._siblings_max, self._on_loss = store, n_of, siblings_max, on_loss
         self._n_in = [n_of] * PARTITIONS  # during `regroup`, some partitions still use a former function
         self._regrouped_prefixes: tuple[bytes, ...] = ()
-        self.is_regrouped = asyncio.Event()
-        self.is_regrouped.set()
         self.trees: defaultdict[Range, Tree] = defaultdict(Tree)
         self.tombstones: dict[bytes, int] = {}  # the digest of each deleted key
         self._actors: dict[bytes, int] = {}
@@ -166,19 +163,22 @@ class Replica:
     def regroup(self, n_of: Callable[[bytes], int], prefixes: tuple[bytes, ...]) -> None:
         """Use `n_of` from now on.  The keys that begin with one of `prefixes` move to the tree of their new N.
 
-        With many keys this takes several turns, and `is_regrouped` is set at the end.
+        Only the first slice of keys moves now.  While `is_regrouping`, the caller must call `regroup_slice`.
         """
         if prefixes:
             self._n_of, self._regrouped_prefixes = n_of, self._regrouped_prefixes + prefixes
-            if self.is_regrouped.is_set():
-                self.is_regrouped.clear()
-                self._regroup_slice()
+            self.regroup_slice()
 
-    def _regroup_slice(self) -> None:
+    @property
+    def is_regrouping(self) -> bool:
+        """Whether some keys are still in the tree of their former N."""
+        return bool(self._regrouped_prefixes)
+
+    def regroup_slice(self) -> None:
+        """Move the keys of the next few partitions to the trees of their new N."""
         seen, n_of = 0, self._n_of
         for partition, former in enumerate(self._n_in):
             if seen >= SLICE_KEYS:
-                asyncio.get_running_loop().call_soon(self._regroup_slice)
                 return
             if former is not n_of:
                 entries = self.store.directory[partition]
@@ -188,7 +188,6 @@ class Replica:
                     self.trees[partition, n_of(key)].replace(position, 0, digest)
                 self._n_in[partition], seen = n_of, seen + len(entries)
         self._regrouped_prefixes = ()
-        self.is_regrouped.set()
 
     def _put(self, key: bytes, copy: bytes) -> int:
         """Store `copy` in place of what is held, or drop the key if `copy` is empty.  Return the old digest."""

@@ -16,7 +16,7 @@ from ..network.peers import Peers, result_of
 from ..replica import Replica
 from ..wire.peer import DIGESTS, HASHES
 from .merkle import BITS, LEAF_DEPTH, PARTITION_DEPTH, Range, Tree, hashes_at, partitions_of
-from .transfer import Transfer, batches
+from .transfer import Transfer, batches, finish_regrouping
 
 logger = logging.getLogger("kvstore")
 
@@ -112,7 +112,7 @@ class AntiEntropy:
         }
 
     async def _on_hashes(self, name: str, depth: int, parents: Sequence[int]) -> dict[int, int]:
-        await self._replica.is_regrouped.wait()
+        await finish_regrouping(self._replica)
         return self._hashes(name, depth, parents)
 
     def _hashes(self, name: str, depth: int, parents: Sequence[int]) -> dict[int, int]:

@@ -19,7 +19,7 @@ from ..network.peers import Peers, Reply
 from ..replica import Replica
 from ..wire.peer import OFFER
 from .merkle import Range
-from .transfer import Transfer, batches
+from .transfer import Transfer, batches, finish_regrouping
 
 
 class Hints:
@@ -38,7 +38,7 @@ class Hints:
     async def round(self) -> None:
         """Offer all hints to their owners that are up, and drop those that all owners have."""
         async with self._one_round:
-            await self._replica.is_regrouped.wait()
+            await finish_regrouping(self._replica)
             fingerprint = self._view.fingerprint
             failed: set[str] = set()
             for owners, ranges in self._by_owners().items():

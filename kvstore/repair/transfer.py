@@ -3,6 +3,7 @@
 One batch is under way at a time, so the slower node sets the pace.  The receiver always merges and never overwrites.
 """
 
+import asyncio
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from itertools import islice
@@ -23,6 +24,13 @@ def batches(items: Iterable[T], size: int = BATCH_KEYS) -> Iterator[list[T]]:
     iterator = iter(items)
     while batch := list(islice(iterator, size)):
         yield batch
+
+
+async def finish_regrouping(replica: Replica) -> None:
+    """Return when each key is in the tree of its present N.  Until then, the trees do not say who must hold a key."""
+    while replica.is_regrouping:
+        replica.regroup_slice()
+        await asyncio.sleep(0)
 
 
 class Transfer:

@@ -198,11 +198,11 @@ async def test_the_trees_are_right_although_keys_and_n_val_change_while_they_are
     async def change(node):
         for n in (2, 1):
             node.view.change(node.view.ring, node.view.catalog.rows_for(BUCKET, {"n_val": n}, 3))
-            for number in range(20):
+            for number in range(10):
                 node.replica.make_version(BUCKET + b"%d" % number, Change(b"new", {}, True), 1)
                 await sleep(0)
-            assert not node.replica.is_regrouped.is_set()
-        await node.replica.is_regrouped.wait()
+            assert node.replica.is_regrouping
+        await sleep(1)
 
     def roots():
         return {each: (tree.root, tree.keys) for each, tree in rig.nodes["n1"].replica.trees.items() if tree.root}

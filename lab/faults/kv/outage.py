@@ -11,12 +11,8 @@ from functools import partial
 from itertools import product
 from random import Random
 
-from kvstore.cluster.buckets import count_of
-from kvstore.cluster.ring import Ring
-from kvstore.keys import DEFAULT_TYPE, partition_of, prefix_of
-from kvstore.options import OPTIONS
 from lab.faults.frame import Violated
-from lab.faults.kv.clients import UNSEEN, Asked, Workload
+from lab.faults.kv.clients import UNSEEN, Asked, Count, Workload
 from lab.faults.kv.nemesis import Nemesis, Stage
 
 OUTAGES = {
@@ -27,18 +23,25 @@ OUTAGES = {
 }
 """The kinds of outages, with the actions that begin and end them on each victim."""
 REQUESTS, ATTEMPTS = 12, 4
-BUCKET = prefix_of(DEFAULT_TYPE, b"redis")
+
+OwnersOf = Callable[[str, str], Sequence[str]]
+"""Gets a node and a key, and returns the owners of the key as that node knows them."""
 
 
 class Outage:
     """One outage of a cluster that has settled."""
 
     def __init__(
-        self, stage: Stage, nemesis: Nemesis, workload: Workload, members: Sequence[str], random: Random
+        self,
+        stage: Stage,
+        nemesis: Nemesis,
+        workload: Workload,
+        members: Sequence[str],
+        random: Random,
+        owners_of: OwnersOf,
     ) -> None:
         self._stage, self._nemesis, self._workload, self._random = stage, nemesis, workload, random
-        self._members = names = tuple(members)
-        self._ring = Ring(1, b"", nemesis.n, OPTIONS.load([]).virtual_nodes, names, names, names)
+        self._members, self._owners_of = tuple(members), owners_of
 
     async def play(self, kind: str) -> None:
         """Let some nodes fail, send requests, and end the outage.  Raises Violated."""
@@ -81,9 +84,9 @@ class Outage:
 
     def _allows(self, key: str, asked: Asked, nodes: Sequence[str], owners_min: int) -> bool:
         """Return whether `nodes` are enough for a request."""
-        n = self._nemesis.n
-        owners = self._ring.preference(partition_of(BUCKET + key.encode()), n).owners
-        votes, primary = (min(count_of("pr", count, n), len(owners)) for count in (asked.votes, asked.owners))
+        owners, n = self._owners_of(nodes[0], key), self._nemesis.n
+        numbers: dict[Count, int] = {0: 0, 1: 1, "quorum": n // 2 + 1, "all": n}
+        votes, primary = (min(numbers[count], len(owners)) for count in (asked.votes, asked.owners))
         return len(nodes) >= votes and len(set(owners).intersection(nodes)) >= max(primary, owners_min)
 
     async def _demand(self, what: str, request: Callable[[], Awaitable[object]]) -> None:

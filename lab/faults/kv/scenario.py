@@ -21,7 +21,7 @@ from lab.faults.frame import Layout, Note, Violated
 from lab.faults.kv.checker import ACKNOWLEDGED, OPEN, REFUSED, STRICT, History, Read, violations_of
 from lab.faults.kv.clients import USUAL, Asked, Workload
 from lab.faults.kv.nemesis import Nemesis, Stage
-from lab.faults.kv.outage import Outage
+from lab.faults.kv.outage import Outage, OwnersOf
 
 NODES = ("n1", "n2", "n3", "n4", "n5")
 SETTLE_S = 90.0
@@ -108,9 +108,10 @@ class Report(frame.Report):
 
 
 class Run:
-    """One run of a plan on a stage whose nodes have been started."""
+    """One run of a plan on a stage whose nodes have been started.  An outage needs `owners_of`."""
 
-    def __init__(self, stage: Stage, plan: Plan, random: Random, note: Note) -> None:
+    def __init__(self, stage: Stage, plan: Plan, random: Random, note: Note, owners_of: OwnersOf | None = None) -> None:
+        self._owners_of = owners_of
         self._stage, self._plan, self._random, self._note = stage, plan, random, note
         self._members, self._now = plan.names(), asyncio.get_running_loop().time
         self._nemesis = Nemesis(stage, self._members, plan.n_val, Random(random.random()), plan.sync == "always", note)
@@ -131,7 +132,9 @@ class Run:
                     await self._nemesis.change_n_val(self._plan.new_n_val)
                     await self._settle()
             if self._plan.outage:
-                await Outage(self._stage, self._nemesis, workload, self._members, self._random).play(self._plan.outage)
+                assert self._owners_of is not None
+                outage = Outage(self._stage, self._nemesis, workload, self._members, self._random, self._owners_of)
+                await outage.play(self._plan.outage)
                 await self._settle()
             self._note("waiting until the tombstones are gone")
             await self._until_settled(without_tombstones=True)

@@ -1,7 +1,7 @@
 """`mini simulate kv`: the scenario of scenario.py on simulated hosts.
 
 The seed draws the number of nodes, their settings, the faults and the load.  Besides the scenario's own checks,
-invariants.py looks at every record that a node appends, and durability.py at every reply that promises durability.
+invariants.py looks at every record that a node appends, and invariants_of_replies.py at every promise of durability.
 """
 
 from dataclasses import replace
@@ -11,8 +11,8 @@ from kvstore.node import Node
 from lab.faults.frame import Violated
 from lab.faults.kv.checker import ACKNOWLEDGED, SLOPPY, STRICT, WEAK
 from lab.faults.kv.clients import USUAL, Asked, Count
-from lab.faults.kv.durability import Promises
 from lab.faults.kv.invariants import Watcher
+from lab.faults.kv.invariants_of_replies import Promises
 from lab.faults.kv.nemesis import FAULTS, OF_OPERATORS
 from lab.faults.kv.outage import OUTAGES
 from lab.faults.kv.scenario import Plan, Run
@@ -81,7 +81,7 @@ async def kv_run(world: World, plan: Plan) -> None:
         Promises(node, watcher.violations)
 
     cluster = SimulatedCluster(world, plan.names(), plan.options(), watch)
-    report = await Run(cluster, plan, world.random("scenario"), world.note).run()
+    report = await Run(cluster, plan, world.random("scenario"), world.note, cluster.owners_of).run()
     for what, names in (("fault", [name for name in FAULTS if name not in OF_OPERATORS]), ("operator", OF_OPERATORS)):
         world.met[what] = {name: name in report.happened for name in names}
     violations = watcher.violations[:3] + report.violations[:10]

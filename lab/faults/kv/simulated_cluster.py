@@ -7,7 +7,7 @@ from contextlib import suppress
 from typing import Any
 
 from kvstore.errors import KvError
-from kvstore.keys import DEFAULT_TYPE, prefix_of
+from kvstore.keys import DEFAULT_TYPE, partition_of, prefix_of
 from kvstore.node import Node
 from kvstore.options import OPTIONS
 from kvstore.server import Server
@@ -72,6 +72,11 @@ class SimulatedCluster(Stage):
 
     def address_of(self, name: str) -> tuple[str, int]:
         return name, RESP_PORT
+
+    def owners_of(self, name: str, key: str) -> Sequence[str]:
+        """Return the owners of a Redis client's key, as the node `name` knows them."""
+        view = self.nodes[name].view
+        return view.preference(partition_of(BUCKET + key.encode()), view.properties(BUCKET)["n_val"]).owners
 
     def cut(self, source: str, target: str) -> None:
         self.world.network.cut(source, target)

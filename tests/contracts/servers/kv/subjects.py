@@ -2,6 +2,7 @@
 
 import asyncio
 from contextlib import suppress
+from itertools import combinations
 
 from kvstore.options import OPTIONS
 from kvstore.server import Server
@@ -102,18 +103,13 @@ class ThreeNodes(OneNode):
                 await self.until(self.is_settled, SETTLE_S)
 
     def is_settled(self):
-        nodes = self.nodes()
-        return all(
-            stats["ring_stable"]
-            and not (stats["hints"] or stats["refilling"] or node.view.leaving or node.peers.down)
-            and stats["ring_members"] == [each.view.name for each in nodes]
-            and all(
-                node.anti_entropy.root(each.view.name) == each.anti_entropy.root(node.view.name)
-                for each in nodes
-                if each is not node
-            )
-            for node in nodes
-            for stats in [stats_of(node)]
+        """Return whether the running nodes are a stable ring, and have nothing left to hand over or to repair."""
+        stats = {node.view.name: stats_of(node) for node in self.nodes()}
+        wanted = {"ring_members": list(stats), "ring_stable": True, "hints": 0, "refilling": False}
+        return (
+            all(wanted.items() <= each.items() for each in stats.values())
+            and not any(node.view.leaving or node.peers.down for node in self.nodes())
+            and all(stats[a]["tree_roots"][b] == stats[b]["tree_roots"][a] for a, b in combinations(stats, 2))
         )
 
 

@@ -1,7 +1,7 @@
 """The invariant about refilling.  Seeds seldom reach it, since the pushes of other nodes fill a wiped one first."""
 
 from kvstore.repair.anti_entropy import AntiEntropy
-from lab.faults.kv.durability import Promises
+from lab.faults.kv.invariants_of_replies import Promises
 from tests.kvstore.rig import NO_TREES, fails_with_bug, simulated
 
 
