@@ -51,6 +51,7 @@ class OpenSession(Login, Protocol):
     @property
     def channels(self) -> Mapping[int, OpenChannel]: ...
     def unblock(self) -> None: ...
+    def go_on(self) -> None: ...
 
 
 class Broker(Catalog):
@@ -58,6 +59,7 @@ class Broker(Catalog):
 
     sessions          the clients that are connected
     to_flush          sessions with output that is not written yet.  The sessions fill it, and the server empties it
+    busy              sessions with work that did not fit into their share of a turn, even if their clients have left
     waiting_for_disk  channels whose confirms wait until the log is durable
     """
 
@@ -74,7 +76,9 @@ class Broker(Catalog):
         super().__init__(settings, clock=clock, random=random, store=store, definitions=definitions, alarms=alarms)
         self.sessions: dict[OpenSession, None] = {}
         self.to_flush: dict[Any, None] = {}
+        self.busy: dict[OpenSession, None] = {}
         self.waiting_for_disk: dict[OpenChannel, None] = {}
+        self.turn = 0  # the number of the current turn
         self.consumer_woken_ms = 0  # when a consumer last got room for more deliveries
         store.on_durable = self.confirm
 
@@ -83,6 +87,7 @@ class Broker(Catalog):
     def begin_turn(self) -> None:
         """Read the clock.  The server calls this before it hands over what clients sent, and before timers run."""
         self.now_ms = self.clock.now_ms()
+        self.turn += 1
 
     def end_turn(self) -> None:
         """Write one batch of the log for all that happened since `begin_turn`."""
@@ -93,6 +98,11 @@ class Broker(Catalog):
             self.alarms.check_paging(self.memory_bytes())
             self._page_out_soon()
         self.timers.work_left = TURN_WORK
+
+    def finish_work(self) -> None:
+        """Do all the work that sessions have left for later turns, because the server stops."""
+        while self.busy:
+            next(iter(self.busy)).go_on()
 
     def confirm(self, batch: int) -> None:
         """Confirm the waiting publishes, now that the log is durable up to this batch."""

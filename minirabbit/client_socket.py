@@ -97,15 +97,21 @@ class Client(Connection):
         self.session.receive(data)
         if self.session.blocked:
             self.hold(ALARM, deaf=True)
-        elif (
+        elif self.session in broker.busy or (
             broker.counts.received - received > PUBLISHES_A_TURN
             and broker.now_ms - broker.consumer_woken_ms < LATELY_MS
         ):
             self.give_way()
 
+    def resumed(self) -> None:
+        if self.session.is_busy:
+            self.give_way()
+
     def flush_session(self) -> None:
         """Write the session's output, and close the connection if the session has ended."""
         session = self.session
+        if session.share.jobs:  # a reply would say that all earlier methods are done
+            return
         delivered_bytes = session.unsent_bytes
         pieces = session.take_output()
         if len(pieces) > 1 and delivered_bytes > len(pieces) * LARGE_PIECE_BYTES:

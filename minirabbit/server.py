@@ -155,6 +155,7 @@ class Server:
             self.begin_turn()
             for session in list(self.clients):
                 session.close(ConnectionForced.code, f"{ConnectionForced.name} - {FORCED}")
+            self.broker.finish_work()
             self.end_turn()
             if self.clients:
                 self._empty = self.loop.create_future()
@@ -163,6 +164,7 @@ class Server:
         if self._timer is not None:
             self._timer.cancel()
         if self.started and not self.over:
+            self.broker.finish_work()
             self.end_turn()
             while self.broker.dead_letters:
                 self.broker.end_turn()

@@ -16,9 +16,12 @@ import struct
 from collections import deque
 from collections.abc import Iterable
 from enum import Enum
+from functools import partial
+from operator import attrgetter
 from typing import TYPE_CHECKING
 
 from minirabbit.connections.direct_replies import expect_no_replies
+from minirabbit.connections.share import ACK_WORK, REJECT_WORK, REQUEUE_WORK
 from minirabbit.connections.subscription import wake
 from minirabbit.errors import NotFound, PreconditionFailed
 from minirabbit.queues.consumers import Budget
@@ -49,6 +52,9 @@ class Outcome(Enum):
     ACK = "ack"
     REJECT = "reject"  # it becomes a dead letter, if its queue has a dead-letter exchange
     REQUEUE = "requeue"
+
+
+WORK = {Outcome.ACK: ACK_WORK, Outcome.REJECT: REJECT_WORK, Outcome.REQUEUE: REQUEUE_WORK}
 
 
 class Channel:
@@ -117,6 +123,7 @@ class Channel:
             method = BasicAck.decode(payload)
             tag, multiple = method.delivery_tag, method.multiple
         if multiple or self.transaction is not None:
+            self.session.share.spend(ACK_WORK)
             self.settle(self.take_unacked(tag, bool(multiple)), Outcome.ACK)
             return
         entry = self.unacked.pop(tag, None)
@@ -149,11 +156,11 @@ class Channel:
             return {tag: unacked.pop(tag)}
         # Walk over the tags or over the open deliveries, whichever are fewer.  Either way each is passed about once.
         if tag - self._settled_until < len(unacked):
-            tags = [each for each in range(self._settled_until + 1, tag + 1) if each in unacked]
+            tags = list(filter(unacked.__contains__, range(self._settled_until + 1, tag + 1)))
         else:
-            tags = [each for each in unacked if each <= tag]
+            tags = list(filter(tag.__ge__, unacked))
         self._settled_until = tag
-        return {each: unacked.pop(each) for each in tags}
+        return dict(zip(tags, map(unacked.pop, tags), strict=True))
 
     def take_back(self, entries: dict[int, Entry]) -> None:
         """Mark deliveries as unacknowledged again, because a transaction was rolled back."""
@@ -165,7 +172,11 @@ class Channel:
         if self.transaction is not None:
             self.transaction.settle(entries, outcome)
         else:
-            self.settle_now(entries.values(), outcome)
+            self.settle_in_pieces(entries, outcome)
+
+    def settle_in_pieces(self, entries: dict[int, Entry], outcome: Outcome) -> None:
+        """Tell the queues what became of deliveries.  Many of them take several turns."""
+        self.session.in_pieces(entries.values(), WORK[outcome], partial(self.settle_now, outcome=outcome))
 
     def settle_now(self, entries: Iterable[Entry], outcome: Outcome) -> None:
         """Tell the queues what became of deliveries."""
@@ -226,12 +237,10 @@ class Channel:
         while notes and notes[0][1] < oldest:
             notes.popleft()
         notes.append((now_ms, self.last_delivery_tag))
-        checked: set[Queue] = set()
-        for tag, entry in self.unacked.items():
-            if entry.queue in checked:  # only the oldest delivery of each queue matters
-                continue
-            checked.add(entry.queue)
-            timeout_ms = entry.queue.rules.consumer_timeout
+        # Only the oldest delivery of each queue matters.  It comes last in reverse order, so the dictionary keeps its tag.
+        queues = map(attrgetter("queue"), reversed(self.unacked.values()))
+        for queue, tag in dict(zip(queues, reversed(self.unacked), strict=True)).items():
+            timeout_ms = queue.rules.consumer_timeout
             if timeout_ms is None:
                 timeout_ms = self.session.broker.settings.consumer_timeout
             delivered_by_ms = next(noted_ms for noted_ms, latest_tag in notes if latest_tag >= tag)

@@ -5,13 +5,15 @@ A channel, its consumers and the handlers read no frame and know no handshake.  
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Protocol
+from collections.abc import Callable, Collection
+from typing import TYPE_CHECKING, Any, Protocol
 
 from minirabbit.virtual_host import QueueOwner
 
 if TYPE_CHECKING:
     from minirabbit.broker import Broker
     from minirabbit.connections.channel import Channel
+    from minirabbit.connections.share import Share
     from minirabbit.definitions.access import User
     from minirabbit.errors import AmqpError
     from minirabbit.queues.consumers import Consumer
@@ -38,9 +40,11 @@ class ChannelHost(Output, QueueOwner, Protocol):
     name: str
     user: User | None
     destinations: Destinations  # the cached routes of this user
+    share: Share  # the work that this client may still cause in this turn
     to_wake: dict[Consumer, None]  # consumers that may have room again
     to_confirm: dict[Channel, None]  # channels with publishes that can be confirmed
 
     def understands(self, capability: str) -> bool: ...
+    def in_pieces(self, items: Collection[Any], work_each: int, handle: Callable[[Any], None]) -> None: ...
     def end_channels(self, *channels: Channel) -> None: ...
     def refuse(self, number: int, payload: bytes, error: AmqpError) -> None: ...

@@ -6,7 +6,8 @@
                                                  └── channel 0 ───────── handshake.py
     socket ── take_output() ── out ── replies, confirms, deliveries ──────────────────────────────────┘
 
-Everything that came in one read is carried out at once, in order.  A mistake ends one channel or the whole connection:
+What came in one read is carried out in order, and at once if it fits into the session's share of the turn (share.py).
+A mistake ends one channel or the whole connection:
 
     ChannelError       Channel.Close is sent.  Whatever the client had sent on that channel before it knew of the mistake is
                        dropped, until its Channel.CloseOk comes; then the number may be used again.
@@ -21,10 +22,12 @@ Source: AMQP 0-9-1, section 2.2.4, "Opening and Closing", and 4.10, "Error Handl
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable, Collection, Iterable
+from functools import partial
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from minirabbit.connections.handshake import NEW, RUNNING, SILENCE_MS, Handshake, start
+from minirabbit.connections.share import METHOD_WORK, REQUEUE_WORK, Postponed, Share
 from minirabbit.connections.subscription import wake
 from minirabbit.definitions.access import check_right
 from minirabbit.errors import (
@@ -62,6 +65,7 @@ if TYPE_CHECKING:
     from minirabbit.virtual_host import VirtualHost
 
 logger = logging.getLogger("minirabbit")
+T = TypeVar("T")
 
 ACK = BasicAck.ID
 CLOSE_OK_MS = 10_000
@@ -80,6 +84,7 @@ class Session:
     - `pause_output()` if the peer does not read; `resume_output()` if it does again.  If `throttled` is true after a write
       and the socket has room, it calls `resume_output()` in a later turn: the deliveries of one turn are limited.
     - Stops reading the socket while `blocked` is true (an alarm holds this publisher).
+    - Stops reading while `is_busy` is true, and does not write while `share.jobs` has any.  A timer does that work.
     - `tick()` about once a second: handshakes that take too long, consumers that never acknowledge.
     - Heartbeats: `heartbeat` is the agreed interval in seconds, 0 for none.
 
@@ -123,7 +128,8 @@ class Session:
 
         # What comes in.
         self.blocked = False  # an alarm holds this publisher: nothing that it sends is carried out
-        self.held: list[Item] = []  # what came while it was blocked
+        self.held: list[Item] = []  # methods that wait for the end of an alarm, or for a later turn
+        self.share = Share()
         self.channels: dict[int, Channel] = {}
         self.closed_channels: dict[int, bool] = {}  # we sent Channel.Close; True if the client did so too
         self.exclusive_queues: dict[str, Queue] = {}  # by name; the virtual host enters and removes them
@@ -138,6 +144,11 @@ class Session:
         What a blocked connection holds does not count.  Only the end of the alarm can free it, so the alarm would never end.
         """
         return 0 if self.blocked else self.reader.held_bytes
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether work of this client is left for a later turn."""
+        return self in self.broker.busy
 
     @property
     def state(self) -> str:
@@ -179,25 +190,27 @@ class Session:
                 return
             self.send(start(self.broker.cluster_name, " ".join(self.broker.settings.auth_mechanisms.values())))
         items = self.reader.receive(data)
-        if self.blocked:
+        if self.held:
             self.held += items
         else:
             self._take(items)
 
     def _take(self, items: list[Item]) -> None:
         """Carry out the methods that were read, then report the reader's error if there is one."""
+        if self.share.turn != self.broker.turn:
+            self.share.renew(self.broker.turn)
         if self.broker.alarms:
             self._hold_publishes(items)
         else:
             self._carry_out(items)
-        if self.reader.error is not None and not self.blocked:
+        if self.reader.error is not None and not self.held:
             self.refuse(0, self.reader.error_method, self.reader.error)
 
     def _carry_out(self, items: Iterable[Item]) -> None:
         """Carry out methods in the order in which they came."""
         channels, to_wake = self.channels, self.to_wake
         remaining = iter(items)
-        number, payload, published = 0, b"", 0
+        number, payload, header, body, published = 0, b"", None, b"", 0
         while True:  # after an error, continue with the remaining items
             try:
                 for number, payload, header, body in remaining:
@@ -212,6 +225,7 @@ class Session:
                     elif payload[:4] == ACK:
                         channel.acknowledge(payload)
                     else:
+                        self.share.spend(METHOD_WORK)
                         if to_wake:
                             self._wake_consumers()
                         carry_out(channel, payload, body)
@@ -220,6 +234,10 @@ class Session:
                 if self.to_confirm:
                     self._send_confirms()
                 break
+            except Postponed:
+                published -= header is not None
+                self.held = [(number, payload, header, body), *remaining]
+                self._go_on_soon()
             except AmqpError as error:
                 self.refuse(number, payload, error)
             except Exception:  # a bug in the server ends only this connection
@@ -268,13 +286,39 @@ class Session:
             channel.send_confirms()
         self.to_confirm.clear()
 
+    # -- work that takes several turns --------------------------------------------------------------------------------
+
+    def in_pieces(self, items: Collection[T], work_each: int, handle: Callable[[Collection[T]], None]) -> None:
+        """Call `handle` with all items now, or with pieces of them in the next turns if they are many."""
+        self.share.in_pieces(items, work_each, handle)
+        if self.share.jobs:
+            self.throttle()  # a consumer must not get later messages before those that are still to be requeued
+            self._go_on_soon()
+
+    def _go_on_soon(self) -> None:
+        self.broker.busy[self] = None
+        self.broker.timers.at(self.broker.now_ms, self, Session.go_on)
+
+    def go_on(self) -> None:
+        """Do one turn's share of the work that is left: a piece of a job, or else the methods that were postponed."""
+        self.broker.busy.pop(self, None)
+        if self.share.jobs:
+            self.share.do_a_piece()
+            self.broker.to_flush[self] = None
+            self._go_on_soon()
+        elif self.held and not self.blocked:
+            items, self.held = self.held, []
+            self._take(items)
+
     # -- alarms -------------------------------------------------------------------------------------------------------
 
     def _hold_publishes(self, items: list[Item]) -> None:
         """While memory or disk is low, carry out what comes before the first publish, and hold back the rest."""
         first_publish = next((index for index, item in enumerate(items) if item[2] is not None), len(items))
         self._carry_out(items[:first_publish])
-        if first_publish < len(items) and not self.closing:
+        if self.held:  # an earlier method was postponed
+            self.held += items[first_publish:]
+        elif first_publish < len(items) and not self.closing:
             self.held = items[first_publish:]
             self.blocked = True
             if self.understands("connection.blocked"):
@@ -320,6 +364,9 @@ class Session:
 
     def resume_output(self) -> None:
         """Resume deliveries, because the client has read its output."""
+        if self.share.jobs:  # the output that follows the last piece resumes them
+            self.unread = False
+            return
         self.unread = self.throttled = False
         self._pause_consumers(False)
         self._wake_consumers()
@@ -362,7 +409,7 @@ class Session:
         return refusals
 
     def end_channels(self, *channels: Channel) -> None:
-        """Forget channels, whoever closed them: their consumers end, and what they have not acknowledged goes back at once.
+        """Forget channels, whoever closed them: their consumers end, and what they have not acknowledged goes back.
 
         If several end together, all their consumers end before the first message returns, so that none gets it again.
         """
@@ -376,7 +423,11 @@ class Session:
             entries += channel.unacked.values()
             channel.subscriptions.clear()
             channel.unacked.clear()
-        end_subscriptions(consumers, entries)
+        # The consumers are removed last, so that a single active consumer's successor gets the returned messages first.
+        for consumer in consumers:
+            consumer.paused = True
+        self.in_pieces(entries, REQUEUE_WORK, partial(end_subscriptions, ()))
+        self.in_pieces(consumers, METHOD_WORK, partial(end_subscriptions, entries=()))
         self.broker.counts.channels_closed += len(channels)
 
     def _close_for(self, error: AmqpError, class_id: int = 0, method_id: int = 0) -> None:

@@ -23,6 +23,8 @@ if TYPE_CHECKING:
 BACKLOG_BYTES = 1024 * 1024
 """How much of a backlog one turn of the event loop delivers to one client.  A client that starts to consume a long queue
 would otherwise get all of it into our memory at once, and everybody else would wait meanwhile."""
+BACKLOG_MESSAGES = 1000
+"""The same limit in messages, since small ones cost much more time than their bytes suggest."""
 TURN_BYTES = 16 * 1024 * 1024
 """The most that one turn delivers to one client when there is no backlog.  Newly published messages then go straight
 through, because keeping them in the queue for a turn would cost more than sending them.
@@ -68,7 +70,7 @@ class Subscription(Consumer):
             session.broker.to_flush[session] = None
         out.append(frames)
         session.unsent_bytes = unsent_bytes = session.unsent_bytes + len(frames)
-        if unsent_bytes > BACKLOG_BYTES:
+        if unsent_bytes > BACKLOG_BYTES or len(out) > BACKLOG_MESSAGES:
             queue = self.queue
             if (queue is not None and queue.ready) or unsent_bytes > TURN_BYTES:
                 self.paused = True
@@ -77,8 +79,8 @@ class Subscription(Consumer):
     def cancelled(self) -> None:
         """End this consumer because its queue was deleted.  Send Basic.Cancel if the client supports that."""
         channel = self.channel
-        channel.subscriptions.pop(self.tag, None)
-        if channel.session.understands("consumer_cancel_notify"):
+        is_open = channel.subscriptions.pop(self.tag, None) is not None  # else its channel has ended already
+        if is_open and channel.session.understands("consumer_cancel_notify"):
             channel.send(BasicCancel(consumer_tag=self.tag, no_wait=True))
 
 

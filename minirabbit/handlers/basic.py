@@ -135,4 +135,4 @@ def recover_without_answer(channel: Channel, asked: BasicRecover | BasicRecoverA
     """The older form of `recover`.  Neither of the two waits for the commit of a transaction."""
     if not asked.requeue:
         raise NotImplemented_("requeue=false")
-    channel.settle_now(channel.take_unacked(0, True).values(), Outcome.REQUEUE)
+    channel.settle_in_pieces(channel.take_unacked(0, True), Outcome.REQUEUE)

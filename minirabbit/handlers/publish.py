@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING
 from minirabbit.connections.direct_replies import PREFIX, PSEUDO_QUEUE, with_reply_name
 from minirabbit.connections.publications import Publication as Publication
 from minirabbit.connections.publications import hand_over as hand_over
+from minirabbit.connections.share import ROUTE_WORK
 from minirabbit.definitions.access import User, check, check_keys
 from minirabbit.errors import AccessRefused, CommandInvalid, NotImplemented_, PreconditionFailed
 from minirabbit.message import Message
@@ -43,7 +44,7 @@ DESTINATIONS_MAX = 10_000
 
 
 def publish(channel: Channel, payload: bytes, header: bytes, body: bytes) -> None:
-    """Carry out a Basic.Publish with its content."""
+    """Carry out a Basic.Publish with its content.  Raises Postponed if it has several queues, and must wait."""
     # Find the queues, usually in the cache.
     destinations = channel.session.destinations
     if destinations.version != channel.vhost.routing.version:
@@ -61,6 +62,7 @@ def publish(channel: Channel, payload: bytes, header: bytes, body: bytes) -> Non
     if len(queues) == 1:
         accepted = queues[0].publish(message, properties)
     else:
+        channel.session.share.spend(ROUTE_WORK * len(queues))
         accepted = hand_over(channel, message, properties, queues, destination.mandatory)
     # Decide whether the publisher gets a nack, an ack at once, or an ack after the next fsync.
     confirms = channel.confirms

@@ -41,7 +41,7 @@ if TYPE_CHECKING:
 
 ENTRY_OCTETS = 400
 """What a message costs in memory beside its body: three Python objects, its header and its address."""
-DROP_WORK, DEAD_LETTER_WORK = 2048, 16384
+DROP_WORK, DEAD_LETTER_WORK = 4096, 32768
 """The work of dropping a message, and of dead-lettering one, beside the bytes of its body.  See TURN_WORK in timers.py."""
 FULL_DISK_MS = 250
 """How long a queue puts off dead-lettering if the disk refuses writes."""

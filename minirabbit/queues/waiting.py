@@ -23,6 +23,7 @@ from collections import deque
 from collections.abc import Iterator, Sequence
 from heapq import heappop, heappush
 from itertools import chain
+from operator import attrgetter, itemgetter
 from typing import TYPE_CHECKING
 
 from minirabbit.queues.entry import Entry
@@ -228,9 +229,8 @@ class Line:
 
     def clear(self) -> array[int]:
         """Remove all messages.  Return the numbers of those that the log holds."""
-        numbers = array("Q", (entry.number for entry in self.returned if entry.number))
-        numbers.extend(entry.number for entry in self.near if entry.number)
-        numbers.extend(number for _, number in self.returned_far)
+        numbers = array("Q", filter(None, map(attrgetter("number"), self.in_memory())))
+        numbers.extend(map(itemgetter(1), self.returned_far))
         self.far.move_into(numbers)
         self._queue.far_bytes = 0
         self.returned.clear()

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 PAGE_BYTES = 8 * 1024 * 1024
 """How much one turn pages out.  Each message counts with its body and ENTRY_WORK, which bounds the time of the turn too."""
-ENTRY_WORK = 2048
+ENTRY_WORK = 8192
 ENTRIES_COMPARED_MAX = 20_000
 """How many entries are searched for shared bodies.  The others count in full, which can only overstate the memory."""
 

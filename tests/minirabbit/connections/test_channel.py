@@ -88,6 +88,9 @@ def test_acks_of_a_long_backlog_cost_the_same_whatever_was_settled_before():
     for _ in range(3_000):
         client.publish(b"", "q")
     client.call(BasicConsume(queue="q", consumer_tag="c"))
+    while client.session.throttled:  # one turn delivers only a part of a backlog
+        client.session.resume_output()
+        client.received()
     for tag in range(10, 3_001, 10):
         client.send(BasicAck(tag - 5), BasicAck(tag, True))
     assert counts(client) == (0, 0)
