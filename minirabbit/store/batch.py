@@ -74,6 +74,9 @@ OWNER: Final = 6
 in each segment.  A number can be given out again, so a start compares this with the definitions.
 """
 
+IDENTITY: Final = 7
+"""The identity of the data folder (stamps.py).  Written once in each segment, so that one from another server is noticed."""
+
 KEPT: Final = 10
 """Table of contents: the queue got these persistent messages with this priority: number, bytes of its body, ..."""
 BODIES: Final = 11

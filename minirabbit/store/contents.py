@@ -21,6 +21,7 @@ from minirabbit.store.batch import (
     DOUBTFUL,
     EMPTIED,
     FILE_HEADER,
+    IDENTITY,
     INDEX,
     KEPT,
     OWNER,
@@ -55,12 +56,13 @@ class Contents:
     index           `first` of a batch, its offset in the file, ...
     replaced        numbers of segments whose messages were copied into this one
     doubtful_below  messages with a lower number may have been delivered without a note
+    identity        of the data folder in which it was written; 0 if it does not say
     clean           the last batch says that the server stopped cleanly
     """
 
     __slots__ = (
-        "bodies", "clean", "doubtful_below", "emptied", "end", "first", "index", "indexed", "kept", "messages", "owners",
-        "replaced", "returned", "settled",
+        "bodies", "clean", "doubtful_below", "emptied", "end", "first", "identity", "index", "indexed", "kept",
+        "messages", "owners", "replaced", "returned", "settled",
     )  # fmt: skip
 
     def __init__(self, first: int) -> None:
@@ -75,7 +77,7 @@ class Contents:
         self.index = array("Q")
         self.indexed = 0  # up to here the file has entries in the index
         self.replaced = array("Q")
-        self.doubtful_below = 0
+        self.doubtful_below = self.identity = 0
         self.clean = False
 
     # -- batches come in --------------------------------------------------------------------------------------------
@@ -115,6 +117,8 @@ class Contents:
             self.clean = True
         elif kind == OWNER:
             self.owners[queue] = values[0]
+        elif kind == IDENTITY:
+            self.identity = values[0]
         elif kind == KEPT:
             self.add_kept(queue, priority, values)
         elif kind == BODIES:
@@ -171,6 +175,8 @@ class Contents:
         """
         notes = [encode_note(SPAN, array("Q", (self.first, self.end, self.messages, checksum)))]
         notes.append(encode_note(DOUBTFUL, array("Q", (self.doubtful_below,))))
+        if self.identity:
+            notes.append(encode_note(IDENTITY, array("Q", (self.identity,))))
         notes += [encode_note(KEPT, values, queue, priority) for (queue, priority), values in self.kept.items()]
         notes += [encode_note(OWNER, array("Q", (owner,)), queue) for queue, owner in self.owners.items()]
         notes += [encode_note(SETTLED, values, queue) for queue, values in self.settled.items()]

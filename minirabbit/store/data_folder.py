@@ -84,6 +84,7 @@ class DataFolder:
             on_broken=on_broken,
             progress=logger.info,
             durable_up_to=self._stamps.positions.batch,
+            identity=self._identity_with(self.definitions),
         )
 
     # -- the start --------------------------------------------------------------------------------------------------
@@ -110,11 +111,18 @@ class DataFolder:
             )
         except CorruptJournal as error:
             raise DamagedFolder(str(error)) from error
+        if definitions.identity not in (0, self._identity_with(definitions)):
+            definitions.close()
+            raise DamagedFolder(f"the journal in {definitions_path} comes from another server")
         # Without stamps, only the queues tell that there was a log.
         if not has_log and definitions.owners and not any(stamps.positions):
             definitions.close()
             raise no_log
         return definitions
+
+    def _identity_with(self, definitions: Definitions) -> int:
+        """Return the identity of the folder as its stamps say, or else as the journal says.  0 means that it has none."""
+        return self._stamps.definitions.identity or self._stamps.messages.identity or definitions.identity
 
     def _has_file(self, folder: str, suffix: str, size_min: int = 0) -> bool:
         disk = self._disk
@@ -127,7 +135,8 @@ class DataFolder:
         try:
             with closing(self._open_definitions()) as definitions:
                 owners, batch = definitions.owners, self._stamps.positions.batch
-                Recovery(disk, self._messages_path, owners, logger.info, owners, batch, only_check=True)
+                path, identity = self._messages_path, self._identity_with(definitions)
+                Recovery(disk, path, owners, logger.info, owners, batch, only_check=True, identity=identity)
         except LaterVersion:
             raise
         except (DamagedFolder, DamagedLog) as error:
@@ -149,7 +158,10 @@ class DataFolder:
     def pair(self, random: Random) -> None:
         """Give both stores their identity, unless they have it.  Call this after `log.recover`."""
         try:
-            self._stamps.pair(random)
+            self._stamps.pair(random, self.log.identity)
+            self.log.identity = self._stamps.messages.identity
+            if self.log.refusing is None:  # on a full disk, this waits for a later start
+                self.definitions.put_identity(self.log.identity)
         except OSError as error:
             logger.warning("Cannot record that the definitions and the messages belong together: %s", error)
         self.stamp()

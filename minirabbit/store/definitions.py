@@ -6,7 +6,8 @@ Each declaration is one record of a `durable.Journal`, and replaces what was dec
                "v" is missing in the record that says that something is not declared any more
 
 The journal can delete only its oldest segments.  So the valid declarations of the oldest segment are written again at the
-end, and that segment is deleted.  The files thus stay about as small as the current declarations.
+end, and that segment is deleted.  The files thus stay about as small as the current declarations.  A segment grows to
+twice the size of those before that happens again, so many declarations are not copied at every change.
 
 The message log calls a message durable only when all declarations that were written before it are durable.
 
@@ -35,6 +36,8 @@ Record = tuple[Key, bool, bytes]
 """Kind and key, whether they are declared from now on, and the bytes of the record."""
 
 SEGMENT_BYTES = 1024 * 1024
+IDENTITY = "identity"
+"""The kind of the one record that is no declaration.  It holds the identity of the data folder (stamps.py)."""
 DEPTH_MAX = 400
 """How deeply the tables of a record may be nested.  A record adds levels to what a client has sent."""
 
@@ -85,7 +88,7 @@ class Definitions:
         self._records: dict[Key, tuple[int, bytes]] = {}  # kind and key -> its position in the journal, the record
         self.owners: dict[int, int] = {}
         self._numbers: dict[Key, int] = {}  # the key of each declared queue -> its number
-        self._disk, self._folder = disk, folder
+        self._disk, self._folder, self._segment_bytes_min = disk, folder, segment_bytes
         disk.mkdir(folder)
         make_private(disk, folder)  # before a file is created in it
         self._journal = Journal(
@@ -146,7 +149,18 @@ class Definitions:
     def everything(self) -> Iterator[tuple[str, Key, Value]]:
         """All that is declared: kind, key and value."""
         for (kind, *key), (_, record) in self._records.items():
-            yield kind, tuple(key), cast(Value, decode_table(record, DEPTH_MAX)["v"])
+            if kind != IDENTITY:
+                yield kind, tuple(key), cast(Value, decode_table(record, DEPTH_MAX)["v"])
+
+    @property
+    def identity(self) -> int:
+        """The identity of the data folder in which the journal was written, or 0 if it does not say."""
+        found = self._records.get((IDENTITY,))
+        return int(str(cast(Value, decode_table(found[1])["v"])["hex"]), 16) if found else 0
+
+    def put_identity(self, identity: int) -> None:
+        """Record the identity of the data folder, as `put` records a declaration."""
+        self.put(IDENTITY, (), {"hex": f"{identity:x}"})
 
     # -- writing ------------------------------------------------------------------------------------------------------
 
@@ -175,6 +189,7 @@ class Definitions:
                 self._append(old)
             journal.sync_now()
             journal.drop_before(end)
+            journal.segment_bytes = max(self._segment_bytes_min, 2 * (journal.written - journal.start))
 
     def _append(self, records: list[Record]) -> None:
         position = self._journal.append([record for _, _, record in records])

@@ -10,7 +10,7 @@ keep(m1, queue 3)   keep(m1, queue 5)   settle(9, queue 3)   keep(m2, queue 3)  
 from __future__ import annotations
 
 from array import array
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 
 from minirabbit.message import Message
 from minirabbit.store.batch import (
@@ -70,6 +70,28 @@ class Gathering:
         self.returned.pop(queue, None)
         for key in [key for key in self.kept if key[1] == queue]:
             del self.kept[key]
+
+    def shorten(
+        self, first: int, count_held: Callable[[int], int], deliveries: Mapping[int, Mapping[int, int]]
+    ) -> bool:
+        """Say the same with fewer notes, because the disk is full.  Return whether anything has changed.
+
+        first       the number of the first message of this batch
+        count_held  returns how many messages of earlier batches a queue holds
+        deliveries  queue -> number -> how often a message was delivered that the queue still holds
+        """
+        emptied = [queue for queue, numbers in self.settled.items() if len(numbers) == count_held(queue)]
+        for queue in emptied:
+            del self.settled[queue]
+            self.emptied[queue] = first
+        is_shorter = bool(emptied)
+        for queue, values in self.returned.items():  # only the latest count of a message matters
+            known = deliveries.get(queue, {})
+            numbers = known.keys() & set(values[::2])
+            if 2 * len(numbers) < len(values):
+                values[:] = array("Q", [value for number in sorted(numbers) for value in (number, known[number])])
+                is_shorter = True
+        return is_shorter
 
     def _of_messages_that_stay(self, returned: array[int], queue: int, first: int) -> array[int]:
         """The notes about deliveries, without those of messages that came and were settled in this turn.

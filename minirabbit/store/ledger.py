@@ -55,6 +55,17 @@ class Ledger:
         """How many messages the queue holds, as far as they were written."""
         return sum(segment.held.get(queue, 0) for segment in self.segments)
 
+    def frees_a_segment(self, gathered: Gathering, size_min: int) -> bool:
+        """Return whether, after this batch, no queue holds a message in some segment that is larger than `size_min`."""
+        held = {
+            segment: sum(count for queue, count in segment.held.items() if queue not in gathered.emptied)
+            for segment in self.segments
+        }
+        for numbers in gathered.settled.values():
+            for segment, part in self.segments.shares(numbers):
+                held[segment] -= len(part)
+        return any(count <= 0 and segment.size > size_min and not segment.about for segment, count in held.items())
+
     def bodies_let_go(self, gathered: Gathering) -> set[int]:
         """The messages that are settled in this turn, and those whose bodies they share."""
         found: set[int] = set()

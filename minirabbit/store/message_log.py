@@ -40,13 +40,14 @@ from minirabbit.store.batch import (
     CLEAN,
     DOUBTFUL,
     FILE_HEADER,
+    IDENTITY,
     encode_batch,
     encode_note,
 )
 from minirabbit.store.contract import READ_OCTETS_MAX, Read, Recovered
 from minirabbit.store.definitions import Definitions
 from minirabbit.store.gathering import Gathering
-from minirabbit.store.housekeeping import LOOK_EVERY_S, Housekeeping
+from minirabbit.store.housekeeping import LOOK_EVERY_S, Housekeeping, octets_alive
 from minirabbit.store.ledger import Ledger
 from minirabbit.store.log_end import LogEnd
 from minirabbit.store.log_reader import LogReader
@@ -84,6 +85,7 @@ class MessageLog:
         segment_bytes: int = SEGMENT_BYTES,
         look_every_s: float = LOOK_EVERY_S,
         durable_up_to: int = 0,
+        identity: int = 0,
     ) -> None:
         """A log in `folder`, which is created if needed.  Call `recover` before anything else.
 
@@ -94,11 +96,12 @@ class MessageLog:
         segment_bytes  the size at which the log moves to the next file, as soon as that is ready
         look_every_s   how often to look for segments that are nearly dead
         durable_up_to  the log is damaged if it ends before this batch
+        identity       of the data folder, or 0 while it has none; the log is damaged if a segment has another
         """
         self._disk, self._folder, self._definitions = disk, folder, definitions
         self._later, self._on_broken, self._progress = later, on_broken, progress
         self.segment_bytes, self.look_every_s = segment_bytes, look_every_s
-        self._durable_up_to = durable_up_to
+        self._durable_up_to, self.identity = durable_up_to, identity
         # The attributes that `Store` requires.
         self.on_durable: Callable[[int], None] = lambda batch: None
         self.refusing: OSError | None = None
@@ -115,9 +118,10 @@ class MessageLog:
         self._last_queue = 0
         self.last_written = 0  # the number of the last batch that was written
         self._somebody_waits = self._queue_dropped = False
+        self._leaves_segment = False  # the last segment is mostly dead, and the log moves on although it is not full
         # Disk failures and background work.
         self._is_broken = False
-        self._reserve = Reserve(disk, folder, segment_bytes // 16)
+        self.reserve = Reserve(disk, folder, segment_bytes // 16)
         self._sync_timer: Timer | None = None
         self._try_timer: Timer | None = None
         self._housekeeping_timer: Timer | None = None
@@ -223,7 +227,11 @@ class MessageLog:
     def flush(self) -> None:
         """Write the batch that was gathered, unless there is nothing to write or the disk refused the last one."""
         if self.refusing is None and (
-            self._gathered or self._somebody_waits or self._queue_dropped or self._definitions.waiting
+            self._gathered
+            or self._somebody_waits
+            or self._queue_dropped
+            or self._definitions.waiting
+            or self._leaves_segment
         ):
             self._write()
 
@@ -245,11 +253,11 @@ class MessageLog:
         try:
             if self._definitions.waiting:
                 self._definitions.flush()
-            if self._gathered:
+            if self._gathered or (self._leaves_segment and end.can_turn_over):
                 self._write_batch()
         except OSError as error:
             self.refusing = error
-            if self._reserve.spend():
+            if self._make_room():
                 self._write()
             else:
                 self._try_later()
@@ -266,6 +274,14 @@ class MessageLog:
             end.prepare_next()
             self._try_later()
 
+    def _make_room(self) -> bool:
+        """Shorten the batch that the disk has refused, or spend some of the reserve.  Return whether to try again at once."""
+        gathered, ledger = self._gathered, self._ledger
+        if gathered.shorten(self._first, ledger.count_held, self.deliveries) or self.reserve.spend_half():
+            return True
+        frees_space = self._leaves_segment or ledger.frees_a_segment(gathered, self.reserve.size)
+        return frees_space and self.reserve.spend()
+
     def _try_later(self) -> None:
         if self._try_timer is None and not self._is_broken:
             self._try_timer = self._later(TRY_AGAIN_AFTER_S, self._try_again)
@@ -277,14 +293,12 @@ class MessageLog:
 
     def _write_again(self) -> None:
         """Retry after a refused write.  The notes may now fit into the space of the reserve, or the disk has room again."""
-        for queue, numbers in list(self._gathered.settled.items()):
-            if len(numbers) == self._ledger.count_held(queue):
-                del self._gathered.settled[queue]
-                self._gathered.emptied[queue] = self._first
         batch = self.batch
         self._write()
-        if self.batch > batch and self._reserve.make():
+        if self.batch > batch and self.reserve.make():
             self.refusing = None
+        elif self.reserve.is_spent:  # even that space was not enough, so keep it for a shorter batch
+            self.reserve.make()
 
     def _sync_late(self) -> None:
         self._sync_timer = None
@@ -294,15 +308,20 @@ class MessageLog:
         """Append what was gathered, and count what it changes.  Raises OSError: nothing has changed."""
         end = self._end
         offset = end.size
-        is_useless = self.refusing is not None and not self.segments[-1].alive and offset > self._reserve.size
-        if (offset >= self.segment_bytes or is_useless) and end.can_turn_over:
+        is_useless = self._leaves_segment or (self.refusing is not None and not self.segments[-1].alive)
+        if (offset >= self.segment_bytes or (is_useless and offset > self.reserve.size)) and end.can_turn_over:
             self._turn_over()
             offset = end.size
         gathered = self._gathered
         notes = [] if self._ledger.contents.index else [encode_note(DOUBTFUL, array("Q", (self.doubtful_below,)))]
+        if self._ledger.contents.identity != self.identity:
+            notes.append(encode_note(IDENTITY, array("Q", (self.identity,))))
         data = gathered.encode(self.batch, end.promise, self._first, notes, self._ledger.bodies_let_go, self._new_owner)
         end.append(self.batch, data)
+        self._ledger.contents.identity = self.identity
         self._count_batch(offset, gathered)
+        if offset <= self.reserve.size:  # the old segment can go only now that the new one has a batch
+            self._leaves_segment = False
         self._gathered = Gathering()
         self._first = self._next_number
         if 2 * end.size >= self.segment_bytes:
@@ -359,9 +378,12 @@ class MessageLog:
 
     def recover(self, queues: Collection[int]) -> dict[int, Recovered]:
         """Read the log.  Raises DamagedLog, OSError."""
-        self._reserve.spend()  # recovery may need space to rewrite files
+        self.reserve.spend()  # recovery may need space to rewrite files
         owners = self._definitions.owners
-        found = Recovery(self._disk, self._folder, queues, self._progress, owners, self._durable_up_to)
+        found = Recovery(
+            self._disk, self._folder, queues, self._progress, owners, self._durable_up_to, identity=self.identity
+        )
+        self.identity = found.identity
         self.segments[:] = found.segments
         self.deliveries = found.deliveries
         self.doubtful_below = found.doubtful_below
@@ -405,7 +427,7 @@ class MessageLog:
         except OSError as error:
             self.refusing = error
         self._end.sync_now()
-        if self.refusing is None and not self._reserve.make():
+        if self.refusing is None and not self.reserve.make():
             self.refusing = OSError(errno.ENOSPC, os.strerror(errno.ENOSPC), self._folder)
         if self.refusing is not None:
             self._try_later()
@@ -421,6 +443,11 @@ class MessageLog:
         self.batch += 1
 
     def _run_housekeeping(self) -> None:
+        """Look for space to give back.  A disk alarm stops publishers, so the last segment may never become full."""
+        last = self.segments[-1]
+        if last.size > self.reserve.size and 4 * octets_alive(last) <= last.size:
+            self._leaves_segment = True
+            self._end.prepare_next()
         self._housekeeping.look()
         self._housekeeping_timer = self._later(self.look_every_s, self._run_housekeeping)
 
@@ -429,6 +456,8 @@ class MessageLog:
 
         If the disk refuses some of the changes, `lost_at_close` is the error.
         """
+        if self.refusing is not None:
+            self.reserve.spend()
         try:
             self.flush_or_raise()
         except OSError as error:

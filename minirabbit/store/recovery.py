@@ -15,7 +15,8 @@ An incomplete file can mean two things:
               to start: `DamagedLog` says which file, where, and what can be done.
 
 The start is also refused if a segment is missing although the log did not delete it (expected.py), if the log ends before
-the batch that the stamps name (stamps.py), or if it holds messages of another queue under the number of a declared one.
+the batch that the stamps name (stamps.py), if a segment comes from another server, or if it holds messages of another
+queue under the number of a declared one.
 
 Data that can be read may still not be durable.  A killed process leaves unsynced batches in the page cache, and after a
 failed fsync the kernel never writes them to the disk.  So a file is rewritten unless a later batch says that it is
@@ -59,6 +60,7 @@ class Recovery:
     recovered       for each queue what it holds
     deliveries      queue -> number -> how often a message was delivered
     last_queue      the highest number of a queue that the log or the declarations know
+    identity        of the data folder, as it was given or as the segments say; 0 if nobody knows
     doubtful_below  messages with a lower number may have been delivered without a note
     """
 
@@ -72,6 +74,7 @@ class Recovery:
         durable_up_to: int = 0,
         *,
         only_check: bool = False,
+        identity: int = 0,
     ) -> None:
         """Read the log in `folder`.  Raises DamagedLog, before any segment is changed, and OSError.
 
@@ -79,7 +82,7 @@ class Recovery:
         durable_up_to  the log is damaged if it ends before this batch
         only_check     change no segment
         """
-        self._owners = owners or {}
+        self._owners, self.identity = owners or {}, identity
         self._disk, self._folder, self._progress = disk, folder, progress
         self._expected = Expected(disk, folder)
         self.segments = Segments()
@@ -135,6 +138,7 @@ class Recovery:
                 self._useless.append(path)
                 continue
             examined = Examined(path, disk.read(path))
+            self._check_identity(examined)
             promised = max(promised, examined.promised)
             # An unfinished segment with unreadable bytes or later batches after it is torn or damaged.
             if not examined.finished and (examined.end < examined.size or self.segments):
@@ -149,6 +153,12 @@ class Recovery:
             if total >= TELL_FROM and done * 10 // total > told:
                 told = done * 10 // total
                 self._progress(f"Read {told * 10}% of the message log: {done >> 20} of {total >> 20} MB")
+
+    def _check_identity(self, examined: Examined) -> None:
+        """Raise DamagedLog if this segment was written in another data folder than the rest."""
+        self.identity = self.identity or examined.contents.identity
+        if examined.contents.identity not in (0, self.identity):
+            raise DamagedLog(examined.path, 0, f"{examined.path} comes from another server", REMEDY)
 
     def _check_promise(self, examined: Examined, promised: int, earlier: list[int]) -> None:
         """Raise DamagedLog if a batch that was durable is missing where this segment breaks off."""

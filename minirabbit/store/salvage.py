@@ -2,7 +2,7 @@
 
     1  copy both stores into a subfolder, `damaged-1`      nothing is ever deleted from that copy
     2  write the journal again, without damaged records
-    3  write damaged segments again, without damaged batches
+    3  write damaged segments again, without damaged batches; delete those from another server
     4  take out the messages that may belong to another queue, and dead letters whose shared body is lost
     5  remove the stamps                                   the start gives both stores a new identity
 
@@ -30,7 +30,7 @@ from durable.real_disk import make_private
 from durable.replace_file import replace_file
 from minirabbit.store.batch import FILE_HEADER, HEADER, SHARED, SPAN, batch_at, whole_batches
 from minirabbit.store.contents import Contents, read_table
-from minirabbit.store.definitions import Definitions, owner_of
+from minirabbit.store.definitions import IDENTITY, Definitions, owner_of
 from minirabbit.store.examined import Examined
 from minirabbit.store.expected import Expected
 from minirabbit.store.segment import SUFFIX
@@ -51,7 +51,7 @@ def salvage(disk: Disk, path: str, stamps: Stamps) -> None:
     owners = _salvage_definitions(disk, definitions.folder)
     # A queue's number can be given out again.  If the log has missed declarations, a number alone proves nothing.
     numbers_hold = stamps.agree and messages.positions.definitions >= definitions.positions.definitions
-    _salvage_messages(disk, messages.folder, owners, numbers_hold)
+    _salvage_messages(disk, messages.folder, owners, numbers_hold, messages.identity)
     stamps.remove()
 
 
@@ -101,6 +101,7 @@ def _salvage_definitions(disk: Disk, folder: str) -> dict[int, int]:
         for kind, key, value in list(definitions.everything()):
             if kind == "queue" and definitions.owners[int(str(value["number"]))] != owner_of(key):
                 definitions.drop(kind, key)
+        definitions.drop(IDENTITY, ())
         definitions.flush()
         definitions.sync_now()
         return definitions.owners
@@ -120,11 +121,12 @@ def _whole_records(content: bytes) -> Iterator[bytes]:
 # -- the messages ---------------------------------------------------------------------------------------------------------
 
 
-def _salvage_messages(disk: Disk, folder: str, owners: dict[int, int], numbers_hold: bool) -> None:
+def _salvage_messages(disk: Disk, folder: str, owners: dict[int, int], numbers_hold: bool, identity: int) -> None:
     """Give each segment a table of contents that lists only messages that can be read, and whose queue is certain.
 
     owners        queue number -> owner, as the definitions say
     numbers_hold  if the log names no owner for a queue number, the definitions are right about it
+    identity      of the folder of the log, or 0 if it has none
     """
     disk.mkdir(folder)
     expected = Expected(disk, folder)
@@ -136,7 +138,7 @@ def _salvage_messages(disk: Disk, folder: str, owners: dict[int, int], numbers_h
     refuted: set[int] = set()  # queue numbers that the log has used for another queue
     shared: set[int] = set()  # messages whose bodies dead letters share
     for path in _files(disk, folder, SUFFIX):
-        contents = _finish(disk, path)
+        contents = _finish(disk, path, identity)
         shared.update(contents.bodies[1::2])
         for queue, owner in contents.owners.items():
             (confirmed if owners.get(queue) == owner else refuted).add(queue)
@@ -149,10 +151,16 @@ def _salvage_messages(disk: Disk, folder: str, owners: dict[int, int], numbers_h
         replace_file(disk, join(folder, f"{1:010}{SUFFIX}"), FILE_HEADER)  # an empty log, which is not a missing one
 
 
-def _finish(disk: Disk, path: str) -> Contents:
-    """Make a segment consist of its whole batches and a table of contents, and return that.  Without batches it goes."""
+def _finish(disk: Disk, path: str, identity: int) -> Contents:
+    """Make a segment consist of its whole batches and a table of contents, and return that.
+
+    A segment is deleted if it has no batch, or if it comes from another server.
+    """
     content = disk.read(path)
     examined = Examined(path, content)
+    if identity and examined.contents.identity not in (0, identity):
+        disk.unlink(path)
+        return Contents(0)
     if examined.finished:
         return examined.contents
     whole = FILE_HEADER + b"".join(_whole_batches(content))
@@ -196,6 +204,7 @@ def _take_out(disk: Disk, path: str, content: bytes, certain: set[int], lost_bod
     batch, contents, checksum = table
     bodies = zip(contents.bodies[::2], contents.bodies[1::2], strict=True)
     unreadable = {letter for letter, body in bodies if body in lost_bodies}
+    contents.identity = 0  # the folder gets a new one
     contents.kept = {key: values for key, values in contents.kept.items() if key[0] in certain}
     contents.owners = {queue: owner for queue, owner in contents.owners.items() if queue in certain}
     for (queue, _), values in contents.kept.items():

@@ -65,7 +65,6 @@ class SegmentCopy:
         self.file: File = disk.open(self.path, "w")
         for each in group:
             each.remembers = True
-        self._append(FILE_HEADER)
 
     def _append(self, data: bytes | bytearray) -> None:
         size = self.file.append(data)
@@ -77,6 +76,7 @@ class SegmentCopy:
     def pieces(self) -> Iterator[None]:
         """Copy; the caller may do something else after each piece.  Raises OSError."""
         contents = self.contents
+        self._append(FILE_HEADER)
         for member, segment in enumerate(self.group):
             # Collect the messages that were already settled when the copy began.
             gone: dict[int, set[int]] = {}
@@ -119,7 +119,7 @@ class SegmentCopy:
         if found is None:
             raise OSError(f"{segment.path} has no table of contents any more")
         old, contents = found[1], self.contents
-        contents.doubtful_below = old.doubtful_below
+        contents.doubtful_below, contents.identity = old.doubtful_below, old.identity or contents.identity
         self._owners.update(old.owners)
         for queue, numbers in old.settled.items():
             for other, part in self._segments.shares(numbers):

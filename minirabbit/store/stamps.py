@@ -12,6 +12,7 @@ Two rules make sure that no crash looks like damage:
     a `durable` stamp names only what is durable already.  If a crash undoes its renaming, it says less, and is still true.
     a `durable` stamp is made only when both identities are durable.  Until then a missing identity is simply added.
 
+The journal and each segment repeat the identity, so that a single file from another server is noticed too.
 A folder without stamps gets them at its next start.
 """
 
@@ -52,6 +53,11 @@ class Stamped:
         }
 
     @property
+    def identity(self) -> int:
+        """The identity as a number, or 0 unless the folder has exactly one."""
+        return int(self.identities[0].removeprefix("identity-")[:16], 16) if len(self.identities) == 1 else 0
+
+    @property
     def positions(self) -> Positions:
         """The highest positions that the stamps of this folder name."""
         return highest(*self.durable.values())
@@ -77,14 +83,18 @@ class Stamps:
             return False
         return not any(self.positions) or self.definitions.identities == self.messages.identities
 
-    def pair(self, random: Random) -> None:
-        """Give both folders the same identity durably, unless they have it.  Raises OSError."""
+    def pair(self, random: Random, in_files: int = 0) -> None:
+        """Give both folders the same identity durably, unless they have it.  Raises OSError.
+
+        in_files  the identity that the journal or the segments carry, if any; a copy of the folder may lack the empty files
+        """
         known = self.definitions.identities or self.messages.identities
-        identity = known[0] if known else f"identity-{random.getrandbits(64):016x}"
+        identity = known[0] if known else f"identity-{in_files or random.getrandbits(64):016x}"
         for stamped in self._both:
             if not stamped.identities or not any(self.positions):  # a killed process may not have synced its identity
                 self._disk.open(join(stamped.folder, identity), "a").close()
                 self._disk.fsync_dir(stamped.folder)
+                stamped.identities = [identity]
         self._is_paired = True
 
     def advance(self, durable: Positions) -> None:

@@ -228,6 +228,23 @@ def test_the_flag_drops_a_dead_letter_whose_shared_body_is_lost():
     simulate(scenario)
 
 
+def test_the_flag_drops_a_segment_of_another_server():
+    async def segment_of(machine):
+        await machine.run(filling("first", count=1))
+        return machine.files(f"{MESSAGES}/0000000001.messages")
+
+    foreign = simulate(segment_of, seed=1)
+
+    async def scenario(machine):
+        (path,) = await segment_of(machine)
+        machine.replace(path, foreign)
+        assert await machine.messages() is None
+        assert f"{path} comes from another server" in machine.refusal
+        assert await machine.messages(accept_data_loss=True) == await machine.messages() == {"first": []}
+
+    simulate(scenario)
+
+
 def test_the_flag_says_that_guest_is_back(caplog):
     async def scenario(machine):
         await machine.run(filling("jobs"))
@@ -321,10 +338,10 @@ def stamp_what_is_only_written(monkeypatch):
 def stamp_before_the_identities_are_durable(monkeypatch):
     honest = Stamps.pair
 
-    def pair(self, random):
+    def pair(self, *arguments):
         with monkeypatch.context() as patch:
             patch.setattr(self._disk, "fsync_dir", lambda path: None)
-            honest(self, random)
+            honest(self, *arguments)
 
     monkeypatch.setattr(Stamps, "pair", pair)
 

@@ -51,3 +51,12 @@ def test_a_record_that_is_nested_more_deeply_than_a_client_may_send_is_read_agai
     definitions.put("exchange", ("/", "deep"), {"arguments": arguments})
     definitions.flush()
     assert list(opened(tmp_path).everything()) == [("exchange", ("/", "deep"), {"arguments": arguments})]
+
+
+def test_many_declarations_are_not_copied_at_every_change(tmp_path):
+    definitions = opened(tmp_path, segment_bytes=1000)
+    for count in range(200):
+        definitions.put("queue", ("/", f"q{count}"), {"number": count})
+        definitions.flush()
+        definitions.sync_now()
+    assert definitions.written < 4 * sum(path.stat().st_size for path in (tmp_path / "definitions").iterdir())
