@@ -1,0 +1,89 @@
+"""minirabbit's cases for the contracts."""
+
+import asyncio
+
+from lab.faults.planted import Change
+from minirabbit.broker import Broker
+from minirabbit.connections.share import Share
+from minirabbit.store.housekeeping import Housekeeping
+from minirabbit.store.message_log import MessageLog
+from minirabbit.store.recovery import Recovery
+from tests.contracts.cases import Folder, Limit
+from tests.contracts.servers.rabbit.fairness import FAIRNESS as FAIRNESS
+from tests.contracts.servers.rabbit.power import POWER as POWER
+from tests.contracts.servers.rabbit.subjects import Rabbit, WithDefinitions
+from tests.contracts.subject import Refused
+
+
+class ShortJournal(WithDefinitions):
+    journal_bytes = 1500
+
+
+class Drained(Rabbit):
+    """While an alarm holds publishers back, no confirm can say that a deletion is durable.  The contract's stop does."""
+
+    segment_bytes = 8000
+
+    async def remove(self, numbers):
+        """A publish that the alarm has held back arrives when the alarm ends, so it is still allowed."""
+        gone = self.owed & set(map(self.item, numbers))
+        self.owed, self.allowed = self.owed - gone, self.allowed - gone
+        await self.settle(numbers)
+
+
+class WithoutDiskLimit(Drained):
+    """Writes fail, and the consumer is so slow that each acknowledgement is a batch of its own."""
+
+    options = "--disk_free_limit.absolute 0"
+    settle_every_s = 0.3
+
+
+class WithDiskLimit(Drained):
+    """The alarm stops publishers before the first segment is full."""
+
+    options = "--disk_free_limit.absolute 5000"
+    segment_bytes = 40_000
+
+    async def write(self, items):
+        await super().write(items)
+        await asyncio.sleep(1)  # the server looks at its disk once a second
+
+
+class Hoarded(Drained):
+    """A consumer takes all messages and acknowledges none, so they cannot be paged out.
+
+    It leaves before a read.  Paging alone must then end the alarm, although all messages are still there.
+    """
+
+    options = "--vm_memory_high_watermark.absolute 40000"
+    hoarder = None
+
+    async def write(self, items):
+        await super().write(items)
+        if self.hoarder is None:
+            self.hoarder = await self.connect()
+            await self.hoarder.call("basic.consume", 0, "items", "", False, False, False, False, {})
+
+    async def read(self):
+        await self.hoarder.hang_up()
+        await asyncio.sleep(2.5)
+        if self.broker.alarms:
+            raise Refused("the alarm goes on")
+        return await super().read()
+
+
+FOLDERS = {"messages and definitions": Folder(ShortJournal, says_loss="may have been lost")}
+FULL_DISK = {
+    "writes fail": Limit(WithoutDiskLimit, disk_bytes=20_000),
+    "the disk alarm": Limit(WithDiskLimit, disk_bytes=30_000),
+}
+MEMORY_LIMIT = {"unacknowledged messages": Limit(Hoarded)}
+IN_NO_PROCEDURE = {}
+
+PUT_BACK = {
+    "FOLDERS": ("messages and definitions", Change(Recovery._check_identity, "not in (0, self.identity)", "< 0")),
+    "POWER": ("compaction", Change(Housekeeping._copy, "await copy.file.fsync()", "pass")),
+    "FAIRNESS": ("one rejection for many", Change(Share.in_pieces, "work <= SHARE and ", "")),
+    "FULL_DISK": ("the disk alarm", Change(MessageLog._run_housekeeping, "self._leaves_segment = True", "pass")),
+    "MEMORY_LIMIT": ("unacknowledged messages", Change(Broker._page_out_soon, "self.alarms.memory_is_short", "False")),
+}
