@@ -1,6 +1,7 @@
 """Clients of RabbitMQ, as its tutorials describe them: publishers with confirms, consumers with acknowledgements.
 
-    Publisher   publishes a few messages at a time.  It waits for their confirms, or commits them in a transaction.
+    Publisher   publishes a few messages at a time.  It waits for their confirms, or commits them in a transaction,
+                or asks for no promise at all.
     Consumer    takes some deliveries, and then acknowledges, requeues or rejects them, one by one or several at once.
                 Now and then it sends a request, since only a reply proves that its acknowledgements have arrived.
 
@@ -47,6 +48,9 @@ class Pace:
     returns: float = 0.2  # the probability that a consumer requeues a message
     rejects: float = 0.2  # the probability that it rejects a message, if the queue has a dead-letter exchange
     largest: int = 3000  # the most bytes of a body
+    unconfirmed: float = 0.0  # the probability that a publisher's session without transactions has no confirms either
+    prefetches: tuple[int, ...] = (1, 2, 5, 20)  # a consumer's session draws one; 0 is no limit
+    queue_type: str = "classic"  # of the queues that have an owner
 
 
 class Place(Protocol):
@@ -95,8 +99,10 @@ class Publisher:
         self._sessions += 1
         stream, serial = f"{self.name}.{self._sessions}", 0
         transactions = random.random() < run.pace.transactions
+        confirms = not transactions and random.random() >= run.pace.unconfirmed
         async with asyncio.timeout(run.pace.answer_s):
-            await (client.call("tx.select") if transactions else client.call("confirm.select", False))
+            if transactions or confirms:
+                await (client.call("tx.select") if transactions else client.call("confirm.select", False))
         unconfirmed: dict[int, Message] = {}
         while run.publishing:
             for _ in range(random.randint(1, run.pace.at_once)):
@@ -111,8 +117,12 @@ class Publisher:
                     await client.call("tx.commit")
                     await self._take_returns(client, unconfirmed)
                     self._record_confirms(unconfirmed, [*unconfirmed], "ack")
-                else:
+                elif confirms:
                     await self._confirms(client, unconfirmed, random.choice((0, 0, run.pace.at_once)))
+                else:  # any reply shows that the unroutable messages are back
+                    await client.call("basic.qos", 0, 0, False)
+                    await self._take_returns(client, unconfirmed)
+                    unconfirmed.clear()
             if random.random() < LEAVING_CHANCE:
                 return random.random() < 0.5
             await asyncio.sleep(random.uniform(0, run.pace.think_s))
@@ -162,7 +172,7 @@ class Publisher:
             self._record_confirms(unconfirmed, tags, received.method.removeprefix("basic."))
 
     async def _take_returns(self, client: Client, unconfirmed: dict[int, Message]) -> None:
-        """Take the messages that were returned as unroutable before `tx.commit-ok`."""
+        """Take the messages that were returned as unroutable before the last reply."""
         while (received := await client.receive(0)) is not None:
             self._returned(received, unconfirmed)
 
@@ -192,7 +202,7 @@ class Consumer:
 
     async def _session(self, client: Client, incarnation: int) -> bool:
         random = self.random
-        prefetch = 1 if self.queue.ranked else random.choice((1, 2, 5, 20))
+        prefetch = 1 if self.queue.ranked else random.choice(self.place.pace.prefetches)
         subscription = Desk(self.place, client, incarnation, self.queue, prefetch)
         clean = False
         try:
@@ -201,7 +211,7 @@ class Consumer:
                 got = await subscription.take(random.choice((0.01, 0.05, 0.3)) if subscription.held else IDLE_S)
                 if not got and not subscription.held:
                     continue
-                if subscription.held and (len(subscription.held) >= prefetch or random.random() < 0.5):
+                if subscription.held and (len(subscription.held) >= prefetch > 0 or random.random() < 0.5):
                     self._settle(subscription)
                 if random.random() < QUESTION_CHANCE:
                     await subscription.ask()

@@ -13,6 +13,7 @@ Source: RabbitMQ documentation, "Queues".  Next: scenario.py runs owners beside 
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from random import Random
 
@@ -24,6 +25,13 @@ from lab.faults.rabbit.wire import Client, Refused
 
 NOT_FOUND = 404
 PERSISTENT = {"delivery-mode": 2}
+OPERATIONS = ("purge a queue", "delete a queue")
+ARGUMENTS: dict[str, dict[str, object]] = {
+    "classic": {},
+    "quorum": {"x-queue-type": "quorum"},
+    "priority": {"x-max-priority": 3},
+}
+"""The arguments that declare a queue of each type."""
 
 
 @dataclass(eq=False)
@@ -86,16 +94,26 @@ class Owned:
             raise Violated(f"{self.name!r} delivers {found}, and the order was {allowed}")
 
 
+Work = Callable[[Client, Owned, int], Awaitable[None]]
+"""One thing that an owner does to its queue.  The number is the server's incarnation."""
+
+
 class Owner:
-    """A client that begins a new queue in each session."""
+    """A client that begins a new queue in each session.  `done` names the OPERATIONS that the server has answered."""
 
     def __init__(self, name: str, place: Place, random: Random) -> None:
         self.name, self.place, self.random = name, place, random
         self.queues: list[Owned] = []
+        self.arguments = ARGUMENTS[place.pace.queue_type]
+        self.done: set[str] = set()
         self._published = 0  # in this session: the server numbers its confirms in the same way
 
     async def run(self) -> None:
         await sessions(self.place, lambda: self.place.publishing, self._session)
+
+    def works(self) -> Sequence[Work]:
+        """Return what this client chooses from.  A repeated entry is chosen more often."""
+        return self._fill, self._fill, self._take, self._purge, self._begin_again
 
     async def _session(self, client: Client, incarnation: int) -> bool:
         random, run = self.random, self.place
@@ -106,7 +124,7 @@ class Owner:
             await client.call("confirm.select", False)
             await self._declare(client, queue)
         while run.publishing and queue.declares:
-            work = random.choice((self._fill, self._fill, self._take, self._purge, self._begin_again))
+            work = random.choice(self.works())
             async with asyncio.timeout(run.pace.answer_s):
                 await work(client, queue, incarnation)
             await asyncio.sleep(random.uniform(0, 2 * run.pace.think_s))
@@ -114,7 +132,7 @@ class Owner:
 
     async def _declare(self, client: Client, queue: Owned) -> None:
         """Declare the queue, which must be new.  Raises Violated if it is not empty."""
-        reply = await client.call("queue.declare", 0, queue.name, False, True, False, False, False, {})
+        reply = await client.call("queue.declare", 0, queue.name, False, True, False, False, False, self.arguments)
         queue.deed.at = self.place.now()
         if reply.arguments[1]:
             raise Violated(f"{queue.name!r} was newly declared, and {reply.arguments[1]} messages wait in it")
@@ -124,9 +142,7 @@ class Owner:
         for _ in range(self.random.randint(1, 4)):
             self._published += 1
             waiting.add(self._published)
-            content = Content(f"{queue.name}:{self._published}".encode(), operation)
-            queue.contents.append(content)
-            client.publish("", queue.name, content.name, False, PERSISTENT)
+            self._publish(client, queue, Content(f"{queue.name}:{self._published}".encode(), operation))
         while waiting:
             received = await client.receive()
             assert received is not None
@@ -135,6 +151,10 @@ class Owner:
             tag, multiple = received.arguments
             waiting -= {each for each in waiting if each == tag or (multiple and each < tag)}
         operation.at = self.place.now()
+
+    def _publish(self, client: Client, queue: Owned, content: Content) -> None:
+        queue.contents.append(content)
+        client.publish("", queue.name, content.name, False, PERSISTENT)
 
     async def _take(self, client: Client, queue: Owned, incarnation: int) -> None:
         """Get the oldest message, and acknowledge it."""
@@ -153,6 +173,7 @@ class Owner:
         queue.remove_all(operation)
         await client.call("queue.purge", 0, queue.name, False)
         operation.at = self.place.now()
+        self.done.add("purge a queue")
 
     async def _begin_again(self, client: Client, queue: Owned, incarnation: int) -> None:
         """Delete the queue, and usually declare one of the same name."""
@@ -160,9 +181,13 @@ class Owner:
         queue.remove_all(queue.deed)
         await client.call("queue.delete", 0, queue.name, False, False, False)
         queue.deed.at = self.place.now()
+        self.done.add("delete a queue")
         if self.random.random() < 0.7:
             queue.deed, queue.declares = Deed(incarnation), True
             await self._declare(client, queue)
+
+    async def verify_binding(self, client: Client, queue: Owned) -> None:
+        """Do nothing: the default exchange needs no binding."""
 
 
 async def read_all(client: Client, name: str) -> list[bytes] | None:

@@ -2,14 +2,13 @@
 
 from dataclasses import replace
 from typing import Any
-from unittest.mock import patch
 
 from lab.faults.planted import Bug, Change
-from lab.faults.rabbit import host
 from lab.faults.rabbit.clients import Pace
-from lab.faults.rabbit.simulated import drawn_plan, rabbit_run
+from lab.faults.rabbit.simulated import draw_shape, run_shape
 from minirabbit.broker import Broker
 from minirabbit.connections.confirms import Confirms
+from minirabbit.connections.session import Session
 from minirabbit.queues.held_letters import HeldLetters
 from minirabbit.queues.queue import Queue
 from minirabbit.queues.waiting import FarNumbers, Line
@@ -26,9 +25,11 @@ def under(*faults: str, segment_bytes: int = 16_000_000, **fields: Any) -> Scena
     """Return the scenario with these faults, and with these `fields` in its plan.  Without faults, the seed draws them."""
 
     async def judge(world: World) -> object:
-        plan = drawn_plan(world.random("plan"))
-        with patch.object(host, "SEGMENT_BYTES", (segment_bytes,)):
-            return await rabbit_run(world, host.minirabbit, replace(plan, faults=faults or plan.faults, **fields))
+        shape = draw_shape(world)
+        plan = replace(shape.plan, faults=faults or shape.plan.faults, **fields)
+        return await run_shape(
+            world, replace(shape, setup=replace(shape.setup, segment_bytes=segment_bytes), plan=plan)
+        )
 
     return judge
 
@@ -96,6 +97,17 @@ BUGS = [
     Bug("recovered-looks-new", "After a crash, a message that may have been delivered does not say `redelivered`.",
         Change(Recovery._take, "contents.doubtful_below if contents.clean else contents.end", "0"),
         verdict="does not say `redelivered`", needs=under("kill"), seed=1),
+
+    # Operators and alarms
+    Bug("alarm-blocks-consumers", "An alarm holds back all methods of a client, and not only its publishes.",
+        Change(Session._hold_publishes, "if item[2] is not None", "if item[0]"),
+        verdict="no progress during", needs=under("memory_alarm"), seed=1),
+    Bug("removed-policy-stays", "A queue keeps the rules of a policy that was removed.",
+        Change(Broker.delete_policy, "self.virtual_hosts[vhost].apply_policies()", "pass"),
+        verdict="its oldest is|has lost", needs=under("stop", load_s=(2.0, 3.0)), seed=1),
+    Bug("unbinding-not-written", "The deletion of a binding is not written to the disk.",
+        Change(VirtualHost._unbind, "self._forget(", "("),
+        verdict="was deleted, and is back", needs=under("kill"), seed=1),
 
     # Time and limits
     Bug("expired-delivered", "A message is delivered after its time to live.",

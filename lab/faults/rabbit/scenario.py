@@ -1,7 +1,9 @@
 """RabbitMQ under faults: clients publish and consume while faults happen, and then every queue is read to its end.
 
     clients    publish by all kinds of routes, consume, requeue, reject, disconnect       clients.py
-    nemesis    kill -9, power failure, a clean stop, pause, cut connections, a disk that is full or fails; a start
+    nemesis    kill -9, power failure, a clean stop, pause, cut connections, a disk that is full or fails, alarms
+    operators  purge and delete queues, change policies and bindings                      owners.py, operators.py
+    progress   consumers go on during an alarm, and while the disk refuses writes         progress.py
     drained    publishers have their confirms, messages expire, and one consumer for each queue reads what is left
     checked    nothing that was confirmed is missing                                      checker.py
     empty      the server is ended once more, and comes back with empty queues: no settled message returns
@@ -21,7 +23,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from functools import partial
 from random import Random
-from typing import Protocol, cast
+from typing import Any, Protocol, cast
 
 from lab.faults import frame
 from lab.faults.frame import DISK_FAULTS as DISK_FAULTS
@@ -38,11 +40,15 @@ from lab.faults.frame import (
 )
 from lab.faults.rabbit.checker import History, Strike, Windows
 from lab.faults.rabbit.clients import LOST, RECONNECT_S, Consumer, Desk, Pace, Publisher
+from lab.faults.rabbit.operators import Operator
 from lab.faults.rabbit.owners import Owned, Owner, read_all
+from lab.faults.rabbit.progress import check_blocked, drain_stock, fill_stock
 from lab.faults.rabbit.queues import ROUTES, Queue, count_ready, declare, reachable
 from lab.faults.rabbit.wire import Client, Fault
 
 CRASHES = ("kill", "power_failure", "stop")
+ALARMS = ("memory_alarm", "disk_alarm")
+ALARM_AFTER_S = 1.5  # the server notices within this time that memory or disk is low, or that it is so no more
 RETRY_S = 1.5  # a queue that holds dead letters tries again within this time
 
 
@@ -51,6 +57,16 @@ class Server(frame.Server, Protocol):
 
     async def stop(self) -> None:
         """Ask the server to stop, and return when it has."""
+
+
+class ManagedServer(Server, Protocol):
+    """A server for a plan with operators or ALARMS."""
+
+    async def manage(self, request: str, argument: Any) -> None:
+        """Ask for a change of the definitions, and return when it is durable.  Raises one of LOST."""
+
+    async def set_alarm(self, alarm: str, on: bool) -> None:
+        """Make memory or disk space low, or end that."""
 
 
 @dataclass(frozen=True)
@@ -62,7 +78,7 @@ class Plan:
     owners: int = 1
     consumers: int = 2  # of each queue that several may share
     routes: tuple[str, ...] = tuple(ROUTES)
-    faults: tuple[str, ...] = ("kill",)  # of CRASHES, pause, cut, and DISK_FAULTS
+    faults: tuple[str, ...] = ("kill",)  # of CRASHES, pause, cut, DISK_FAULTS and ALARMS
     pace: Pace = field(default_factory=Pace)
     windows: Windows = field(default_factory=Windows)
     load_s: tuple[float, float] = (0.1, 0.6)
@@ -70,6 +86,7 @@ class Plan:
     double_kill_chance: float = 0.15  # that the server dies again while it starts
     start_deadline_s: float = 60.0
     calm_s: float = 60.0  # from the last fault until everything has been read
+    operators: int = 0
 
 
 @dataclass
@@ -87,6 +104,7 @@ class Report(frame.Report):
     longest_unavailability_s: float = 0.0
     faults: dict[str, int] = field(default_factory=dict)
     violations: list[str] = field(default_factory=list)
+    operations: list[str] = field(default_factory=list)  # what owners and operators have done
 
     def rows(self) -> dict[str, object]:
         return {
@@ -128,6 +146,10 @@ class Arena:
             for _ in range(many.get(queue.readers, 1))
         ]
         self.owners = [Owner(f"o{number}", self, fork(self._random)) for number in range(self.plan.owners)]
+        for number in range(self.plan.operators):
+            self.owners.append(
+                Operator(f"a{number}", self, fork(self._random), cast(ManagedServer, self.server).manage)
+            )
         publishing: list[Publisher | Owner] = [*publishers, *self.owners]
         clients: list[Publisher | Owner | Consumer] = [*publishing, *consumers]
         tasks: list[asyncio.Task[None]] = []
@@ -160,8 +182,9 @@ class Arena:
         for queue in self.queues:
             await self._until(partial(self._drained, queue), f"{queue.name!r} to be read to its end")
         self.history.verify()
-        for owned in self._owned():
-            await self._until(partial(self._verified, owned), f"{owned.name!r} to be read")
+        for owner in self.owners:
+            for owned in owner.queues:
+                await self._until(partial(self._verified, owner, owned), f"{owned.name!r} to be read")
 
         # Once all settlements are durable, the queues must stay empty across a restart.
         await asyncio.sleep(self.plan.windows.longest)
@@ -208,14 +231,13 @@ class Arena:
                 elif not await consumer.ask() and not await consumer.take(RETRY_S if queue.late else 0):
                     return True
 
-    def _owned(self) -> list[Owned]:
-        return [queue for owner in self.owners for queue in owner.queues]
-
-    async def _verified(self, owned: Owned) -> bool:
+    async def _verified(self, owner: Owner, owned: Owned) -> bool:
         """Compare a queue with what its owner knows."""
         async with self._client() as client:
             found = await read_all(client, owned.name)
             owned.verify(self.history, found)
+            if found is not None:
+                await owner.verify_binding(client, owned)
             return True
 
     async def _all_empty(self, client: Client) -> None:
@@ -242,6 +264,8 @@ class Arena:
                 await for_a_while(self.server.cut, self.server.heal, random.uniform(*self.plan.pause_s))
             elif fault in DISK_FAULTS:
                 await self._fail_disk(fault, random)
+            elif fault in ALARMS:
+                await self._raise_alarm(fault)
             else:
                 await self._end_server(fault)
                 await self.server.start()
@@ -262,14 +286,40 @@ class Arena:
 
     async def _fail_disk(self, fault: str, random: Random) -> None:
         """Let the disk fail for a while.  The server may go on or end, but must confirm nothing that it cannot keep."""
+        await self._until_served(fill_stock)
         began, server = self.now(), cast(ServerWithDisk, self.server)
         self.history.disk_failed = True
         await server.break_disk(fault)
         await asyncio.sleep(random.uniform(*self.plan.pause_s))
+        if fault != "fsync_error":  # after a failed fsync the server has to end
+            await self._check_progress(fault)
         if await server.mend_disk():
             self.history.strikes.append(Strike("power_failure", began))
             await self.server.start()
             self.report.restarts += 1
+
+    async def _raise_alarm(self, alarm: str) -> None:
+        """Block the publishers for a while.  Consumers must go on."""
+        server = cast(ManagedServer, self.server)
+        await self._until_served(fill_stock)
+        await server.set_alarm(alarm, True)
+        await asyncio.sleep(ALARM_AFTER_S)
+        await self._check_progress(alarm)
+        client, _ = await self.join()
+        try:
+            await check_blocked(client)
+        finally:
+            await client.hang_up()
+        await server.set_alarm(alarm, False)
+        await asyncio.sleep(ALARM_AFTER_S)
+
+    async def _check_progress(self, fault: str) -> None:
+        """Raise Violated unless a consumer can drain a queue now."""
+        try:
+            async with asyncio.timeout(self.plan.pace.answer_s), self._client() as client:
+                await drain_stock(client)
+        except LOST as error:
+            raise Violated(f"no progress during {fault}: a consumer cannot drain its queue: {error!r}") from None
 
     async def _greet(self, client: Client) -> None:
         """Do nothing: a client that came through the handshake has been served."""
@@ -315,6 +365,7 @@ class Arena:
         report.refused, report.unknown = confirms.count("nack"), confirms.count("")
         report.delivered = len(deliveries)
         report.redelivered = sum(each.flagged for each in deliveries)
+        report.operations = sorted({operation for owner in self.owners for operation in owner.done})
         report.died = sum(bool(each.death) for each in deliveries)
 
 

@@ -3,31 +3,55 @@
     World ─┬─ rabbit    a host that runs minirabbit/server.py, unmodified: host.py
            └─ world     publishers, consumers, nemesis, checker: scenario.py
 
-A seed draws which queues are used, how hard clients push, and the faults.  The server may also be killed between two
+A seed draws the server's settings, the queues, how clients behave, and the faults.  The server may be killed between two
 system calls of one turn, where no virtual time passes: for instance, between two steps of compacting its log.
 """
 
 import asyncio
+import json
 import signal
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import closing, suppress
+from dataclasses import dataclass, replace
+from functools import partial
 from random import Random
+from typing import Any
+from unittest.mock import patch
 
 from lab.faults.frame import Violated
 from lab.faults.rabbit import scenario
 from lab.faults.rabbit.clients import Pace, routes_of
-from lab.faults.rabbit.host import PORT, minirabbit
+from lab.faults.rabbit.host import (
+    DEFAULTS,
+    DISK_LIMITS,
+    LOOK_EVERY_S,
+    OPERATOR_PORT,
+    PAGING_RATIOS,
+    PORT,
+    SEGMENT_BYTES,
+    Setup,
+    minirabbit,
+)
+from lab.faults.rabbit.operators import OPERATIONS
+from lab.faults.rabbit.owners import ARGUMENTS
+from lab.faults.rabbit.queues import ROUTES
 from lab.faults.simulated import LAST_BREATH_S, STRIKE_WITHIN_S, SingleServer
+from minirabbit.connections import share
 from simulation.world import Software, World
 
 HOST = "rabbit"
 UNTIL_S = 900.0
 STRIKES = ((0, ""), (0, ""), (8, ""), (4, "definitions"), (8, "messages"))  # see SingleServer
 SLOW_DISK_CHANCE, SLOWNESS = 0.3, 30.0
+LOW_DISK_BYTES = 10_000_000  # the free space during a disk alarm
+FAULTS = (*scenario.CRASHES, "pause", "cut", *scenario.DISK_FAULTS, *scenario.ALARMS)
+PREFETCHES = {"no limit": (0,), "1": (1,), "mixed": (0, 1, 2, 5, 20)}
+PROMISES = {"confirms": (0.0, 0.0), "some transactions": (0.5, 0.0), "some without confirms": (0.0, 0.5)}
+"""For each kind of publishers: the probability that a session uses transactions, and that it asks for no promise."""
 
 
 class SimulatedServer(SingleServer):
-    """Implements `lab.faults.rabbit.scenario.Server` on a simulated host."""
+    """Implements `lab.faults.rabbit.scenario.ManagedServer` on a simulated host."""
 
     name, port, strikes = HOST, PORT, STRIKES
 
@@ -41,6 +65,19 @@ class SimulatedServer(SingleServer):
         host = self.host(HOST)
         if host.running or host.exit_code:
             raise Violated(f"the server did not stop cleanly after SIGTERM: exit code {host.exit_code}")
+
+    async def manage(self, request: str, argument: Any) -> None:
+        reader, writer = await asyncio.open_connection(HOST, OPERATOR_PORT)
+        with closing(writer):
+            writer.write(json.dumps([request, argument]).encode() + b"\n")
+            await reader.readuntil(b"\n")
+
+    async def set_alarm(self, alarm: str, on: bool) -> None:
+        if alarm == "memory_alarm":
+            self.world.signal(HOST, signal.SIGUSR1 if on else signal.SIGUSR2)
+        else:
+            disk = self.host(HOST).disk
+            disk.options.capacity = disk.used() + LOW_DISK_BYTES if on else None
 
     async def _strike(self, crash: Callable[[str], None]) -> None:
         """Crash as every single server does, or sometimes while an fsync takes long."""
@@ -71,7 +108,6 @@ def drawn_plan(random: Random) -> scenario.Plan:
             think_s=random.choice((0.05, 0.1, 0.3)),
             at_once=random.choice((1, 5, 20)),
             persistent=random.choice((0.5, 0.9, 1.0)),
-            transactions=random.choice((0.0, 0.3)),
             returns=random.choice((0.0, 0.1, 0.4)),
             rejects=random.choice((0.1, 0.4)),
             largest=random.choice((300, 300, 5000)),
@@ -82,16 +118,65 @@ def drawn_plan(random: Random) -> scenario.Plan:
     )
 
 
+@dataclass(frozen=True)
+class Shape:
+    """What one seed runs.  `share` is the work of one client in one turn; if it is small, even a few acks take turns."""
+
+    setup: Setup
+    share: int
+    plan: scenario.Plan
+
+
+def draw_shape(world: World) -> Shape:
+    """Return the shape of this seed.  With the defaults, the clients have RabbitMQ's too: classic queues and no prefetch."""
+    plan = drawn_plan(world.random("plan"))
+    setup, work, queue_type, prefetch = DEFAULTS, share.SHARE, "classic", "no limit"
+    alarms = scenario.ALARMS
+    if world.draw("settings", ("defaults", "drawn", "drawn")) == "drawn":
+        ratio, limit = world.draw("paging ratio", PAGING_RATIOS), world.draw("disk limit", DISK_LIMITS)
+        options = f"--vm_memory_high_watermark_paging_ratio {ratio:f} --disk_free_limit.absolute {limit}"
+        setup = Setup(options, world.draw("segment bytes", SEGMENT_BYTES), world.draw("look every s", LOOK_EVERY_S))
+        work = world.draw("share of a turn", (16, share.SHARE))
+        queue_type, prefetch = world.draw("queue type", [*ARGUMENTS]), world.draw("prefetch", [*PREFETCHES])
+        alarms = alarms if limit > LOW_DISK_BYTES else ("memory_alarm",)
+    transactions, unconfirmed = PROMISES[world.draw("publishers", [*PROMISES])]
+    pace = replace(
+        plan.pace,
+        transactions=transactions,
+        unconfirmed=unconfirmed,
+        prefetches=PREFETCHES[prefetch],
+        queue_type=queue_type,
+    )
+    for route in plan.routes:
+        world.meet("route", route, among=ROUTES)
+    faults = plan.faults + (alarms if world.draw("alarms", (False, True)) else ())
+    return Shape(setup, work, replace(plan, pace=pace, faults=faults, operators=1))
+
+
 async def rabbit_run(world: World, software: Software, plan: scenario.Plan) -> scenario.Report:
     """Run one seed.  Raises Violated if the server has broken a promise."""
     world.note(f"plan {plan}")
     server = SimulatedServer(world, software)
     await server.start()
     report = await scenario.run(server, plan, world.random("scenario"), world.note)
+    for fault in report.faults:
+        world.meet("fault", fault, among=FAULTS)
+    for operation in report.operations:
+        world.meet("operator", operation, among=OPERATIONS)
     world.note(f"report {report}")
     return report.verify()
 
 
+async def run_shape(world: World, shape: Shape) -> scenario.Report:
+    """Run one seed with this shape.  Raises Violated."""
+    world.note(f"setup {shape.setup}, share {shape.share}")
+    with patch.object(share, "SHARE", shape.share):
+        return await rabbit_run(world, partial(minirabbit, setup=shape.setup), shape.plan)
+
+
 async def judge_rabbit(world: World) -> object:
-    """Run the plan that the seed of `world` draws."""
-    return await rabbit_run(world, minirabbit, drawn_plan(world.random("plan")))
+    """Run the shape that the seed of `world` draws."""
+    return await run_shape(world, draw_shape(world))
+
+
+JUDGE = judge_rabbit

@@ -57,6 +57,8 @@ METHODS = {
     "queue.declare-ok": (50, 11, "sll"),
     "queue.bind": (50, 20, "hsssbF"),
     "queue.bind-ok": (50, 21, ""),
+    "queue.unbind": (50, 50, "hsssF"),
+    "queue.unbind-ok": (50, 51, ""),
     "queue.purge": (50, 30, "hsb"),
     "queue.purge-ok": (50, 31, "l"),
     "queue.delete": (50, 40, "hsbbb"),
