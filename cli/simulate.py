@@ -146,7 +146,8 @@ kafka = command(
     "missing or put back; and every log read back.")
 rabbit = command(
     "rabbit", simulated_rabbit.judge_rabbit, simulated_rabbit.UNTIL_S,
-    help="Crashes, power failures, clean stops, pauses, cuts and failing disks; every queue read to its end.")
+    help="Crashes, power failures, clean stops, pauses, cuts, failing disks, alarms and operators; every queue read "
+    "to its end.")
 kv = command(
     "kv", simulated_kv.judge_kv, simulated_kv.UNTIL_S,
     help="One to six nodes that crash, lose disks, are cut apart, join and leave, while clients fight over keys.")

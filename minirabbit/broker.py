@@ -99,10 +99,16 @@ class Broker(Catalog):
             self._page_out_soon()
         self.timers.work_left = TURN_WORK
 
+    def go_on(self) -> None:
+        """Let each busy session do its share of this turn."""
+        for session in tuple(self.busy):
+            session.go_on()
+
     def finish_work(self) -> None:
         """Do all the work that sessions have left for later turns, because the server stops."""
         while self.busy:
-            next(iter(self.busy)).go_on()
+            self.begin_turn()
+            self.go_on()
 
     def confirm(self, batch: int) -> None:
         """Confirm the waiting publishes, now that the log is durable up to this batch."""

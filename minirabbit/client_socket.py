@@ -104,6 +104,7 @@ class Client(Connection):
             self.give_way()
 
     def resumed(self) -> None:
+        """Take no more input until the work of earlier input is done."""
         if self.session.is_busy:
             self.give_way()
 

@@ -219,7 +219,7 @@ class Server:
             for session in sessions:
                 if session in clients:
                     self._flush(clients[session])
-        if self.throttled:
+        if self.throttled or broker.busy:
             self.loop.call_soon(self._go_on)
         if broker.dead_letters:  # a long chain of dead letters continues in the next turn
             self.begin_turn()
@@ -267,7 +267,10 @@ class Server:
             await self._progressed.wait()
 
     def _go_on(self) -> None:
-        """Continue the deliveries that the last turn cut short."""
+        """Continue the deliveries and the sessions' work that the last turn cut short."""
+        if self.broker.busy:
+            self.begin_turn()
+            self.broker.go_on()
         throttled, self.throttled = self.throttled, {}
         for client in throttled:
             client.go_on()

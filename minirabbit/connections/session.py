@@ -84,7 +84,7 @@ class Session:
     - `pause_output()` if the peer does not read; `resume_output()` if it does again.  If `throttled` is true after a write
       and the socket has room, it calls `resume_output()` in a later turn: the deliveries of one turn are limited.
     - Stops reading the socket while `blocked` is true (an alarm holds this publisher).
-    - Stops reading while `is_busy` is true, and does not write while `share.jobs` has any.  A timer does that work.
+    - Stops reading while `is_busy` is true, and does not write while `share.jobs` has any.  The broker calls `go_on()`.
     - `tick()` about once a second: handshakes that take too long, consumers that never acknowledge.
     - Heartbeats: `heartbeat` is the agreed interval in seconds, 0 for none.
 
@@ -237,7 +237,7 @@ class Session:
             except Postponed:
                 published -= header is not None
                 self.held = [(number, payload, header, body), *remaining]
-                self._go_on_soon()
+                self.broker.busy[self] = None
             except AmqpError as error:
                 self.refuse(number, payload, error)
             except Exception:  # a bug in the server ends only this connection
@@ -293,11 +293,7 @@ class Session:
         self.share.in_pieces(items, work_each, handle)
         if self.share.jobs:
             self.throttle()  # a consumer must not get later messages before those that are still to be requeued
-            self._go_on_soon()
-
-    def _go_on_soon(self) -> None:
-        self.broker.busy[self] = None
-        self.broker.timers.at(self.broker.now_ms, self, Session.go_on)
+            self.broker.busy[self] = None
 
     def go_on(self) -> None:
         """Do one turn's share of the work that is left: a piece of a job, or else the methods that were postponed."""
@@ -305,7 +301,7 @@ class Session:
         if self.share.jobs:
             self.share.do_a_piece()
             self.broker.to_flush[self] = None
-            self._go_on_soon()
+            self.broker.busy[self] = None
         elif self.held and not self.blocked:
             items, self.held = self.held, []
             self._take(items)

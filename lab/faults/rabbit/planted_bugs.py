@@ -42,7 +42,7 @@ BUGS = [
     # Confirms
     Bug("confirm-before-fsync", "A persistent message is confirmed before it is durable.",
         Change(LogEnd.mark, "appender = self._appender", "self.durable_batch = batch\nreturn self._on_durable(batch)"),
-        verdict="is lost", needs=under("power_failure"), seed=2),
+        verdict="is lost", needs=under("power_failure"), seed=3),
     Bug("multiple-confirms-too-much", "A confirm with `multiple` also covers messages that still wait for their fsync.",
         Change(Confirms.take, "safe.sort()",
                "self._waiting.clear()\nreturn [*confirms, Answer(True, max(safe), True)]"),
@@ -59,7 +59,7 @@ BUGS = [
         needs=under("kill", segment_bytes=2000, routes=("ranks", "trials"), rounds=8)),
     Bug("purge-not-written", "A purge is not written to the log.",
         Change(MessageLog.settle_many, "gathered = self._gathered", "return"),
-        verdict="had been taken out", needs=under("kill"), seed=6),
+        verdict="had been taken out", needs=under("kill"), seed=1),
     Bug("deletion-not-written", "The deletion of a queue is not written to the disk.",
         Change(Broker.forget, "self.definitions.drop(kind, key)", "pass"),
         verdict="was deleted, and is there again", needs=under("kill"), seed=1),
@@ -67,7 +67,7 @@ BUGS = [
     # What was confirmed is kept
     Bug("shared-body-freed", "A message in several queues is deleted when the first of them has settled it.",
         Change(Segment.settle, "self.drop(queue)", "self.drop(queue)\nself.alive = 0"),
-        verdict="is lost", needs=under(segment_bytes=2000, routes=("news",), rounds=6), seed=2),
+        verdict="is lost", needs=under(segment_bytes=2000, routes=("news",), rounds=6), seed=7),
     Bug("dead-letter-written-late", "A dead letter is written one turn after its message was removed from the queue.",
         Change(Broker.end_turn, "self.bury()", "self.store.flush()\nreturn self.bury()"),
         verdict="nor, as a dead letter", needs=under("kill", routes=("delay",), rounds=6), seed=1),
@@ -107,7 +107,7 @@ BUGS = [
         verdict="its oldest is|has lost", needs=under("stop", load_s=(2.0, 3.0)), seed=1),
     Bug("unbinding-not-written", "The deletion of a binding is not written to the disk.",
         Change(VirtualHost._unbind, "self._forget(", "("),
-        verdict="was deleted, and is back", needs=under("kill"), seed=1),
+        verdict="was deleted, and is back", needs=under("kill"), seed=4),
 
     # Time and limits
     Bug("expired-delivered", "A message is delivered after its time to live.",

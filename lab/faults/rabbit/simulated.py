@@ -131,7 +131,7 @@ def draw_shape(world: World) -> Shape:
     """Return the shape of this seed.  With the defaults, the clients have RabbitMQ's too: classic queues and no prefetch."""
     plan = drawn_plan(world.random("plan"))
     setup, work, queue_type, prefetch = DEFAULTS, share.SHARE, "classic", "no limit"
-    alarms = scenario.ALARMS
+    alarms: tuple[str, ...] = scenario.ALARMS
     if world.draw("settings", ("defaults", "drawn", "drawn")) == "drawn":
         ratio, limit = world.draw("paging ratio", PAGING_RATIOS), world.draw("disk limit", DISK_LIMITS)
         options = f"--vm_memory_high_watermark_paging_ratio {ratio:f} --disk_free_limit.absolute {limit}"

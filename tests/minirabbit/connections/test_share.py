@@ -37,7 +37,7 @@ def turns_until_idle(broker):
     turns = 0
     while broker.busy:
         broker.begin_turn()
-        broker.timers.run_due(broker.now_ms)
+        broker.go_on()
         broker.end_turn()
         turns += 1
     return turns
