@@ -64,6 +64,7 @@ class DataFolder:
         """
         self._disk, self._path, self._on_broken = disk, path, on_broken
         self._definitions_path, self._messages_path = f"{path}/definitions", f"{path}/messages"
+        # Check that the stores belong together, and open the definitions.
         disk.mkdir(path)
         self.lock = disk.lock(f"{path}/lock")
         try:
@@ -76,6 +77,7 @@ class DataFolder:
         self.had_identity = bool(self._stamps.definitions.identities)
         had_log = self._has_file(self._messages_path, segment.SUFFIX)
         self.may_have_lost_users = was_salvaged or (had_log and not any(self.definitions.everything()))
+        # The log is read later, when the broker knows its queues.
         self.log = MessageLog(
             disk,
             self._messages_path,
