@@ -10,16 +10,18 @@ A server's own simulated.py adds its software, and what only that server can do.
 
 import asyncio
 import logging
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import closing, suppress
+from dataclasses import replace
 from functools import partial
 from typing import Any
 
-from lab.faults.frame import Streams, Violated
+from lab.faults.frame import LOST, Streams, Violated
 from simulation.process import OUTSIDE
 from simulation.world import Host, Software, World
 
 CLIENTS, STORE = OUTSIDE, "store"  # the names of two hosts
+STORE_PORT = 6379
 STRIKE_WITHIN_S = 0.3
 LAST_BREATH_S = 5.0  # longer than a server takes to exit, and than the slowest fsync
 
@@ -220,8 +222,28 @@ class Workers(Stage):
         """Cut a worker off from the store."""
         self.world.network.partition([self.host_name(worker)], [STORE])
 
+    def bring_store_near(self) -> None:
+        """Make the network and the store's disk quick.  The default timeouts are shorter than a slow round trip."""
+        network, disk = self.world.network, self.host(None).disk
+        network.options = replace(network.options, latency_mean_s=min(network.options.latency_mean_s, 0.002))
+        disk.options.fsync_s = min(disk.options.fsync_s, (0.0005, 0.01))
+
+    async def flush_scripts(self) -> None:
+        """Tell the store to forget its Lua scripts.  A store that is just starting or dying has none to forget."""
+        with suppress(*LOST):
+            reader, writer = await asyncio.open_connection(STORE, STORE_PORT)
+            with closing(writer):
+                writer.write(b"SCRIPT FLUSH\r\n")
+                await reader.readline()
+
     async def heal(self) -> None:
         self.world.network.heal()
+
+
+def meet_all(world: World, what: str, happened: Iterable[str], among: Sequence[str]) -> None:
+    """Record the faults or the operator's actions that have happened in a run, or "none"."""
+    for each in list(happened) or ["none"]:
+        world.meet(what, each, among)
 
 
 def stop_request() -> tuple[Callable[..., None], asyncio.Future[int]]:

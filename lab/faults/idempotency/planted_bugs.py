@@ -2,20 +2,31 @@
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 from functools import partial
 from hashlib import sha1
+from typing import Any
 from unittest.mock import patch
 
 from lab.faults.idempotency.shop import Ledger
-from lab.faults.idempotency.simulated import judge_idempotency
+from lab.faults.idempotency.simulated import drawn_plan, idempotency_run
 from lab.faults.planted import ROOT, Bug, Change
 from lab.faults.ratelimit.planted_bugs import NO_REDIAL
+from lab.faults.redis.host import miniredis
 from ratelimit.idempotency import field, redis_store
 from ratelimit.idempotency.handler import Execution, Handler
+from simulation.world import World
 
 SCRIPT = ROOT / "ratelimit/idempotency/record.lua"
 
-TAKEOVER = partial(judge_idempotency, takeover=True, fenced=False)
+
+async def four_workers(world: World, **fields: Any) -> object:
+    """Run the load of one seed on four workers, with these `fields` in its plan."""
+    plan = replace(drawn_plan(world.random("plan")), **fields)
+    return await idempotency_run(world, partial(miniredis, appendfsync="always"), plan)
+
+
+TAKEOVER = partial(four_workers, takeover=True, fenced=False)
 NO_FAULTS = partial(TAKEOVER, faults=())
 SHORT_LEASES = partial(TAKEOVER, lease_s=0.5)
 
@@ -55,13 +66,19 @@ BUGS = [
         verdict="and there was no fault", needs=NO_FAULTS, seed=1),
     Bug("response-not-replayed", "A retry is told to wait, although the response is stored.",
         Change(Handler.duplicate, "if outcome.verdict == Verdict.CONSUMED:", "if False:"),
-        verdict="have no answer", needs=partial(judge_idempotency, patience_s=20.0), seed=1),
+        verdict="have no answer", needs=partial(four_workers, patience_s=20.0), seed=1),
     Bug("order-not-executed", "The shop confirms an order without executing it.",
         Change(Ledger.carry_out, "key = execution.key.decode()", 'return "order 0"'),
-        verdict="never done", needs=judge_idempotency, seed=1),
+        verdict="never done", needs=four_workers, seed=1),
     Bug("boundary-in-fingerprint", "A form that is sent again with another multipart boundary counts as another request.",
         Change(field.fingerprint_of, "content(request)", "request.body"),
         verdict="status=422", needs=NO_FAULTS, seed=1),
+
+    # Without the store
+    Bug("never-fails-open", "Without its store, a worker refuses orders although the policy says to execute them.",
+        Change(Handler.acquire, "if self.policy.fail_open:", "if False:"),
+        verdict="no progress during kill store", seed=1,
+        needs=partial(four_workers, fail_open=True, faults=("kill store",), rounds=1, shoppers=0, demands_progress=True)),
     Bug("no-second-connect", "If the store is down at the start, a worker never tries to connect again.",
         NO_REDIAL,
         verdict="have no answer", needs=partial(NO_FAULTS, store_after_s=5.0, patience_s=20.0), seed=1),

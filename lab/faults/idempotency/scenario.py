@@ -3,6 +3,7 @@
     Arena ──┬─ shoppers   each sends one order, under one key, to several workers at once.  It retries until it is
             │             answered, and sometimes once more after that
             ├─ nemesis    kills, pauses and cuts off workers and their shared store; may start the store after the workers
+            ├─ operator   adds a worker, removes it in order, and flushes the store's scripts
             └─ checker    reads the shop's ledger, which no fault touches, and what every shopper was told
 
 The promises depend on whether a worker may take over from one that has not come back, and on whether the shop checks its
@@ -17,6 +18,9 @@ ledger (fenced):
 In every case, all replays of a key are the same, and every order that was answered was executed.  Without faults, each
 key is executed exactly once.  After the last fault, every shopper gets a response.
 
+A new order must be executed during a fault if a worker is left that reaches the store, or that fails open.  An execution
+without the store is unguarded, and no promise holds for it.
+
 An order is a multipart upload.  Like a real client, a shopper draws a new boundary for every attempt, so the bytes
 differ although the order is the same.
 
@@ -29,16 +33,18 @@ from collections import Counter
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import count
 from random import Random
 from typing import NamedTuple, Protocol
 
 from lab.faults import frame
-from lab.faults.frame import LOST, Note, cancel, for_a_while, fork, next_fault, quiet
+from lab.faults.frame import LOST, Action, Note, cancel, fork, next_fault, quiet
 from lab.faults.frame import Violated as Violated  # programs import it from here too
 
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 WORKER_FAULTS = ("kill", "pause", "cut")
 STORE_FAULTS = ("kill store", "pause store", "power failure of the store")
+OPERATIONS = ("add worker", "flush scripts", "remove worker")
 HEAD = b"\r\n".join(
     [
         b"POST /orders HTTP/1.1",
@@ -56,7 +62,7 @@ AGAIN_S = 0.1, 1.0  # Retry-After is whole seconds; these shoppers are less pati
 
 
 class Deed(NamedTuple):
-    """One execution of an order, as a line in the shop's ledger."""
+    """One execution of an order, as a line in the shop's ledger.  An unguarded one has the attempt 0."""
 
     key: str
     order: str
@@ -75,6 +81,8 @@ class Stage(Protocol):
     power_failure    like kill, and data that was not durable is lost
     pause, resume    the process is frozen, and its connections stay open
     cut, heal        a worker neither hears nor reaches the store
+    stop             a worker accepts nothing new, finishes its requests and exits
+    flush_scripts    the store forgets its Lua scripts
     """
 
     @property
@@ -87,6 +95,8 @@ class Stage(Protocol):
     async def resume(self, worker: int | None) -> None: ...
     async def cut(self, worker: int) -> None: ...
     async def heal(self) -> None: ...
+    async def stop(self, worker: int) -> None: ...
+    async def flush_scripts(self) -> None: ...
 
 
 @dataclass(frozen=True)
@@ -95,6 +105,9 @@ class Plan:
 
     takeover, fenced   the settings that the workers were started with
     lease_s            the lease of the workers; the time without faults at the end lasts for several leases
+    defaults           the workers were given no policy, so `takeover`, `lease_s` and `fail_open` must be the defaults
+    operations         what the operator does, in this order
+    demands_progress   the last fault lasts until a new order has been executed, if the settings allow that
     """
 
     takeover: bool = True
@@ -111,6 +124,10 @@ class Plan:
     request_s: float = 5.0  # the timeout of one request
     store_after_s: float = 0.0  # how long after the workers the store is started; 0 if it is already running
     patience_s: float = 300.0  # from the end of the last fault until all must have been answered
+    fail_open: bool = False
+    defaults: bool = False
+    operations: tuple[str, ...] = ()
+    demands_progress: bool = False
 
     @property
     def once(self) -> bool:
@@ -144,6 +161,7 @@ class Report(frame.Report):
     answers: Counter[str] = field(default_factory=Counter)
     faults: Counter[str] = field(default_factory=Counter)
     violations: list[str] = field(default_factory=list)
+    operations: list[str] = field(default_factory=list)
 
 
 class Arena:
@@ -155,12 +173,15 @@ class Arena:
         self.told: dict[str, list[Answer]] = {}  # final responses, in the order in which they came
         self._random = fork(random)
         self._open = 0  # requests whose shopper still waits
+        self._workers = plan.workers  # with the one that the operator has added
 
     async def run(self) -> Report:
         """Run the whole scenario on workers and a store that have been started."""
-        shoppers = [
+        actors = [
             asyncio.create_task(self._shopper(number, fork(self._random))) for number in range(self.plan.shoppers)
         ]
+        if self.plan.operations:
+            actors.append(asyncio.create_task(self._operator(fork(self._random))))
         try:
             if self.plan.store_after_s:
                 await asyncio.sleep(self.plan.store_after_s)
@@ -168,12 +189,12 @@ class Arena:
             if self.plan.faults:
                 await self._nemesis(fork(self._random))
             async with asyncio.timeout(self.plan.patience_s):
-                await asyncio.gather(*shoppers)
+                await asyncio.gather(*actors)
         except TimeoutError:
             seconds = self.plan.patience_s
             self.report.violations.append(f"{self._open} requests have no answer {seconds:.0f} s after the last fault")
         finally:
-            await cancel(shoppers)
+            await cancel(actors)
         self._check()
         return self.report
 
@@ -186,14 +207,56 @@ class Arena:
             worker = None if fault in STORE_FAULTS else random.randrange(plan.workers)
             self.note(f"round {turn}/{plan.rounds}: {fault} {'' if worker is None else worker}")
             seconds = random.uniform(*plan.fault_s)
+            end: Action
             if fault.startswith(("kill", "power")):
-                crash = stage.kill if fault.startswith("kill") else stage.power_failure
-                await for_a_while(partial(crash, worker), partial(stage.start, worker), seconds)
+                await (stage.kill if fault.startswith("kill") else stage.power_failure)(worker)
+                end = partial(stage.start, worker)
             elif fault.startswith("pause"):
-                await for_a_while(partial(stage.pause, worker), partial(stage.resume, worker), seconds)
+                await stage.pause(worker)
+                end = partial(stage.resume, worker)
             else:
                 assert worker is not None
-                await for_a_while(partial(stage.cut, worker), stage.heal, seconds)
+                await stage.cut(worker)
+                end = stage.heal
+            await asyncio.sleep(seconds)
+            if plan.demands_progress and turn == plan.rounds:
+                await self._demand_progress(fault, worker)
+            await end()
+
+    async def _demand_progress(self, fault: str, victim: int | None) -> None:
+        """Send new orders until one has been executed, if the settings allow that during this fault."""
+        plan = self.plan
+        workers = [each for each in range(plan.workers) if each != victim]
+        if plan.fail_open and fault == "cut" and victim is not None:
+            workers = [victim]
+        if not workers or (fault in STORE_FAULTS and not plan.fail_open):
+            return
+        with suppress(TimeoutError):
+            async with asyncio.timeout(plan.patience_s):
+                for number in count():
+                    with suppress(*LOST):
+                        streams = await self.stage.connect(workers[0])
+                        if (await ask(streams, f"new-{number}", b"newcomer", b"a book")).status == 201:
+                            return
+                    await asyncio.sleep(AGAIN_S[1])
+        self.report.violations.append(f"no progress during {fault}: worker {workers[0]} executes no new order")
+
+    # The operator
+
+    async def _operator(self, random: Random) -> None:
+        added = self.plan.workers  # the nemesis leaves this worker alone
+        for operation in self.plan.operations:
+            await asyncio.sleep(random.uniform(0.1, 2 * self.plan.lease_s))
+            self.note(f"the operator: {operation}")
+            if operation == "flush scripts":
+                await self.stage.flush_scripts()
+            elif operation == "add worker":
+                await self.stage.start(added)
+                self._workers += 1
+            else:
+                self._workers -= 1
+                await self.stage.stop(added)
+            self.report.operations.append(operation)
 
     # The shoppers
 
@@ -217,7 +280,7 @@ class Arena:
         """Send the order to one worker, and return whether the shopper is done with it."""
         try:
             async with asyncio.timeout(self.plan.request_s):
-                streams = await self.stage.connect(random.randrange(self.plan.workers))
+                streams = await self.stage.connect(random.randrange(self._workers))
                 boundary = b"%016x" % random.getrandbits(64)
                 response = await ask(streams, key, b"shopper-%d" % number, b"book of " + key.encode(), boundary)
         except LOST:
@@ -250,6 +313,11 @@ class Arena:
 def violations(plan: Plan, key: str, deeds: list[Deed], answers: list[Answer]) -> list[str]:
     """Return the promises that were broken for one key."""
     broken = []
+    unguarded = {execution.order.encode() for execution in deeds if not execution.attempt}
+    if unguarded and not plan.fail_open:
+        broken.append(f"{key} was executed without the store")
+    deeds = [execution for execution in deeds if execution.attempt]
+    answers = [response for response in answers if response.replayed or response.body not in unguarded]
     orders = {response.body for response in answers if response.status == 201}
     replayed = {response.body for response in answers if response.replayed}
     done = {execution.order.encode() for execution in deeds}
@@ -261,7 +329,7 @@ def violations(plan: Plan, key: str, deeds: list[Deed], answers: list[Answer]) -
         broken.append(f"{key} was replayed in {len(replayed)} ways")
     if orders - done:
         broken.append(f"{key} was answered with {orders - done}, which was never done")
-    if not plan.faults and len(deeds) != 1:
+    if not plan.faults and (len(deeds) > 1 or not (deeds or unguarded)):
         broken.append(f"{key} was executed {len(deeds)} times, and there was no fault")
     if plan.takeover and any(response.status == 409 for response in answers):
         broken.append(f"{key} was given up though another may take over")

@@ -45,6 +45,11 @@ class Ledger:
         self.deeds.append(Deed(key, order, worker, execution.fence, execution.attempt, self.now()))
         return order
 
+    def carry_out_unguarded(self, key: str, worker: int) -> str:
+        """Execute an order that the middleware has let pass without its store, and return its number."""
+        self.deeds.append(Deed(key, f"order {len(self.deeds) + 1}", worker, 0, 0, self.now()))
+        return self.deeds[-1].order
+
 
 @dataclass(frozen=True)
 class Shop:
@@ -63,8 +68,11 @@ class Shop:
     looks: bool
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        execution: Execution = scope[SCOPE_KEY]
+        execution: Execution | None = scope.get(SCOPE_KEY)
         await receive()
+        if execution is None:
+            key = dict(scope["headers"])[b"idempotency-key"].decode().strip('"')
+            return await say(text(201, self.ledger.carry_out_unguarded(key, self.worker)), send)
         await asyncio.sleep(self.random.uniform(0, self.think_s))
         if self.random.random() < self.failing:
             return await say(text(500, "out of paper"), send)

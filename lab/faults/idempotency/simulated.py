@@ -1,14 +1,16 @@
-"""`mini simulate idempotency`: four workers and one miniredis under virtual time.  Is any order executed twice?
+"""`mini simulate idempotency`: some workers and one miniredis under virtual time.  Is any order executed twice?
 
-    World ─┬─ worker-0 .. worker-3   the ASGI middleware around a shop, on a RedisStore
+    World ─┬─ worker-0, worker-1 ..  the ASGI middleware around a shop, on a RedisStore
            ├─ store                  miniredis, appendfsync always
            └─ shoppers, nemesis      scenario.py
 
-A seed draws whether workers take over from each other, whether the shop is fenced, how long leases last (often less
-than the shop needs), the faults, and how the network and the disks behave.
+A seed draws the workers, whether they take over from each other or fail open, whether the shop is fenced, how long leases
+last (often less than the shop needs), the faults, and how the network and the disks behave.
 """
 
+import asyncio
 import logging
+import signal
 from dataclasses import replace
 from functools import partial
 from random import Random
@@ -18,13 +20,15 @@ from lab.faults.idempotency import scenario
 from lab.faults.idempotency.scenario import Deed
 from lab.faults.idempotency.shop import Ledger, Shop, serve
 from lab.faults.redis.host import miniredis
-from lab.faults.simulated import STORE, Workers
+from lab.faults.simulated import STORE, Workers, meet_all, stop_request
 from ratelimit.idempotency import IdempotencyMiddleware, Policy, RedisStore, header
 from ratelimit.stores.redis_link import RedisLink
 from simulation.world import Host, Software, World
 
 PORT, STORE_PORT = 80, 6379
 UNTIL_S = 1800.0
+DRAIN_S = 60.0
+"""A worker that is stopped in order waits this long for its requests, which is longer than any of them takes."""
 logging.getLogger("ratelimit.idempotency").addHandler(logging.NullHandler())  # stores are lost all the time here
 
 
@@ -41,6 +45,9 @@ class SimulatedStage(Workers):
     def ledger(self) -> list[Deed]:
         return self._ledger.deeds
 
+    async def stop(self, worker: int) -> None:
+        self.world.signal(self.host_name(worker), signal.SIGTERM)
+
 
 def name_of(worker: int | None) -> str:
     """Return the host name of a worker, or of the store for None."""
@@ -48,7 +55,7 @@ def name_of(worker: int | None) -> str:
 
 
 def drawn_plan(random: Random) -> scenario.Plan:
-    """Return the plan of one seed."""
+    """Return the load and the faults of one seed, for four workers that fail closed."""
     faults: tuple[str, ...] = random.choice(
         (
             (),
@@ -75,10 +82,35 @@ def drawn_plan(random: Random) -> scenario.Plan:
     )
 
 
+def draw_shape(world: World) -> scenario.Plan:
+    """Return the whole plan of one seed: its load and faults, and the workers and settings that meet them."""
+    plan = replace(
+        drawn_plan(world.random("plan")),
+        workers=world.draw("nodes", (1, 2, 4)),
+        fenced=world.draw("fenced", (False, True)),
+        operations=scenario.OPERATIONS[: world.draw("operations", (0, 1, 3, 3))],
+        demands_progress=True,
+    )
+    if world.draw("settings", ("defaults", "tuned", "tuned")) == "defaults":
+        policy = Policy()
+        lease_s = policy.lease_ms / 1000
+        return replace(plan, defaults=True, takeover=policy.takeover, lease_s=lease_s, fail_open=policy.fail_open)
+    return replace(
+        plan,
+        takeover=world.draw("takeover", (False, True)),
+        lease_s=world.draw("lease_s", (0.5, 2.0, 5.0)),
+        fail_open=world.draw("fail_open", (False, False, True)),
+    )
+
+
 async def worker(number: int, host: Host, plan: scenario.Plan, ledger: Ledger, dice: Random) -> None:
     """Run one worker, which does not know that it is simulated.  `dice` gives all workers the same random settings."""
-    link = RedisLink(f"redis://{STORE}:{STORE_PORT}", timeout_ms=dice.choice((500, 2000)), random=host.random)
-    policy = Policy(lease_ms=round(plan.lease_s * 1000), hold_ms=round(plan.lease_s * 20_000), takeover=plan.takeover)
+    url, timeout_ms, lease_ms = f"redis://{STORE}:{STORE_PORT}", dice.choice((500, 2000)), round(plan.lease_s * 1000)
+    if plan.defaults:
+        link, policy = RedisLink(url, random=host.random), Policy()
+    else:
+        link = RedisLink(url, timeout_ms=timeout_ms, random=host.random)
+        policy = Policy(lease_ms=lease_ms, hold_ms=20 * lease_ms, takeover=plan.takeover, fail_open=plan.fail_open)
     shop = Shop(
         ledger,
         number,
@@ -88,8 +120,12 @@ async def worker(number: int, host: Host, plan: scenario.Plan, ledger: Ledger, d
         looks=dice.random() < 0.3,
     )
     app = IdempotencyMiddleware(shop, RedisStore(link), header("authorization"), policy, host.random)
-    async with await serve(app, None, PORT) as server:
-        await server.serve_forever()
+    request_stop, stopping = stop_request()
+    asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, request_stop)
+    server = await serve(app, None, PORT)
+    await stopping
+    server.close()
+    await asyncio.sleep(DRAIN_S)
 
 
 async def idempotency_run(world: World, store: Software, plan: scenario.Plan, verify: bool = True) -> scenario.Report:
@@ -102,18 +138,24 @@ async def idempotency_run(world: World, store: Software, plan: scenario.Plan, ve
         await worker(number, host, plan, ledger, Random(shop_seed))
 
     software: dict[int | None, Software] = {None: store}
-    software |= {number: partial(node, number) for number in range(plan.workers)}
+    software |= {number: partial(node, number) for number in range(plan.workers + 1)}  # the operator adds the last
     stage = SimulatedStage(world, software, ledger)
-    for each in software:
+    if plan.defaults:
+        stage.bring_store_near()
+    for each in (None, *range(plan.workers)):
         if each is not None or not plan.store_after_s:
             await stage.start(each)
     report = await scenario.run(stage, plan, world.random("scenario"), world.note)
     world.note(f"{report}")
+    meet_all(world, "fault", report.faults, scenario.WORKER_FAULTS + scenario.STORE_FAULTS)
+    meet_all(world, "operator", report.operations, scenario.OPERATIONS)
     return report.verify() if verify else report
 
 
 async def judge_idempotency(world: World, **pushed: Any) -> object:
     """Run the plan that the seed of `world` draws.  `pushed` overrides fields of that plan."""
-
-    plan = replace(drawn_plan(world.random("plan")), **pushed)
+    plan = replace(draw_shape(world), **pushed)
     return await idempotency_run(world, partial(miniredis, appendfsync="always"), plan)
+
+
+JUDGE = judge_idempotency

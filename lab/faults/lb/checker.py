@@ -2,12 +2,13 @@
 
     intact         A message that looks complete is complete, and reaches the right client or backend.
     at most once   A request that must not be repeated reaches at most one backend.
-    retried        A request that may be repeated fails only if a failing backend had begun its response.
+    retried        A request that may be repeated fails only if a failing backend had begun its response, or if the
+                   settings allow no retry that reaches a healthy backend.
     no failure     Any other request fails only if it was in flight while a backend was failing.
     standby        The standby gets nothing while a primary is healthy.
 
-scenario.py checks the promises about time and about the balancer's own counts while the faults last.  visitors.py checks
-that one client harms neither the others nor itself.
+scenario.py checks the promises about progress, about time and about the balancer's own counts while the faults last.
+visitors.py checks that one client harms neither the others nor itself.
 """
 
 from collections import Counter
@@ -23,13 +24,19 @@ PRIMARIES, STANDBY = ("a", "b", "c"), "d"
 
 @dataclass
 class Fault:
-    """A fault of the backends `victims`.  It may harm requests until `harmless_at`, and is over at `healed_at`."""
+    """A fault of the backends `victims`.  It may harm requests until `harmless_at`, and is over at `healed_at`.
+
+    outage   no primary is left, so the standby may get requests
+    masked   the settings allow a retry that reaches a healthy backend
+    """
 
     kind: str
     victims: tuple[str, ...]
     began: float
     harmless_at: float = inf
     healed_at: float = inf
+    outage: bool = False
+    masked: bool = True
 
 
 def violations(calls: Sequence[Call], reports: Iterable[str], faults: Sequence[Fault]) -> Iterator[str]:
@@ -40,7 +47,7 @@ def violations(calls: Sequence[Call], reports: Iterable[str], faults: Sequence[F
         seen[call.number] += what == "seen"
         if what == "damaged":
             yield f"backend {backend} got a damaged body: {call}"
-        outages = (fault for fault in faults if fault.victims == PRIMARIES)
+        outages = (fault for fault in faults if fault.outage)
         if backend == STANDBY and not any(
             each.began - 1 <= call.ended and call.began <= each.healed_at for each in outages
         ):
@@ -69,7 +76,7 @@ def _may_be_seen_twice(call: Call, meanwhile: Sequence[Fault]) -> bool:
 
 def _excused(call: Call, meanwhile: Sequence[Fault]) -> bool:
     """Return whether the faults during a call allow it to fail."""
-    if not call.repeatable:
+    if not call.repeatable or not all(fault.masked for fault in meanwhile):
         return bool(meanwhile)
     if call.habit == "http10" and not call.status:  # the reset that breaks its response off may overtake the head
         return bool(meanwhile)

@@ -8,8 +8,16 @@ from random import Random
 from lab.faults.lb.wire import BROKEN, content_of, message, read_body, read_head
 
 HABITS = ("plain", "pipelined", "http10", "half_close", "leaves", "slow_reader", "keyed", "tcp", "tcp_slow_reader")
-PATIENCE_S = 60.0
+PATIENCE_S = 150.0
+"""By default, the balancer itself waits a minute for a silent backend."""
+KEEP_ALIVE_S = 30.0
+"""A client reuses a connection for this long, which is less than the balancer's default `idle_timeout`."""
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
+
+
+def layer_of(habit: str) -> str:
+    """Return "L4" for a habit of the TCP listener's clients, and "L7" for one of the HTTP listener's."""
+    return "L4" if habit.startswith("tcp") else "L7"
 
 
 @dataclass
@@ -29,9 +37,14 @@ class Call:
     wrong: str = ""  # a violation that no fault can excuse
 
     @property
+    def layer(self) -> str:
+        """The layer at which the balancer handles the request: L4 or L7."""
+        return layer_of(self.habit)
+
+    @property
     def repeatable(self) -> bool:
         """Whether the balancer may send the request to a second backend."""
-        return self.method != "POST" and self.sent <= 65536 and not self.habit.startswith("tcp")
+        return self.method != "POST" and self.sent <= 65536 and self.layer == "L7"
 
 
 class Clients:
@@ -40,7 +53,7 @@ class Clients:
     def __init__(self, http: tuple[str, int], tcp: tuple[str, int], random: Random, large: float) -> None:
         self._http, self._tcp, self._random, self._large = http, tcp, random, large
         self._loop = asyncio.get_running_loop()
-        self._idle: list[Streams] = []
+        self._idle: list[tuple[Streams, float]] = []  # each with the time until which it may be reused
         self.calls: list[Call] = []
         self.trouble = "none"
         self.stopping = False
@@ -53,7 +66,7 @@ class Clients:
                 due += self._random.expovariate(rate)
                 await asyncio.sleep(due - self._loop.time())
                 visits.create_task(self._visit(self._random.choice(habits)))
-        for _, writer in self._idle:
+        for (_, writer), _ in self._idle:
             writer.close()
 
     def _call(self, behaviour: str) -> Call:
@@ -79,8 +92,8 @@ class Clients:
     async def _converse(self, calls: list[Call], behaviour: str) -> None:
         """Send `calls` on one connection, and note what comes back."""
         tcp = behaviour.startswith("tcp")
-        if self._idle and not tcp:
-            reader, writer = self._idle.pop()
+        if self._idle and not tcp and self._loop.time() < self._idle[-1][1]:
+            (reader, writer), _ = self._idle.pop()
         else:
             reader, writer = await asyncio.open_connection(*(self._tcp if tcp else self._http))
         data, reusable, unanswered = b"".join(map(self._request, calls)), False, list(calls)
@@ -105,7 +118,7 @@ class Clients:
             for call in unanswered if behaviour == "pipelined" else ():
                 call.habit = "leaves"  # the connection has ended at an earlier call, which is the one to judge
             if reusable:
-                self._idle.append((reader, writer))
+                self._idle.append(((reader, writer), self._loop.time() + KEEP_ALIVE_S))
             else:
                 writer.transport.abort()
 

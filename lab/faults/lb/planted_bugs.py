@@ -19,7 +19,7 @@ from lb.pool import Pool
 from ratelimit.idempotency.handler import Execution
 from simulation.world import Scenario, World
 
-USUAL: dict[str, Any] = {"rounds": 1, "rate": 30, "extras": (), "algorithms": ("round_robin",)}
+USUAL: dict[str, Any] = {"rounds": 1, "rate": 30}
 
 
 def under(fault: str, *habits: str, **fields: Any) -> Scenario[object]:
@@ -110,6 +110,9 @@ BUGS = [
     Bug("standby-always-serves", "The standby gets requests although the primaries are up.",
         Change(Pool.tier, "return left", "return left + self._tiers[1]"),
         verdict="the standby got a request", needs=under("slow", rate=3), seed=1),
+    Bug("standby-never-serves", "The standby gets no requests although all primaries are down.",
+        Change(Pool._sort_into_tiers, "[primaries, standbys, ejected]", "[primaries]"),
+        verdict="no progress during kill_all", needs=under("kill_all", rate=3), seed=1),
     Bug("one-over-the-limit", "A backend gets one request more than its limit.",
         Change(Pool._with_room, "backend.active < self.capacity", "backend.active <= self.capacity"),
         verdict="is full", needs=under("slow", extras=("max_requests = 2",)), seed=1),

@@ -9,7 +9,6 @@ from random import Random
 from typing import Any
 
 from lab.faults.frame import Drill, Note
-from lab.faults.lb.checker import PRIMARIES, STANDBY
 from lab.faults.lb.clients import HABITS
 from lab.faults.lb.scenario import Plan, Report, Run, lb_toml
 from lab.faults.real import RealNodes, by_name
@@ -22,9 +21,9 @@ class RealStage(RealNodes[str]):
 
     def __init__(self, stack: ExitStack, folder: Path, plan: Plan) -> None:
         super().__init__({})
-        http, tcp, self._admin, *ports = distinct_ports(7)
+        http, tcp, self._admin, *ports = distinct_ports(3 + len(plan.backends))
         self.http, self.tcp, self._folder = ("127.0.0.1", http), ("127.0.0.1", tcp), folder
-        self._ports = dict(zip((*PRIMARIES, STANDBY), ports, strict=True))
+        self._ports = dict(zip(plan.backends, ports, strict=True))
         self.addresses: Mapping[str, str] = {name: f"127.0.0.1:{port}" for name, port in self._ports.items()}
         for name, port in self._ports.items():
             command = our_program("lab.faults.lb.backend", name, str(port))
@@ -33,8 +32,9 @@ class RealStage(RealNodes[str]):
         self.balancer = stack.enter_context(running("lb", command, folder, self._admin))
 
     async def act(self, action: str, backend: str) -> None:
-        if action in ("drain", "enable"):
-            await self._call("POST", f"pools/web/backends/{self.addresses[backend]}/{action}")
+        if action in ("drain", "disable", "enable"):
+            for pool in "web", "raw":
+                await self._call("POST", f"pools/{pool}/backends/{self.addresses[backend]}/{action}")
             return
         getattr(self, action)(backend)
         if action == "start":

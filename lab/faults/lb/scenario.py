@@ -1,15 +1,18 @@
 """The load balancer under faults: clients call through it while one backend after another fails.
 
-    clients (clients.py) ──▶ the balancer ──▶ primaries a, b, c and the standby d (backend.py)
+    clients (clients.py) ──▶ the balancer ──▶ primaries such as a, b, c, and perhaps the standby d (backend.py)
 
-A round has one fault or one awkward visitor (visitors.py), and ends when all backends are up again.  So a healthy
-backend is always there, and the checker (checker.py) can be strict.  A `Stage` provides the processes: simulated hosts in
-`mini simulate lb`, and real ones in `mini chaos run`.
+A round has one fault, one action of the operator or one awkward visitor (visitors.py), and ends when all backends are up
+again.  So the checker (checker.py) knows which backends were healthy, and can be strict.  If the settings let requests reach
+a healthy backend, a fault lasts until one of them has been answered.
+
+A `Stage` provides the processes: simulated hosts in `mini simulate lb`, and real ones in `mini chaos run`.
 """
 
 import asyncio
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
+from itertools import takewhile
 from random import Random
 from typing import Any, Protocol
 
@@ -17,14 +20,17 @@ from lab.faults import frame
 from lab.faults.frame import Layout, Note, Violated
 from lab.faults.lb.backend import MISBEHAVIOURS
 from lab.faults.lb.checker import PRIMARIES, STANDBY, Fault, failed, violations
-from lab.faults.lb.clients import Call, Clients
+from lab.faults.lb.clients import Call, Clients, layer_of
 from lab.faults.lb.visitors import VISITS, Visitors
 
-FAULTS = ("kill", "kill_all", "flap", "freeze", "power_loss", "drain", *MISBEHAVIOURS, *VISITS)
-HARMLESS = ("drain", "slow", "slow_bytes", "leftover", *VISITS)
+OPERATIONS = ("drain", "disable", "remove")
+FAULTS = ("kill", "kill_all", "flap", "freeze", "power_loss", *OPERATIONS, *MISBEHAVIOURS, *VISITS)
+HARMLESS = ("slow", "slow_bytes", "leftover", *VISITS)
 NOTICED_S = 2.5
 """With an interval of 1 s, a fall of 2 and a timeout of 0.5 s, a silent backend gets nothing new after this time."""
 PATIENCE_S, POLL_S = 40.0, 0.05
+DEFAULT_TIMEOUT_S = 60.0
+"""With the default settings, a request waits this long for a silent backend, and an ejection may last as long."""
 
 
 @dataclass(frozen=True)
@@ -39,17 +45,42 @@ class Plan:
     algorithms: tuple[str, ...] = ("round_robin",)  # a reload in each round draws one of them
     extras: tuple[str, ...] = ()  # further lines for the HTTP pool
     lag_s: float = 0.0  # how late a busy machine may be
+    primaries: tuple[str, ...] = PRIMARIES
+    standby: bool = True
+    attempts: int = 4  # the most backends that one request tries
+    defaults: bool = False  # the pools name only their backends, so they have no health checks and no sessions
+
+    @property
+    def backends(self) -> tuple[str, ...]:
+        return (*self.primaries, STANDBY) if self.standby else self.primaries
+
+    def fault(self, kind: str, victim: str, now: float) -> Fault:
+        """Return a fault that begins now, with what follows from it under these settings."""
+        victims = self.primaries if kind == "kill_all" else () if kind in VISITS else (victim,)
+        # A bad request is sent twice, and each time it may get a primary ejected.
+        outage = victims == self.primaries or (kind == "bad_request" and len(self.primaries) <= 2)
+        masked = victims != self.backends and (kind in OPERATIONS or self.attempts > len(victims))
+        return Fault(kind, victims, now, outage=outage, masked=masked and not (kind == "errors" and self.defaults))
+
+    def allows_progress(self, fault: Fault, layer: str) -> bool:
+        """Return whether these settings lead some requests of a layer to a healthy backend during `fault`."""
+        if fault.kind in HARMLESS:
+            return True
+        if fault.kind in MISBEHAVIOURS:  # they pass the health checks, and a TCP proxy does not see them at all
+            return layer == "L7" and (fault.masked or not fault.outage)
+        unnoticed = self.defaults and fault.kind in ("freeze", "power_loss")
+        return not fault.outage or (self.standby and not unnoticed)
 
 
 class Stage(Protocol):
-    """The balancer and its four backends, all running."""
+    """The balancer and its backends, all running."""
 
     http: tuple[str, int]
     tcp: tuple[str, int]
     addresses: Mapping[str, str]  # of the backends, by their names
 
     async def act(self, action: str, backend: str) -> None:
-        """Do one of: kill, power_loss, start, pause, resume; or tell the balancer one of: drain, enable."""
+        """Do one of: kill, power_loss, start, pause, resume; or tell the balancer one of: drain, disable, enable."""
 
     async def reload(self, content: str) -> None:
         """Give the balancer a new lb.toml."""
@@ -69,6 +100,7 @@ class Report(frame.Report):
     faults: list[Fault] = field(default_factory=list)
     noticed_s: list[float] = field(default_factory=list)  # how long after each fault the backend was out of service
     violations: list[str] = field(default_factory=list)
+    operations: list[str] = field(default_factory=list)  # what the operator has done
 
     LAYOUT = Layout(label_width=42, violation_prefix="", violations_max=20)
 
@@ -85,25 +117,30 @@ class Report(frame.Report):
         }
 
 
-def lb_toml(stage: Stage, plan: Plan, algorithm: str) -> str:
-    """Return the balancer's configuration: an HTTP and a TCP listener, each with a pool of the four backends."""
+def lb_toml(stage: Stage, plan: Plan, algorithm: str, without: str = "") -> str:
+    """Return the balancer's configuration: an HTTP and a TCP listener, each with a pool of all backends but `without`."""
     backends = ", ".join(
-        f'{{ address = "{address}", weight = {2 if name == "a" else 1}, standby = {str(name == STANDBY).lower()} }}'
+        f'{{ address = "{address}", weight = {2 if name == "a" and not plan.defaults else 1}, '
+        f"standby = {str(name == STANDBY).lower()} }}"
         for name, address in stage.addresses.items()
+        if name != without
     )
+    http = f'[[listeners]]\nlisten = "{stage.http[0]}:{stage.http[1]}"\npool = "web"'
+    tcp = f'[[listeners]]\nlisten = "{stage.tcp[0]}:{stage.tcp[1]}"\npool = "raw"\nmode = "tcp"'
+    web, raw = (f"[pools.{pool}]\nbackends = [{backends}]" for pool in ("web", "raw"))
+    if plan.defaults:
+        return "\n".join([http, tcp, web, raw])
     common = [
-        f'backends = [{backends}]\nalgorithm = "{algorithm}"\nretry.attempts = 4',
+        f'algorithm = "{algorithm}"\nretry.attempts = {plan.attempts}',
         'check = { path = "/health", interval = 1, timeout = 0.5, fall = 2 }\nejection = { time = 4, max_time = 5 }',
         "timeouts.connect = 3\ntimeouts.idle = 4\ntimeouts.queue = 30\nqueue = 10000",
     ]
     lines = [
-        f'[[listeners]]\nlisten = "{stage.http[0]}:{stage.http[1]}"\npool = "web"\nidle_timeout = "1h"',
-        'idempotency = { who = "anyone", max_body = "200KB" }',
-        f'[[listeners]]\nlisten = "{stage.tcp[0]}:{stage.tcp[1]}"\npool = "raw"\nmode = "tcp"',
-        *("[pools.web]", *common, "timeouts.first_byte = 3\nretry.status = 500\nretry.reserve = 1000", *plan.extras),
+        *(http, 'idempotency = { who = "anyone", max_body = "200KB" }', tcp),
+        *(web, *common, "timeouts.first_byte = 3\nretry.status = 500\nretry.reserve = 1000", *plan.extras),
         'sticky.by = "cookie"',
         'hash_by = "header:x-user"' if algorithm in ("ip_hash", "ring_hash", "maglev") else "",
-        *("[pools.raw]", *common, "timeouts.tunnel = 8"),
+        *(raw, *common, "timeouts.tunnel = 8"),
     ]
     return "\n".join(lines)
 
@@ -115,6 +152,8 @@ class Run:
         self._stage, self._plan, self._random, self._note = stage, plan, random, note
         self._now = asyncio.get_running_loop().time
         self._clients = Clients(stage.http, stage.tcp, Random(random.random()), plan.large)
+        self._layers = sorted(set(map(layer_of, plan.habits)))
+        self._patience_s = PATIENCE_S + plan.defaults * DEFAULT_TIMEOUT_S
         self.report = Report(self._clients.calls)
 
     async def run(self) -> Report:
@@ -136,42 +175,47 @@ class Run:
         return report
 
     async def _round(self, kind: str) -> None:
-        victim, stage = self._random.choice(PRIMARIES), self._stage
-        victims = PRIMARIES if kind == "kill_all" else () if kind in VISITS else (victim,)
-        fault = Fault(kind, victims, self._now())
+        plan, stage = self._plan, self._stage
+        victim = self._random.choice(plan.primaries)
+        if kind == "remove" and plan.backends == (victim,):  # the balancer refuses a pool without backends
+            kind = "disable"
+        fault = plan.fault(kind, victim, self._now())
         self.report.faults.append(fault)
-        self._note(f"round {len(self.report.faults)} of {self._plan.rounds}: {kind} {', '.join(fault.victims)}")
+        self._note(f"round {len(self.report.faults)} of {plan.rounds}: {kind} {', '.join(fault.victims)}")
+
+        # Begin the fault, and end it.
         if kind in MISBEHAVIOURS:
             self._clients.trouble = f"{victim} {kind}"
             await self._reload_within(2.0)
+            await self._demand_progress(fault)
             self._clients.trouble = "none"
         elif kind in VISITS:
-            await Visitors(stage.http, stage.tcp, stage.status, self._plan.lag_s).visit(kind)
+            await Visitors(stage.http, stage.tcp, stage.status, plan.lag_s, plan.defaults).visit(kind)
         elif kind == "flap":
             for action in ("kill", "start") * 3:
                 await stage.act(action, victim)
                 await asyncio.sleep(self._random.uniform(0.05, 1.5))
-        elif kind == "drain":
-            await stage.act("drain", victim)
-            await self._gets_nothing(victim, "a drained backend")
-            await stage.act("enable", victim)
-        elif kind in ("kill", "kill_all"):
-            await self._kill(fault, victim)
+        elif kind in OPERATIONS:
+            await (self._remove if kind == "remove" else self._take_out)(fault, victim)
         else:
-            await self._silence(fault, victim)
+            await (self._kill if kind in ("kill", "kill_all") else self._silence)(fault, victim)
 
         # Requests that the fault has touched may still eject the victim, so the round waits for their end.
         touched = [call for call in self.report.calls if not call.ended]
         await self._until("the requests of the round have ended", lambda _: all(call.ended for call in touched))
         await self._until("all backends are up again", _all_up)
         fault.healed_at = self._now()
-        fault.harmless_at = -1 if kind in HARMLESS else min(fault.harmless_at, fault.healed_at)
+        harmless = kind in HARMLESS or (kind in OPERATIONS and fault.masked)
+        fault.harmless_at = -1 if harmless else min(fault.harmless_at, fault.healed_at)
+
+    # Faults
 
     async def _kill(self, fault: Fault, watched: str) -> None:
         failures = self._row(await self._stage.status(), watched)["failures"]
         for victim in fault.victims:
             await self._stage.act("kill", victim)
-        fault.harmless_at = self._now() + 0.2 + self._plan.lag_s  # a refused connection can always be retried
+        if fault.masked:  # a refused connection can be retried, whatever its request is
+            fault.harmless_at = self._now() + 0.2 + self._plan.lag_s
 
         def noticed(status: dict[str, Any]) -> bool:
             row = self._row(status, watched)
@@ -179,19 +223,68 @@ class Run:
 
         await self._until("the kill is noticed", noticed)
         self.report.noticed_s.append(self._now() - fault.began)
-        await self._gets_nothing(watched, "a killed backend")
+        if fault.victims != self._plan.backends:  # an ejected backend is still tried if there is no other
+            await self._gets_nothing(watched, "a killed backend")
+        await self._demand_progress(fault)
         for victim in fault.victims:
             await self._stage.act("start", victim)
 
     async def _silence(self, fault: Fault, victim: str) -> None:
         await self._stage.act("pause" if fault.kind == "freeze" else "power_loss", victim)
         seconds = NOTICED_S + self._plan.lag_s
-        await self._until(
-            "a silent backend is down", lambda status: self._row(status, victim)["state"] == "down", seconds
-        )
-        self.report.noticed_s.append(self._now() - fault.began)
-        await self._gets_nothing(victim, "a silent backend")
+        if self._plan.defaults:  # there are no health checks that could notice it
+            await self._reload_within(seconds)
+        else:
+            await self._until(
+                "a silent backend is down", lambda status: self._row(status, victim)["state"] == "down", seconds
+            )
+            self.report.noticed_s.append(self._now() - fault.began)
+            await self._gets_nothing(victim, "a silent backend")
+        await self._demand_progress(fault)
         await self._stage.act("resume" if fault.kind == "freeze" else "start", victim)
+
+    # The operator
+
+    async def _take_out(self, fault: Fault, victim: str) -> None:
+        await self._stage.act(fault.kind, victim)
+        self.report.operations.append(fault.kind)
+        await self._gets_nothing(victim, "a drained backend" if fault.kind == "drain" else "a disabled backend")
+        await self._demand_progress(fault)
+        await self._stage.act("enable", victim)
+
+    async def _remove(self, fault: Fault, victim: str) -> None:
+        await self._reload("remove", without=victim)
+        removed_at = self._now()
+        await asyncio.sleep(2.0)
+        await self._demand_progress(fault)
+        if any(call.backend == victim and call.began > removed_at for call in self.report.calls):
+            raise Violated("a removed backend got new requests")
+        await self._reload("add")
+
+    async def _reload_within(self, seconds: float) -> None:
+        """Let `seconds` pass, with a reload at some moment in them."""
+        await asyncio.sleep(first := self._random.uniform(0, seconds))
+        await self._reload("reload")
+        await asyncio.sleep(seconds - first)
+
+    async def _reload(self, operation: str, without: str = "") -> None:
+        await self._stage.reload(lb_toml(self._stage, self._plan, self._random.choice(self._plan.algorithms), without))
+        self.report.operations.append(operation)
+
+    # Checks
+
+    async def _demand_progress(self, fault: Fault) -> None:
+        """Wait until a request that was begun during `fault` has got its response, at each layer that allows it."""
+        owed = {layer for layer in self._layers if self._plan.allows_progress(fault, layer)}
+        deadline = self._now() + PATIENCE_S
+        while True:
+            newer = takewhile(lambda call: call.began > fault.began + self._plan.lag_s, reversed(self.report.calls))
+            owed -= {call.layer for call in newer if call.whole and call.status == 200}
+            if not owed:
+                return
+            if self._now() > deadline:
+                raise Violated(f"no progress during {fault.kind} at {min(owed)}, although a backend is healthy")
+            await asyncio.sleep(POLL_S)
 
     async def _gets_nothing(self, victim: str, what: str) -> None:
         before = self._row(await self._stage.status(), victim)["requests"]
@@ -199,17 +292,13 @@ class Run:
         if self._row(await self._stage.status(), victim)["requests"] != before:
             raise Violated(f"{what} got new requests")
 
-    async def _reload_within(self, seconds: float) -> None:
-        """Let `seconds` pass, with a reload at some moment in them."""
-        await asyncio.sleep(first := self._random.uniform(0, seconds))
-        await self._stage.reload(lb_toml(self._stage, self._plan, self._random.choice(self._plan.algorithms)))
-        await asyncio.sleep(seconds - first)
-
     def _row(self, status: dict[str, Any], name: str) -> dict[str, Any]:
-        rows: list[dict[str, Any]] = status["pools"][0]["backends"]
+        """Return the figures of a backend in the HTTP pool, or in the TCP pool if only that one has clients."""
+        rows: list[dict[str, Any]] = status["pools"][0 if "L7" in self._layers else 1]["backends"]
         return next(row for row in rows if row["address"] == self._stage.addresses[name])
 
-    async def _until(self, what: str, holds: Callable[[dict[str, Any]], bool], seconds: float = PATIENCE_S) -> None:
+    async def _until(self, what: str, holds: Callable[[dict[str, Any]], bool], seconds: float = 0) -> None:
+        seconds = seconds or self._patience_s
         deadline = self._now() + seconds
         while not holds(status := await self._stage.status()):
             if self._now() > deadline:
@@ -218,7 +307,12 @@ class Run:
 
 
 def _all_up(status: dict[str, Any]) -> bool:
-    return all(row["serving"] != row["standby"] for pool in status["pools"] for row in pool["backends"])
+    """Return whether exactly the primaries serve in each pool, and not merely because all of them are ejected."""
+    return all(
+        all(row["serving"] != row["standby"] for row in rows)
+        and any(row["serving"] and row["state"] == "up" for row in rows)
+        for rows in (pool["backends"] for pool in status["pools"])
+    )
 
 
 def _is_idle(status: dict[str, Any]) -> bool:

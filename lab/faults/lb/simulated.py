@@ -1,6 +1,6 @@
 """`mini simulate lb`: the scenario of scenario.py on simulated hosts.
 
-The seed draws the faults, the habits of the clients, the algorithms and the settings.  Besides the scenario's own checks,
+The seed draws the backends, the settings, the faults and the habits of the clients.  Besides the scenario's own checks,
 invariants.py looks into the balancer at each of its choices.
 """
 
@@ -14,13 +14,15 @@ from typing import Any, NoReturn
 from lab.faults.frame import Violated
 from lab.faults.lb import backend as lb_backend
 from lab.faults.lb import scenario
-from lab.faults.lb.checker import PRIMARIES, STANDBY
-from lab.faults.lb.clients import HABITS
+from lab.faults.lb.clients import HABITS, layer_of
 from lab.faults.lb.invariants import Watcher
-from lab.faults.simulated import Stage
+from lab.faults.simulated import Stage, meet_all
+from lb.admin.site import MODES
 from lb.admin.status import status_of
 from lb.balancing import ALGORITHMS
 from lb.config.configuration import Files
+from lb.config.declaring import keys_of
+from lb.config.pools import Retry
 from lb.config.reading import read_configuration
 from lb.options import OPTIONS
 from lb.server import Machine, Server
@@ -29,13 +31,16 @@ from simulation.world import Host, World
 
 logging.getLogger("lb").addHandler(logging.NullHandler())  # simulated ejections are not for the terminal
 
-UNTIL_S = 600.0
+UNTIL_S = 900.0
 EXTRAS = (
     "max_requests = 2",
     "max_connections = 3",
     "slow_start = 3",
     "breaker = { failures = 2, time = 1, max_time = 2 }",
 )
+LAYERS = {"L4": ("tcp",), "L7": ("plain",), "L4 and L7": ("plain", "tcp")}
+"""The habits that the clients have in any case."""
+OPERATIONS = (*scenario.OPERATIONS, "add", "reload")
 
 
 def _no_file(*names: object) -> NoReturn:
@@ -50,7 +55,7 @@ class SimulatedStage(Stage):
     def __init__(self, world: World, plan: scenario.Plan) -> None:
         super().__init__(world)
         self._reports: list[str] = []
-        self.addresses: Mapping[str, str] = {name: f"{name}:8000" for name in (*PRIMARIES, STANDBY)}
+        self.addresses: Mapping[str, str] = {name: f"{name}:8000" for name in plan.backends}
         self._content = scenario.lb_toml(self, plan, plan.algorithms[0])
         for name in self.addresses:
             world.start(name, lambda host: lb_backend.serve(host.name, None, 8000, self._reports.append))
@@ -65,10 +70,9 @@ class SimulatedStage(Stage):
         await self.watcher.watch_memory()
 
     async def act(self, action: str, backend: str) -> None:
-        if action in ("drain", "enable"):
-            pool = self._server.pools["web"]
-            chosen, now = pool.backends[self.addresses[backend]], self._server.shared.now()
-            pool.set_mode(chosen, "draining" if action == "drain" else "enabled", now)
+        if action in MODES:
+            for pool in self._server.pools.values():
+                pool.set_mode(pool.backends[self.addresses[backend]], MODES[action], self._server.shared.now())
         else:
             self.apply(action, backend)
 
@@ -85,15 +89,37 @@ class SimulatedStage(Stage):
 
 
 def drawn_plan(random: Random) -> scenario.Plan:
-    """Return the plan of one seed.  It has few kinds of faults and clients, so that each of them occurs often."""
+    """Return the load and the faults of one seed.  It has few kinds of them, so that each kind occurs often."""
     return scenario.Plan(
         faults=tuple(random.sample(scenario.FAULTS, 3)),
         rounds=random.randint(2, 3),
         rate=random.choice((3, 15, 40)),
         habits=("plain", *random.sample(HABITS, 3)),
         large=random.choice((0.0, 0.03, 0.2)),
-        algorithms=tuple(random.sample(list(ALGORITHMS), 2)),
-        extras=tuple(extra for extra in EXTRAS if random.random() < 0.3),
+    )
+
+
+def draw_shape(world: World) -> scenario.Plan:
+    """Return the whole plan of one seed: its load and faults, and the backends and settings that meet them."""
+    plan, layers = drawn_plan(world.random("plan")), world.draw("layers", tuple(LAYERS))
+    plan = replace(
+        plan,
+        primaries=tuple("abcef"[: world.draw("nodes", (1, 2, 3, 5))]),
+        standby=world.draw("standby", (False, True)),
+        habits=(*LAYERS[layers], *(habit for habit in plan.habits[1:] if layer_of(habit) in layers)),
+    )
+    if world.draw("settings", ("defaults", "tuned", "tuned")) == "defaults":
+        # The default timeouts are long, so the rate is low.  Idempotency keys are off by default.
+        habits, attempts = tuple(each for each in plan.habits if each != "keyed"), keys_of(Retry)["attempts"].default
+        return replace(plan, defaults=True, attempts=attempts, rate=min(plan.rate, 6), habits=habits)
+    return replace(
+        plan,
+        algorithms=tuple(world.draw(what, tuple(ALGORITHMS)) for what in ("algorithm", "second algorithm")),
+        attempts=world.draw("attempts", (1, 2, 6, 6)),
+        extras=(
+            f"timeouts.keep_alive = {world.draw('keep_alive', (0, 1, 4, 4))}",
+            *(extra for extra in EXTRAS if world.draw(extra.split()[0], (False, False, True))),
+        ),
     )
 
 
@@ -114,10 +140,16 @@ async def lb_run(world: World, plan: scenario.Plan) -> None:
     stage = SimulatedStage(world, plan)
     await asyncio.sleep(0.1)
     report = await scenario.Run(stage, plan, world.random("scenario"), world.note).run()
+    faults = [fault.kind for fault in report.faults if fault.kind not in OPERATIONS]
+    meet_all(world, "fault", faults, [kind for kind in scenario.FAULTS if kind not in OPERATIONS])
+    meet_all(world, "operator", report.operations, OPERATIONS)
     if violations := stage.watcher.violations[:3] + report.violations[:10]:
         raise Violated("\n".join([*violations, f"with {plan}", f"and {report.faults}"]))
 
 
 async def judge_lb(world: World) -> None:
     """Play the plan that the seed of `world` draws."""
-    await lb_run(world, drawn_plan(world.random("plan")))
+    await lb_run(world, draw_shape(world))
+
+
+JUDGE = judge_lb

@@ -22,15 +22,19 @@ READMITTED_S = 2.5
 TIMED_OUT_S = 4.0
 """A request that is never answered has timed out on its first backend after this time."""
 STREAM_BYTES, BYTES_PER_S = 900_000, 50_000
+Status = Callable[[], Awaitable[dict[str, Any]]]
 
 
 class Visitors:
-    """Makes one visit through the listeners `http` and `tcp`.  `status` returns what `/api/status` answers."""
+    """Makes one visit through the listeners `http` and `tcp`.  `status` returns what `/api/status` answers.
+
+    defaults   the balancer has its default settings, so it has neither sticky sessions nor health checks
+    """
 
     def __init__(
-        self, http: tuple[str, int], tcp: tuple[str, int], status: Callable[[], Awaitable[dict[str, Any]]], lag_s: float
+        self, http: tuple[str, int], tcp: tuple[str, int], status: Status, lag_s: float, defaults: bool
     ) -> None:
-        self._http, self._tcp, self._status, self._lag_s = http, tcp, status, lag_s
+        self._http, self._tcp, self._status, self._lag_s, self._defaults = http, tcp, status, lag_s, defaults
 
     async def visit(self, kind: str) -> None:
         """Make the visit `kind`, which is one of VISITS.  Raises Violated."""
@@ -42,6 +46,8 @@ class Visitors:
         await self._ask("crash")
         if (blamed := await self._failures() - before) > 1:
             raise Violated(f"one bad request was blamed on {blamed} backends")
+        if self._defaults:
+            return
         for first in sessions:
             later = await self._ask("0", cookie=first["set-cookie"].partition(";")[0])
             if later.get("x-backend") != first["x-backend"] or "set-cookie" in later:

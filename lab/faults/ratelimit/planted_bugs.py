@@ -43,7 +43,7 @@ def busy(algorithm: str = "gcra", **fields: Any) -> Scenario[object]:
 
     async def judge(world: World) -> object:
         plan = drawn_plan(world.random("plan"), "always")
-        plan = replace(plan, limits=(Limit(algorithm, 10, 1.0, 10),), on_failure="closed", think_s=0.02, **fields)
+        plan = replace(plan, limits=(Limit(algorithm, 10, 1.0, 10),), think_s=0.02, **fields)
         return await ratelimit_run(world, partial(miniredis, appendfsync="always"), plan)
 
     return judge
@@ -108,6 +108,10 @@ BUGS = [
     Bug("always-fails-open", "Without its store, a limiter allows requests although the rule says to deny them.",
         Change(Substitute.hit, "policies or [self.on_failure] * len(asks)", '["open"] * len(asks)'),
         verdict="and yet Hit", needs=GCRA, seed=1),
+    Bug("always-fails-closed", "Without its store, a limiter denies requests although the rule says to decide locally.",
+        Change(Substitute.hit, "policies or [self.on_failure] * len(asks)", '["closed"] * len(asks)'),
+        verdict="no progress during kill store", seed=1,
+        needs=busy(on_failure="local", faults=("kill store",), rounds=1, callers=0, calm_s=(1.0, 2.0))),
     Bug("no-second-connect", "If the store is down at the start, the limiter never tries to connect again.",
         NO_REDIAL,
         verdict="nobody asks the store again", needs=busy(store_after_s=3.0, faults=()), seed=1),
@@ -116,6 +120,9 @@ BUGS = [
     Bug("empty-rules-accepted", "A file of rules that is empty for a moment removes all limits.",
         Change(RulesFile.reload, "if self.rules.rules and not rules.rules:", "if False:"),
         verdict="no rule counts", needs=busy(faults=RULES_FAULTS, rounds=6, fault_s=(2.0, 4.0)), seed=1),
+    Bug("new-rules-ignored", "A limiter reads a changed file of rules, and goes on with the old ones.",
+        Change(RulesFile.reload, "= self.rules, rules, None", "= self.rules, self.rules, None"),
+        verdict=TOO_MANY, needs=busy(faults=(), rounds=1, operations=("add rule",)), seed=1),
     Bug("no-address-is-one-caller", "All requests without an address share one limit.",
         Change(WhoIsCounted.of, "return None", 'return "ip="'),
         verdict="denied for what others without an address have spent", needs=GCRA, seed=2),

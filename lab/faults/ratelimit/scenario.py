@@ -1,8 +1,9 @@
-"""Eight limiters, one store, and callers who want more than they may have: how many were let through?
+"""Some limiters, one store, and callers who want more than they may have: how many were let through?
 
     Arena ──┬─ callers    ask any limiter about a few shared keys, faster than the limits allow
             ├─ nemesis    kills, pauses and cuts off limiters, and the store they share; cuts the store's power; empties
             │             and breaks the file of rules; starts the store after the limiters
+            ├─ operator   saves the file of rules again, adds a rule and removes it, and flushes the store's scripts
             └─ checker    has what every caller was told, and when it asked
 
 A caller knows an interval in which its hit was admitted: from its request to the response.  If n such intervals lie
@@ -21,6 +22,9 @@ Without a store, an open rule admits, a closed one denies, and a local one enfor
 within the timeout.  When the faults are over and the limits have refilled, every key can be spent in full again: nobody
 is locked out by what a crash left behind.
 
+A new caller must be admitted during a fault, unless no limiter is left, or a closed rule has lost its store.  Limiters that
+share no store each enforce the whole limit.
+
 No limit is ever silently off.  A caller with an address is counted, whatever happens to the file of rules.  A caller
 without an address cannot be counted by address, and is never denied for what other such callers have spent.
 
@@ -38,6 +42,7 @@ from bisect import insort
 from collections import Counter
 from contextlib import suppress
 from dataclasses import dataclass, field
+from itertools import cycle
 from math import floor
 from random import Random
 from typing import NamedTuple, Protocol
@@ -50,11 +55,14 @@ Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 LIMITER_FAULTS = ("kill", "pause", "cut")
 STORE_FAULTS = ("kill store", "pause store", "power failure")
 RULES_FAULTS = ("empty rules", "broken rules")
+OPERATIONS = ("save rules", "add rule", "flush scripts")
 NO_ADDRESS = "nobody"
 """The key of callers without an address."""
 FORGETS_S = {"always": 0.0, "everysec": 2.0}
 """The seconds of acknowledged hits that a power failure may lose."""
 REST_S = 60.0
+FOLLOWED_S = 2.0
+"""A limiter has read a changed file of rules after this time."""
 CLOCK_S = 0.001
 """The store's clock counts whole milliseconds."""
 CROWD = 6
@@ -86,6 +94,10 @@ class Limit(NamedTuple):
         return self._replace(rate=max(1, self.rate // nodes), burst=max(1, self.burst // nodes))
 
 
+ADDED = Limit("gcra", 1, 1.0, 1)
+"""The limit of the rule that the operator adds."""
+
+
 class Hit(NamedTuple):
     """What a caller was told, and when."""
 
@@ -107,7 +119,8 @@ class Stage(Protocol):
     pause, resume    the process is frozen, and its connections stay open
     cut, heal        a limiter neither hears nor reaches the store
     power_failure    the store's machine is off until it is started
-    write_rules      fill every limiter's file with "good", "empty" or "broken" rules
+    write_rules      fill every limiter's file with "good", "empty" or "broken" rules, or with "more": the good ones and ADDED
+    flush_scripts    the store forgets its Lua scripts
     """
 
     async def connect(self, limiter: int) -> Streams: ...
@@ -119,6 +132,7 @@ class Stage(Protocol):
     async def heal(self) -> None: ...
     async def power_failure(self) -> None: ...
     async def write_rules(self, kind: str) -> None: ...
+    async def flush_scripts(self) -> None: ...
 
 
 @dataclass(frozen=True)
@@ -130,6 +144,9 @@ class Plan:
     on_failure     what a limiter does if the store does not respond within `timeout_s`: open, closed or local
     clock_rate     how fast any clock may run, the store's or a limiter's
     store_after_s  how long after the limiters the nemesis starts the store; 0 if it is already running
+    operations     what the operator does, each of them once, before the round of the same number
+    shared         whether the limiters share the store; otherwise each counts in its own memory
+    defaults       the limiters were given no settings, so `on_failure` and `timeout_s` must be their defaults
     """
 
     limits: tuple[Limit, ...]
@@ -147,6 +164,9 @@ class Plan:
     fault_s: tuple[float, float] = (0.05, 2.0)
     think_s: float = 0.05
     patience_s: float = 3.0  # of a caller
+    operations: tuple[str, ...] = ()
+    shared: bool = True
+    defaults: bool = False
 
     @property
     def full_again_s(self) -> float:
@@ -162,6 +182,7 @@ class Report(frame.Report):
     lost: int = 0
     faults: Counter[str] = field(default_factory=Counter)
     violations: list[str] = field(default_factory=list)
+    operations: list[str] = field(default_factory=list)
 
 
 class Arena:
@@ -173,6 +194,8 @@ class Arena:
         self.hits: list[Hit] = []
         self.power_failures: list[float] = []
         self.disturbed: list[tuple[int, float, float]] = []  # (limiter, from, to) for each fault of a limiter
+        self.added: list[tuple[float, float]] = []  # from when to when the limit ADDED was in force
+        self._newcomers = cycle(range(100, 250))  # the numbers of keys that the callers do not use
         self._random = fork(random)
         self._now = asyncio.get_running_loop().time
 
@@ -196,6 +219,8 @@ class Arena:
             await asyncio.sleep(plan.store_after_s)
             await stage.start(None)
         for turn in range(1, plan.rounds + 1):
+            if turn <= len(plan.operations):
+                await self._operate(plan.operations[turn - 1], random)
             if not plan.faults:
                 await asyncio.sleep(random.uniform(*plan.calm_s))
                 continue
@@ -208,6 +233,7 @@ class Arena:
                 self.power_failures.append(since)
                 await stage.power_failure()
             elif fault in RULES_FAULTS:
+                await self._admits_a_new_caller(0)  # one must be running, since no limiter starts on such rules
                 await stage.write_rules(fault.removesuffix(" rules"))
             elif fault.startswith("kill"):
                 await stage.kill(limiter)
@@ -217,7 +243,7 @@ class Arena:
                 assert limiter is not None
                 await stage.cut(limiter)
             # Let it last, and then undo it.
-            await asyncio.sleep(random.uniform(*plan.fault_s))
+            await asyncio.gather(asyncio.sleep(random.uniform(*plan.fault_s)), self._demand_progress(fault, limiter))
             if fault in RULES_FAULTS:
                 await stage.write_rules("good")
             elif fault.startswith("pause"):
@@ -228,6 +254,49 @@ class Arena:
                 await stage.start(limiter)
             if limiter is not None:
                 self.disturbed.append((limiter, since, self._now()))
+
+    async def _demand_progress(self, fault: str, victim: int | None) -> None:
+        """Wait until a new caller has been admitted, if the settings allow that during this fault."""
+        plan = self.plan
+        limiters = [each for each in range(plan.limiters) if each != victim]
+        if plan.on_failure != "closed" and fault == "cut" and victim is not None:
+            limiters = [victim]
+        if not limiters or (plan.on_failure == "closed" and fault in STORE_FAULTS):
+            return
+        if not await self._admits_a_new_caller(limiters[0]):
+            self.report.violations.append(f"no progress during {fault}: limiter {limiters[0]} admits no new caller")
+
+    async def _admits_a_new_caller(self, limiter: int) -> bool:
+        """Ask with new keys until one is admitted, and return False if none has been after REST_S."""
+        deadline = self._now() + REST_S
+        while self._now() < deadline:
+            with suppress(*LOST):
+                streams = await self.stage.connect(limiter)
+                try:
+                    async with asyncio.timeout(self.plan.patience_s):
+                        if (await self._hits(streams, limiter, f"key-{next(self._newcomers)}", 1)).allowed:
+                            return True
+                finally:
+                    await hang_up(streams)
+            await asyncio.sleep(0.2)
+        return False
+
+    # The operator
+
+    async def _operate(self, operation: str, random: Random) -> None:
+        await asyncio.sleep(random.uniform(*self.plan.calm_s))
+        self.note(f"the operator: {operation}")
+        self.report.operations.append(operation)
+        if operation == "flush scripts":
+            await self.stage.flush_scripts()
+            return
+        await self.stage.write_rules("more" if operation == "add rule" else "good")
+        if operation == "add rule":
+            since = self._now() + FOLLOWED_S
+            await asyncio.sleep(FOLLOWED_S + random.uniform(0.5, 1.5))
+            self.added.append((since, self._now()))
+            await self.stage.write_rules("good")
+            self.report.operations.append("remove rule")
 
     # The callers
 
@@ -274,13 +343,14 @@ class Arena:
         plan = self.plan
         await asyncio.sleep(plan.full_again_s + REST_S)
         whole = min(limit.burst if limit.algorithm in BUCKETS else limit.rate for limit in plan.limits)
+        keeper = "store" if plan.shared else "local"
         for number in range(plan.keys):
             hits: list[Hit] = []
             until = self._now() + REST_S
             streams = await self.stage.connect(number % plan.limiters)
-            while len(hits) < whole or not any(hit.by == "store" for hit in hits):
+            while len(hits) < whole or not any(hit.by == keeper for hit in hits):
                 hits.append(await self._hits(streams, number % plan.limiters, f"key-{number}", 1))
-                if hits[-1].by == "store" and not hits[-1].allowed and len(hits) <= whole:
+                if hits[-1].by == keeper and not hits[-1].allowed and len(hits) <= whole:
                     self.report.violations.append(
                         f"key-{number} denies hit {len(hits)} of {whole} when all is well again"
                     )
@@ -311,12 +381,12 @@ class Arena:
                 broken.append(f"more than the timeout of {plan.timeout_s} s: {hit}")
         # Check each group against each limit.
         for who, admitted in groups.items():
-            for limit in plan.limits:
-                if len(who) == 1:
-                    text = self._too_many(limit, admitted)
-                else:
-                    text = self._too_many(limit.share(plan.limiters), admitted)
-                if text:
+            nodes = plan.limiters if plan.shared and len(who) > 1 else 1
+            checks = [(limit, admitted) for limit in plan.limits]
+            for since, until in self.added:
+                checks.append((ADDED, [hit for hit in admitted if since <= hit.asked and hit.answered <= until]))
+            for limit, hits in checks:
+                if text := self._too_many(limit.share(nodes), hits):
                     broken.append(f"{' '.join(map(str, who))}: {text}")
 
     def _during_fault(self, hit: Hit) -> bool:

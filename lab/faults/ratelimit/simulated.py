@@ -1,13 +1,14 @@
-"""`mini simulate ratelimit`: eight limiters and one miniredis under virtual time must never admit more than is allowed.
+"""`mini simulate ratelimit`: some limiters and one miniredis under virtual time must never admit more than is allowed.
 
-    World ─┬─ limiter-0 .. limiter-7   a GuardedStore on a RedisStore behind a socket
+    World ─┬─ limiter-0, limiter-1 ..  a GuardedStore on a RedisStore, or a MemoryStore, behind a socket
            ├─ store                    miniredis
            └─ callers, nemesis         scenario.py
 
 All limiters read the same file of rules, as they would from a Kubernetes ConfigMap.
 
-A seed draws the limits and their algorithms, what happens without a store, the faults, how the network and the disks
-behave, and how far clocks drift.  Limiters use the store's clock, so it does not matter that their own clocks differ.
+A seed draws the limiters, their limits and algorithms, what happens without a store, the faults, how the network and
+the disks behave, and how far clocks drift.
+Limiters use the store's clock, so it does not matter that their own clocks differ.
 """
 
 import asyncio
@@ -18,22 +19,27 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from random import Random
-from typing import Literal, cast
 
 from lab.faults.ratelimit import scenario
 from lab.faults.redis.host import miniredis
-from lab.faults.simulated import STORE, Workers
+from lab.faults.simulated import STORE, Workers, meet_all
 from ratelimit import Ask, Decision, Limit
-from ratelimit.config.reload import RulesFile
+from ratelimit.config.reload import SETTLE_MS, RulesFile
 from ratelimit.matching.rules import Asked, Request, RuleSet
+from ratelimit.service.options import OPTIONS
 from ratelimit.stores.circuit_breaker import CircuitBreaker
 from ratelimit.stores.failing import Blind, GuardedStore
+from ratelimit.stores.memory import MemoryStore
 from ratelimit.stores.redis import RedisStore
 from ratelimit.stores.redis_link import RedisLink
+from serving.background import Tick
 from simulation.world import Host, Software, World
 
 PORT, STORE_PORT = 80, 6379
 UNTIL_S, RESTART_S = 1800.0, 0.1
+ALGORITHMS = (*scenario.BUCKETS, "fixed_window", "sliding_window_log", "sliding_window_counter")
+FAULTS = scenario.LIMITER_FAULTS + scenario.STORE_FAULTS + scenario.RULES_FAULTS
+NEED_A_STORE = ("cut", *scenario.STORE_FAULTS, "flush scripts")
 logging.getLogger("ratelimit").addHandler(logging.NullHandler())  # stores are lost all the time here
 
 
@@ -41,13 +47,16 @@ class Rules:
     """The file of rules, with the limits of the plan.  `version` grows with every change."""
 
     def __init__(self, plan: scenario.Plan) -> None:
-        limits = ", ".join(map(written, plan.limits))
-        rule = f'[[rules]]\nname = "all"\nwho = "ip"\non_failure = "{plan.on_failure}"\nlimit = [{limits}]\n'
-        self._texts = {"good": rule, "empty": "", "broken": rule.replace("limit =", "limt =")}
+        def rule_of(name: str, limits: Sequence[scenario.Limit]) -> str:
+            on_failure = "" if plan.defaults else f'on_failure = "{plan.on_failure}"\n'
+            return f'[[rules]]\nname = "{name}"\nwho = "ip"\n{on_failure}limit = [{", ".join(map(written, limits))}]\n'
+
+        rule, added = rule_of("all", plan.limits), rule_of("added", [scenario.ADDED])
+        self._texts = {"good": rule, "more": added + rule, "empty": "", "broken": rule.replace("limit =", "limt =")}
         self.text, self.version, self.good = rule, 0, True
 
     def write(self, kind: str) -> None:
-        self.text, self.good = self._texts[kind], kind == "good"
+        self.text, self.good = self._texts[kind], kind in ("good", "more")
         self.version += 1
 
 
@@ -88,22 +97,32 @@ class Witness(RedisStore):
         return [FromRedis(*decision) for decision in await super().hit(asks, now_ms)]
 
 
-async def limiter(host: Host, plan: scenario.Plan, rules: Rules) -> None:
-    """Run one limiter.  Nothing in it knows that it is simulated."""
-    link = RedisLink(f"redis://{STORE}:{STORE_PORT}", timeout_ms=round(plan.timeout_s * 1000), random=host.random)
+async def guarded_store(host: Host, plan: scenario.Plan) -> GuardedStore:
+    """Return a limiter's way to the shared store, after its first attempt to connect."""
+    timeout_ms = round(plan.timeout_s * 1000)
     guard = GuardedStore(
-        Witness(link),
-        timeout_ms=round(plan.timeout_s * 1000),
-        on_failure=cast(Literal["open", "closed", "local"], plan.on_failure),
-        nodes=plan.limiters,
-        breaker=CircuitBreaker(failures=5, open_ms=200, open_ms_max=1000),
+        Witness(RedisLink(f"redis://{STORE}:{STORE_PORT}", timeout_ms=timeout_ms, random=host.random)),
+        timeout_ms=timeout_ms,
+        nodes=1 if plan.defaults else plan.limiters,
+        breaker=CircuitBreaker() if plan.defaults else CircuitBreaker(failures=5, open_ms=200, open_ms_max=1000),
         now_ms=host.clock.now_ms,
     )
     await guard.connect()
+    return guard
+
+
+async def limiter(host: Host, plan: scenario.Plan, rules: Rules) -> None:
+    """Run one limiter.  Nothing in it knows that it is simulated."""
+    guard = await guarded_store(host, plan) if plan.shared else None
     while not rules.good:  # noqa: ASYNC110 (it would refuse to start, and be started again)
         await asyncio.sleep(RESTART_S)
     file = RulesFile("rules.toml", now_ms=host.clock.now_ms, read=lambda _: rules.text, sign=lambda _: rules.version)
+    Tick(lambda: max(SETTLE_MS, file.wait_ms) / 1000, file.follow, "following the rules")
+    file.keep_small(memory := MemoryStore(now_ms=host.clock.now_ms))
     now = asyncio.get_running_loop().time
+
+    async def hit(asked: Asked) -> list[Decision]:
+        return memory.hit(asked.asks) if guard is None else await guard.hit(asked.asks, None, asked.on_failure)
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with suppress(OSError, EOFError):
@@ -112,7 +131,7 @@ async def limiter(host: Host, plan: scenario.Plan, rules: Rules) -> None:
                 asked = now()
                 asked_by = asks_of(file.current(), key)
                 times = int(count) if asked_by.asks else 0
-                hits = [guard.hit(asked_by.asks, None, asked_by.on_failure) for _ in range(times)]
+                hits = [hit(asked_by) for _ in range(times)]
                 for decisions in await asyncio.gather(*hits) or [[]] * int(count):
                     by = decided_by(decisions)
                     allowed = all(decision.allowed for decision in decisions)
@@ -142,15 +161,15 @@ def decided_by(decisions: Sequence[Decision]) -> str:
     return {FromRedis: "store", Blind: "blind"}.get(type(decisions[0]), "local")
 
 
-def drawn_limit(random: Random) -> scenario.Limit:
-    algorithm = random.choice((*scenario.BUCKETS, "fixed_window", "sliding_window_log", "sliding_window_counter"))
+def drawn_limit(random: Random, algorithm: str = "") -> scenario.Limit:
+    algorithm = algorithm or random.choice(ALGORITHMS)
     rate = random.choice((1, 3, 10, 20))
     burst = random.choice((1, rate, 2 * rate)) if algorithm in scenario.BUCKETS else rate
     return scenario.Limit(algorithm, rate, random.choice((0.2, 1.0, 3.7, 10.0)), burst)
 
 
 def drawn_plan(random: Random, appendfsync: str) -> scenario.Plan:
-    """Return the plan of one seed."""
+    """Return the load, the limits and the faults of one seed."""
     faults: tuple[str, ...] = random.choice(
         (
             (),
@@ -164,7 +183,6 @@ def drawn_plan(random: Random, appendfsync: str) -> scenario.Plan:
     plan = scenario.Plan(
         limits=tuple(dict.fromkeys(drawn_limit(random) for _ in range(random.choice((1, 1, 2, 3))))),
         appendfsync=appendfsync,
-        on_failure=random.choice(("open", "closed", "closed", "local")),
         timeout_s=random.choice((0.1, 0.3, 1.0)),
         clock_rate=random.choice((1.0, 1.01, 1.02)),
         callers=random.randint(3, 6),
@@ -179,23 +197,48 @@ def drawn_plan(random: Random, appendfsync: str) -> scenario.Plan:
     return replace(plan, faults=faults + scenario.RULES_FAULTS) if random.random() < 0.3 else plan
 
 
+def draw_shape(world: World, appendfsync: str = "always") -> scenario.Plan:
+    """Return the whole plan of one seed: its load and faults, and the limiters and settings that meet them."""
+    random = world.random("plan")
+    plan = drawn_plan(random, appendfsync)
+    plan = replace(
+        plan,
+        limiters=world.draw("nodes", (1, 2, 3, 8)),
+        limits=tuple(dict.fromkeys((drawn_limit(random, world.draw("algorithm", ALGORITHMS)), *plan.limits[1:]))),
+        operations=tuple(random.sample(scenario.OPERATIONS, random.randint(0, 2))),
+    )
+    if world.draw("store", ("redis", "redis", "redis", "redis", "memory")) == "memory":
+        faults, operations = (
+            tuple(each for each in kinds if each not in NEED_A_STORE) for kinds in (plan.faults, plan.operations)
+        )
+        plan = replace(plan, shared=False, store_after_s=0.0, faults=faults, operations=operations)
+    if world.draw("settings", ("defaults", "tuned", "tuned")) == "defaults":
+        return replace(plan, defaults=True, on_failure="open", timeout_s=OPTIONS.load().store_timeout_ms / 1000)
+    return replace(plan, on_failure=world.draw("on_failure", ("open", "closed", "closed", "local")))
+
+
 async def ratelimit_run(world: World, store: Software, plan: scenario.Plan) -> scenario.Report:
     """Run one seed.  Raises Violated if a promise was broken."""
     world.note(f"plan {plan}")
     random = world.random("clocks")
     rules = Rules(plan)
     stage = SimulatedStage(world, store, partial(limiter, plan=plan, rules=rules), rules)
+    if plan.defaults:
+        stage.bring_store_near()
     for each in (None, *range(plan.limiters)):
-        if each is not None or not plan.store_after_s:
+        if each is not None or (plan.shared and not plan.store_after_s):
             await stage.start(each)
         world.clock_rate(name_of(each), random.uniform(2 - plan.clock_rate, plan.clock_rate))
     report = await scenario.run(stage, plan, world.random("scenario"), world.note)
     world.note(f"{report}")
+    meet_all(world, "fault", report.faults, FAULTS)
+    meet_all(world, "operator", report.operations, (*scenario.OPERATIONS, "remove rule"))
     return report.verify()
 
 
 async def judge_ratelimit(world: World, appendfsync: str = "always") -> object:
     """Run the plan that the seed of `world` draws."""
+    return await ratelimit_run(world, partial(miniredis, appendfsync=appendfsync), draw_shape(world, appendfsync))
 
-    plan = drawn_plan(world.random("plan"), appendfsync)
-    return await ratelimit_run(world, partial(miniredis, appendfsync=appendfsync), plan)
+
+JUDGE = judge_ratelimit
