@@ -44,9 +44,11 @@ def violations(case):
         await subject.start()
         await case.prepare(subject)
         ask, answers, other_tracer = await subject.prober(), [0], sys.gettrace()
-        job = asyncio.create_task(case.run(subject))
         sys.settrace(meter.on_call)
         try:
+            await ask()  # once before the job, since a very fair job adds its lines to every later answer
+            answers.append(meter.lines)
+            job = asyncio.create_task(case.run(subject))
             while not job.done():
                 await ask()
                 answers.append(meter.lines)
@@ -60,7 +62,7 @@ def violations(case):
     if max(gaps) > LINES_MAX:
         yield f"{max(gaps):,} lines ran between two answers"
     else:
-        quiet = sorted(gaps)[len(gaps) // 10]  # what the probe itself takes
+        quiet = min(gaps[0], sorted(gaps)[len(gaps) // 10])  # what the probe itself takes
         work = sum(gaps) - quiet * len(gaps)
         assert case.constant or work > 2 * LINES_MAX, f"the job of {work:,} lines is too small to prove anything"
 
