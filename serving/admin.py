@@ -15,9 +15,11 @@ at each scrape:
 Each server has its own registry, so two servers in one process (a test, a simulation) do not share metrics.
 """
 
+import asyncio
 import json
+import re
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Literal
 
 from aiohttp import web
@@ -28,6 +30,10 @@ from prometheus_client.metrics_core import Metric as Family
 
 from serving.open_connections import OpenConnections
 from serving.site import Guard, Site
+
+FIGURES_PER_TURN = 10
+"""A metric with more figures is encoded in slices, and clients are served between them."""
+HEADING = re.compile(rb"\A(?:#.*\n)*")
 
 Labels = tuple[str, ...]
 
@@ -118,11 +124,26 @@ class _Table:
         self._prefix, self._metrics = prefix, metrics
 
     def collect(self) -> Iterable[Family]:
-        return [metric.family(self._prefix) for metric in self._metrics]
+        """Yield a family for each metric, and several of the same name for a large one."""
+        for metric in self._metrics:
+            figures = metric.read()
+            rows = list(figures.items()) if isinstance(figures, Mapping) else [((), figures)]
+            for start in range(0, len(rows) or 1, FIGURES_PER_TURN):
+                yield replace(metric, read=dict(rows[start : start + FIGURES_PER_TURN]).copy).family(self._prefix)
 
     def describe(self) -> Iterable[Family]:
         """Return nothing, so that registering does not read the metrics.  Their values may not exist yet."""
         return ()
+
+
+@dataclass(frozen=True)
+class _Single:
+    """A collector of one family."""
+
+    family: Family
+
+    def collect(self) -> Iterable[Family]:
+        return [self.family]
 
 
 class Admin:
@@ -174,7 +195,15 @@ class Admin:
 
     async def _answer_metrics(self, request: web.Request) -> web.Response:
         encode, content_type = choose_encoder(request.headers.get("Accept", ""))
-        return web.Response(body=encode(self.registry), headers={"Content-Type": content_type})
+        body, last_name, ending = bytearray(), "", encode(CollectorRegistry())  # OpenMetrics has a last line
+        for family in self.registry.collect():
+            text = encode(_Single(family)).removesuffix(ending)
+            if family.name == last_name:  # a further slice of the same metric
+                text = HEADING.sub(b"", text)
+                await asyncio.sleep(0)
+            body += text
+            last_name = family.name
+        return web.Response(body=bytes(body + ending), headers={"Content-Type": content_type})
 
     async def _answer_health(self, request: web.Request) -> web.Response:
         trouble = self._health()

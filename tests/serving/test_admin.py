@@ -4,6 +4,7 @@ from math import inf
 import aiohttp
 import pytest
 from aiohttp import web
+from prometheus_client.exposition import choose_encoder
 from prometheus_client.parser import text_string_to_metric_families
 
 from serving.admin import Admin, Histogram, Metric, connection_metrics
@@ -32,6 +33,21 @@ async def side_door():
     async with aiohttp.ClientSession(f"http://127.0.0.1:{admin.address[1]}") as session:
         yield session
     await admin.stop()
+
+
+@pytest.mark.parametrize("accept", ["text/plain", "application/openmetrics-text; version=1.0.0"])
+async def test_a_large_metric_is_encoded_in_slices_as_it_would_be_at_once(accept, monkeypatch):
+    figures = {(f"#{number}",): number for number in range(101)}
+    metrics = [Metric(name, "counter", "Many.", lambda: figures, labels=("queue",)) for name in "ab"]
+    admin = Admin("mini", [*metrics, Metric("c", "gauge", "None.", dict)], lambda: None, process_metrics=False)
+    await admin.start("127.0.0.1", 0)
+    async with aiohttp.request(
+        "GET", f"http://127.0.0.1:{admin.address[1]}/metrics", headers={"Accept": accept}
+    ) as got:
+        body = await got.read()
+    await admin.stop()
+    monkeypatch.setattr("serving.admin.FIGURES_PER_TURN", len(figures))
+    assert body == choose_encoder(accept)[0](admin.registry)
 
 
 async def test_metrics_are_read_when_they_are_asked_for(side_door):
