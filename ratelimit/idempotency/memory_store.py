@@ -12,6 +12,9 @@ from . import record as states
 from .record import Claim, Outcome, Record, State
 from .store import StoreUnavailable
 
+SWEPT_AT_ONCE = 64
+"""One operation drops at most this many expired records of each kind, so that it never takes long."""
+
 
 class MemoryStore:
     """A Store for one event loop.  `now_ms` must be a wall clock, because fences are derived from it."""
@@ -78,21 +81,27 @@ class MemoryStore:
             records = self._held if record.state == State.ACQUIRED else self._settled
             records[name] = record, now_ms + self.ttl_ms
             self.bytes_held += len(record.answer)
-            self._make_room(now_ms)
+            self._sweep(now_ms)
+            self._make_room()
         return outcome
 
     def _refuse_when_full(self, takeover: bool, now_ms: int) -> None:
         if len(self) < self.keys_max or self._settled:
             return
         oldest = next(iter(self._held))
-        if not takeover or self._held[oldest][0].until_ms > now_ms:
+        record, expires_ms = self._held[oldest]
+        if expires_ms > now_ms and (not takeover or record.until_ms > now_ms):
             raise StoreUnavailable(f"{self.keys_max} keys are held, and no more fit")
-        self._drop(oldest)  # its lease has run out: the next to ask would have taken it over anyway
+        self._drop(oldest)  # it has expired, or its lease has run out and the next to ask would have taken it over
 
-    def _make_room(self, now_ms: int) -> None:
+    def _sweep(self, now_ms: int) -> None:
         for records in (self._held, self._settled):
-            while records and next(iter(records.values()))[1] <= now_ms:
+            for _ in range(SWEPT_AT_ONCE):
+                if not records or next(iter(records.values()))[1] > now_ms:
+                    break
                 self._drop(next(iter(records)))
+
+    def _make_room(self) -> None:
         while self._settled and (len(self) > self.keys_max or self.bytes_held > self.bytes_max):
             self._drop(next(iter(self._settled)))
 

@@ -104,6 +104,13 @@ async def test_a_holder_that_is_gone_makes_room_where_it_may_be_succeeded():
     assert len(store) == 1
 
 
+async def test_a_store_that_is_full_of_abandoned_keys_takes_new_ones_when_those_have_expired():
+    store = Store(keys=1, ttl_ms=60_000)
+    await store.verdict("a", takeover=False)
+    store.time += 60_000
+    assert (await store.verdict("b", takeover=False), len(store)) == (Verdict.ACQUIRED, 1)
+
+
 async def test_an_operator_may_have_it_forgotten():
     store = Store()
     await store.consume("a")
