@@ -17,9 +17,10 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from itertools import count
 from typing import TYPE_CHECKING, Any
 
-from aiohttp import web
+from aiohttp import hdrs, web
 
 from serving.site import Guard, Site
 
@@ -36,6 +37,10 @@ if TYPE_CHECKING:
     from ..server import Awaited, Server
 
 TOP_MOST = 200
+CHECKS_PER_TURN = 32
+"""After this many checks of batches, the other connections are served."""
+READ_BUFFER_BYTES = 16 * 1024
+"""aiohttp stops parsing a body when one chunk is waiting for each 16 of these bytes."""
 DECIDING = frozenset({"/check", "/check/batch", "/auth"})
 """A proxy asks these routes with its client's `Host`, `Origin` and `User-Agent`, so the site does not judge those."""
 FORBIDDEN = 403
@@ -58,6 +63,7 @@ class HttpApi:
 
     def __init__(self, server: Server, store: Awaited | GuardedStore) -> None:
         self._server, self._store = server, store
+        self._batched = count(1)  # one count for all batches, since many small ones may be pipelined
 
     def site(self) -> Site:
         """Return the site with all routes.  It does not listen yet."""
@@ -76,7 +82,7 @@ class HttpApi:
             ]
         )
         guard = Guard(settings.allowed_hosts, is_exempt=lambda request: request.path in DECIDING, refusal=_forbidden)
-        return Site(app, guard, settings.drain_seconds)
+        return Site(app, guard, settings.drain_seconds, read_bufsize=READ_BUFFER_BYTES)
 
     # Around every response
 
@@ -105,9 +111,22 @@ class HttpApi:
 
     # Checks
 
+    def _body_of(self, request: web.Request) -> Awaitable[bytes]:
+        return self._read_chunks(request) if hdrs.TRANSFER_ENCODING in request.headers else request.read()
+
+    async def _read_chunks(self, request: web.Request) -> bytes:
+        """Return a chunked body.  Its chunks may be tiny, so the other connections are served between its pieces."""
+        body, bytes_max = bytearray(), self._server.settings.max_body
+        while piece := await request.content.readany():
+            body += piece
+            if len(body) > bytes_max:
+                raise web.HTTPRequestEntityTooLarge(bytes_max, len(body))
+            await asyncio.sleep(0)
+        return bytes(body)
+
     async def _post_check(self, request: web.Request) -> web.Response:
         rules = self._server.rules_file.rules
-        asked = questions.asked_by(rules, questions.json_of(await request.read()))
+        asked = questions.asked_by(rules, questions.json_of(await self._body_of(request)))
         verdict = await self._server.decide(rules, asked)
         details = described(verdict, asked.silent)
         if not verdict.allowed:
@@ -117,7 +136,9 @@ class HttpApi:
     async def _post_batch(self, request: web.Request) -> web.Response:
         rules = self._server.rules_file.rules
         results = []
-        for check in questions.batch_of(questions.json_of(await request.read())):
+        for check in questions.batch_of(questions.json_of(await self._body_of(request))):
+            if not next(self._batched) % CHECKS_PER_TURN:
+                await asyncio.sleep(0)
             try:
                 asked = questions.asked_by(rules, check)
                 verdict = await self._server.decide(rules, asked)

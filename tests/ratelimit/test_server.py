@@ -244,3 +244,12 @@ def test_the_file_of_rules_may_hold_the_settings_too():
     given = read_file('[server]\nport = 1\nstore_timeout_ms = 7\n[[rules]]\nname = "x"', "rules.toml", None)
     settings = OPTIONS.load(given)
     assert (settings.port, settings.store_timeout_ms) == (1, 7)
+
+
+async def test_a_chunked_body_is_read_up_to_max_body():
+    async def chunks(spaces):
+        for piece in b'{"ip":', *[b" "] * spaces, b'"::1"}':
+            yield piece
+
+    async with live_service(max_body=2048) as live:
+        assert [(await live.check(chunks(spaces)))[0] for spaces in (2036, 2037)] == [200, 413]

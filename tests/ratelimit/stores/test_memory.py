@@ -40,6 +40,14 @@ def test_keys_whose_state_says_nothing_are_dropped(name, time):
     assert len(table) < 2200
 
 
+def test_a_full_table_serves_new_keys_and_empties_by_itself(time):
+    table = MemoryStore(max_keys=50, now_ms=time).table(Limit(1, 1000))
+    assert all(table.hit(f"user:{key}").allowed for key in range(200))
+    assert (len(table), table.hit("user:199").allowed) == (50, False)
+    time.ms += 3000
+    assert (table.hit("user:199").allowed, len(table)) == (True, 1)
+
+
 def test_a_key_that_is_still_in_use_is_filed_again_and_kept(time):
     table = MemoryStore(now_ms=time).table(Limit(2, 1000))
     for _ in range(20):
