@@ -9,10 +9,13 @@ Sources: Karger et al., "Consistent Hashing and Random Trees" (1997); DeCandia e
 """
 
 from bisect import bisect_left
-from collections.abc import Iterator, Mapping
+from collections.abc import Generator, Iterator, Mapping
 from itertools import islice
 
 from xxhash import xxh64_intdigest
+
+ARC_BITS = 6
+"""The circle is sorted in 2**ARC_BITS arcs, one after the other, so that no step of building a large ring takes long."""
 
 
 def position_of(key: bytes) -> int:
@@ -29,16 +32,33 @@ class Ring:
 
     def __init__(self, weights: Mapping[str, int], points: int = 160) -> None:
         """Raises ValueError if a weight is negative or `points` is less than 1."""
+        for _ in self._place(weights, points):
+            pass
+
+    @classmethod
+    def in_steps(cls, weights: Mapping[str, int], points: int) -> Generator[None, None, "Ring"]:
+        """Build a ring and return it.  Yields between short steps, so that a server can do other work meanwhile."""
+        ring = cls({})
+        yield from ring._place(weights, points)
+        return ring
+
+    def _place(self, weights: Mapping[str, int], points: int) -> Iterator[None]:
         if points < 1 or any(weight < 0 for weight in weights.values()):
             raise ValueError("a ring needs 1 or more points, and weights of 0 or more")
-        placed = sorted(
-            (position_of(f"{node}#{number}".encode()), node)
-            for node, weight in weights.items()
-            for number in range(weight * points)
-        )
-        self._positions = [position for position, _ in placed]
-        self._nodes = [node for _, node in placed]
-        self._node_count = len(set(self._nodes))
+        arcs: list[list[tuple[int, str]]] = [[] for _ in range(2**ARC_BITS)]
+        for node, weight in weights.items():
+            for number in range(weight * points):
+                position = position_of(f"{node}#{number}".encode())
+                arcs[position >> (64 - ARC_BITS)].append((position, node))
+            yield
+        self._positions: list[int] = []
+        self._nodes: list[str] = []
+        for arc in arcs:
+            arc.sort()
+            self._positions += [position for position, _ in arc]
+            self._nodes += [node for _, node in arc]
+            yield
+        self._node_count = sum(weight > 0 for weight in weights.values())
 
     def owners(self, key: bytes, count: int) -> list[str]:
         """Return the first `count` distinct nodes after `key`, or all nodes if the ring has fewer."""

@@ -1,5 +1,6 @@
 """The real machine under the balancer: its files, its clocks and its limits.  The simulation leaves this file out."""
 
+import errno
 import os
 import ssl
 import sys
@@ -64,7 +65,11 @@ def _writer(path: str) -> Callable[[bytes], None] | None:
         with open(sys.stdout.fileno(), "wb", closefd=False) if path == "-" else open(path, "ab") as file:
             file.write(lines)
 
-    write(b"")
+    try:
+        write(b"")
+    except OSError as error:
+        if error.errno not in (errno.ENOSPC, errno.EDQUOT):  # a full disk only costs lines, and access_log.py says so
+            raise
     return write
 
 

@@ -16,8 +16,9 @@ Next: dispatch.py takes one request through its attempts.
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from enum import Enum
+from functools import partial
 from math import inf
 from random import Random
 from typing import Protocol
@@ -70,8 +71,10 @@ class Pool:
     soon     calls a function in the next turn of the event loop
     """
 
-    def __init__(self, name: str, random: Random, secret: bytes, soon: Callable[[Callable[[], None]], object]) -> None:
-        self.name, self.random, self._secret = name, random, secret
+    def __init__(
+        self, name: str, random: Random, secret: bytes, soon: Callable[[Callable[[], object]], object]
+    ) -> None:
+        self.name, self.random, self._secret, self._soon = name, random, secret, soon
         self.settings = PoolSettings()
         self.backends: dict[str, Backend] = {}
         self.algorithm_name = "round_robin"
@@ -82,17 +85,25 @@ class Pool:
         self.capacity = 0  # of each backend; 0 means no limit
         self.failed_over = False  # whether the standbys come before the primaries
         self._built_from: object = None  # what the algorithm's tables depend on
+        self._layout: tuple[object, object] = None, None  # what `lay_out` was last asked for, and its result
         self._tiers: list[list[Backend]] = []
         self._tiers_until = -inf  # they are computed again at this time
         self._warm_at = -inf  # the last slow start ends at this time
 
     # Settings and commands
 
+    def lay_out(self, settings: PoolSettings, discovered: Sequence[BackendSettings]) -> Iterator[None]:
+        """Compute in short steps the table that `configure` would compute at once.  The pool serves as before meanwhile."""
+        weights = {str(each.address): each.weight for each in _members(settings, discovered) if each.weight}
+        wanted = (name := algorithm_of(settings, set(weights.values()))), weights
+        if self._layout[0] != wanted:
+            self._layout = wanted, (yield from ALGORITHMS[name].lay_out(weights))
+
     def configure(self, settings: PoolSettings, discovered: Sequence[BackendSettings], now: float) -> None:
         """Take new settings and members.  A backend that stays keeps all state whose settings have not changed."""
         before, self.settings = self.settings, settings
         old, self.backends = self.backends, {}
-        for member in {each.address: each for each in (*settings.backends, *discovered)}.values():
+        for member in _members(settings, discovered):
             backend = old.get(str(member.address)) or Backend(member.address)
             backend.weight, backend.standby = member.weight, member.standby
             if backend.name not in old:
@@ -113,7 +124,9 @@ class Pool:
         self.algorithm_name = algorithm_of(settings, set(weights.values()))
         if self._built_from != (built_from := (self.algorithm_name, weights, settings.load_factor)):
             self._built_from = built_from
-            self.algorithm = ALGORITHMS[self.algorithm_name](list(weights), self.random, settings.load_factor)
+            wanted = self.algorithm_name, {backend.name: weight for backend, weight in weights.items()}
+            layout = self._layout[1] if self._layout[0] == wanted else None
+            self.algorithm = ALGORITHMS[self.algorithm_name](list(weights), self.random, settings.load_factor, layout)
 
         if settings.sticky is not None and settings.sticky.by.kind == "cookie":
             self.sessions = CookieSessions(settings.sticky, self.name, self.backends.values(), self._secret)
@@ -267,7 +280,10 @@ class Pool:
             logger.warning("%s/%s is down: %s", self.name, backend.name, trouble)
             backend.last_failure = f"check: {trouble}"
             backend.close_idle()
-        self._sort_into_tiers(now)
+
+        # Many backends may fail together.  So the tiers are sorted once in the next turn, or by an earlier request.
+        self._tiers_until = -inf
+        self._soon(partial(self.tier, (), now))
 
     def failed(self, backend: Backend, reason: str, now: float, confirmed: bool = True) -> None:
         """Count a failure of the transport to `backend`, which may eject it.  Unless `confirmed`, it is a suspicion."""
@@ -313,6 +329,11 @@ class Pool:
 
 
 Ticket = tuple[CircuitBreaker, int]
+
+
+def _members(settings: PoolSettings, discovered: Sequence[BackendSettings]) -> Collection[BackendSettings]:
+    """Return the backends of a pool.  If an address occurs twice, the last one counts."""
+    return {each.address: each for each in (*settings.backends, *discovered)}.values()
 
 
 def _except(tier: list[Backend], tried: Collection[Backend]) -> list[Backend]:

@@ -3,18 +3,18 @@
 A reload either happens completely or not at all, and it drops no connection:
 
     1. read and check the whole file       a mistake ends it here
-    2. open the new listeners              a taken port ends it here
-    3. switch, without awaiting anything   pools take their new settings, and ports their new frontends
-    4. close the listeners that are gone   their requests are finished under the old configuration
+    2. lay out the large hash tables       in short steps, so that clients are served meanwhile
+    3. open the new listeners              a taken port ends it here
+    4. switch, without awaiting anything   pools take their new settings, and ports their new frontends
+    5. close the listeners that are gone   their requests are finished under the old configuration
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
-from functools import partial
 from itertools import count
 from random import Random
 from typing import TYPE_CHECKING
@@ -31,7 +31,7 @@ from serving.program import StartError
 from .access_log import AccessLog
 from .backend import Backend
 from .config.configuration import ConfigError, Configuration, Files
-from .config.pools import BackendSettings, Check
+from .config.pools import BackendSettings, Check, PoolSettings
 from .discovery import BackendsFile
 from .frontend import Frontend, Shared
 from .health.probes import keep_checking
@@ -46,6 +46,8 @@ logger = logging.getLogger("lb")
 
 POLITE_REFUSALS = 64
 """This many connections beyond the limit are kept for long enough to tell them 503.  Further ones are closed at once."""
+PAUSE_SECONDS = 0.001
+"""A reload pauses after reading the file, so that the requests that have waited meanwhile are served first."""
 
 
 @dataclass(frozen=True)
@@ -134,7 +136,9 @@ class Server:
             try:
                 if self.shared.clients.stopping:
                     raise ConfigError("the balancer is stopping")
-                await self._apply(self._load())
+                configuration = self._load()
+                await asyncio.sleep(PAUSE_SECONDS)
+                await self._apply(configuration)
             except (ConfigError, ListenError) as error:
                 self.trouble = str(error)
                 logger.error("The old configuration stays, since the new one cannot be used:\n%s", error)
@@ -147,10 +151,13 @@ class Server:
     async def _apply(self, configuration: Configuration) -> None:
         """Put `configuration` in place of the current one.  Raises ListenError, and has then changed nothing."""
         # New pools are filled now, since a new listener may get its first client while the next one is being opened.
-        pools = {
-            name: (self.pools.get(name) or self._new_pool(name, configuration), settings)
-            for name, settings in configuration.pools.items()
-        }
+        pools: dict[str, tuple[Pool, PoolSettings]] = {}
+        for name, settings in configuration.pools.items():
+            pool, discovered = self.pools.get(name) or self._new_pool(name), configuration.discovered.get(name, ())
+            await _in_turns(pool.lay_out(settings, discovered))
+            if name not in self.pools:
+                pool.configure(settings, discovered, self.shared.now())
+            pools[name] = pool, settings
         frontends = [Frontend(config, pools, self.shared) for config in configuration.listeners]
         listeners = await self._listen(frontends)
 
@@ -177,10 +184,8 @@ class Server:
             rules = [listener.rules for listener in configuration.listeners if listener.rules is not None]
             store.keep_only({policy.limit for each in rules for policy in each.policies()})
 
-    def _new_pool(self, name: str, configuration: Configuration) -> Pool:
-        pool = Pool(name, self._machine.random, self._machine.secret, asyncio.get_running_loop().call_soon)
-        pool.configure(configuration.pools[name], configuration.discovered.get(name, ()), self.shared.now())
-        return pool
+    def _new_pool(self, name: str) -> Pool:
+        return Pool(name, self._machine.random, self._machine.secret, asyncio.get_running_loop().call_soon)
 
     async def _listen(self, frontends: Sequence[Frontend]) -> list[Listening]:
         """Return a socket for each frontend: the open one at its address, or a new one.  Raises ListenError."""
@@ -232,10 +237,14 @@ class Server:
         ]
 
     async def _follow(self, pool: Pool, path: str) -> None:
-        file = BackendsFile(path, self._machine.files, self._steady_ms, partial(self._discovered, pool))
+        versions: list[Sequence[BackendSettings]] = []
+        file = BackendsFile(path, self._machine.files, self._steady_ms, versions.append)
         while True:
             await asyncio.sleep(max(file.wait_ms, SETTLE_MS) / 1000)
             file.follow()
+            if versions:
+                await _in_turns(pool.lay_out(pool.settings, versions[-1]))
+                self._discovered(pool, versions.pop())
 
     def _discovered(self, pool: Pool, backends: Sequence[BackendSettings]) -> None:
         before = list(pool.backends)
@@ -243,6 +252,12 @@ class Server:
         self._update_probes()
         if list(pool.backends) != before:
             logger.info("The pool %s now has %s", pool.name, ", ".join(pool.backends))
+
+
+async def _in_turns(steps: Iterable[None]) -> None:
+    """Take one of the `steps` in each turn of the event loop."""
+    for _ in steps:
+        await asyncio.sleep(0)
 
 
 def _socket_of(frontend: Frontend) -> object:

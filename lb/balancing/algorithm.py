@@ -7,8 +7,9 @@ chooses among those candidates by their `weight`, their `active` requests and th
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Sequence
+from collections.abc import Generator, Mapping, Sequence
 from random import Random
+from typing import Any
 
 from ..backend import Backend
 
@@ -18,6 +19,7 @@ class Algorithm(ABC):
 
     members       all backends of the pool that have a weight, whether they are healthy or not
     load_factor   the bound of ring_hash.py
+    layout        what `lay_out` has returned for these members; without it, the layout is computed at once
     """
 
     weighted = True
@@ -25,11 +27,20 @@ class Algorithm(ABC):
     keyed = False
     """Whether the algorithm looks at the key of a request."""
 
-    def __init__(self, members: Sequence[Backend], random: Random, load_factor: float = 0) -> None:
+    def __init__(self, members: Sequence[Backend], random: Random, load_factor: float = 0, layout: Any = None) -> None:
         self.members = sorted(members, key=lambda backend: backend.name)  # so that several balancers hash alike
         self.random, self.load_factor = random, load_factor
         self.turn = -1
+        self.layout = layout or _result_of(self.lay_out({backend.name: backend.weight for backend in members}))
         self.prepare()
+
+    @staticmethod
+    def lay_out(weights: Mapping[str, int]) -> Generator[None, None, Any]:
+        """Return the large table that shares the keys out among backends of these names, if the algorithm has one.
+
+        It yields between short steps, so that the balancer serves its clients meanwhile.
+        """
+        yield from ()
 
     def prepare(self) -> None:  # noqa: B027  most algorithms need no table
         """Build the tables that depend on the members alone."""
@@ -46,3 +57,12 @@ class Algorithm(ABC):
         start = (self.turn + 1) % len(scores)
         self.turn = (scores + scores).index(min(scores), start) % len(scores)
         return candidates[self.turn]
+
+
+def _result_of(steps: Generator[None, None, Any]) -> Any:
+    """Take all steps without a pause, and return their result."""
+    try:
+        while True:
+            next(steps)
+    except StopIteration as end:
+        return end.value

@@ -7,7 +7,7 @@ members change.  A backend that is merely down keeps its slots, and its keys mov
 Source: Eisenbud et al., "Maglev: A Fast and Reliable Software Network Load Balancer" (2016), §3.4.
 """
 
-from collections.abc import Sequence
+from collections.abc import Generator, Mapping, Sequence
 from itertools import cycle, islice
 
 from hashring import position_of
@@ -24,18 +24,28 @@ class Maglev(Algorithm):
 
     keyed = True
 
+    @staticmethod
+    def lay_out(weights: Mapping[str, int]) -> Generator[None, None, list[str]]:
+        names = sorted(weights)
+        wish = {name: position_of(f"offset {name}".encode()) % SLOTS for name in names}
+        steps = {name: position_of(f"step {name}".encode()) % (SLOTS - 1) + 1 for name in names}
+        levels = range(max(weights.values(), default=0))
+        turns = cycle(name for level in levels for name in names if weights[name] > level)
+        owners, free = [""] * SLOTS, SLOTS
+        while free:
+            claims = free // 32 + 1  # the fewer slots are free, the longer it takes to find one
+            for name in islice(turns, claims):
+                slot, step = wish[name], steps[name]
+                while owners[slot]:
+                    slot = (slot + step) % SLOTS
+                owners[slot], wish[name] = name, slot
+            free -= claims
+            yield
+        return list(filter(None, owners))
+
     def prepare(self) -> None:
-        wish = {each: position_of(f"offset {each.name}".encode()) % SLOTS for each in self.members}
-        steps = {each: position_of(f"step {each.name}".encode()) % (SLOTS - 1) + 1 for each in self.members}
-        heaviest = max((each.weight for each in self.members), default=0)
-        turns = [each for level in range(heaviest) for each in self.members if each.weight > level]
-        table: list[Backend | None] = [None] * SLOTS
-        for backend in islice(cycle(turns), SLOTS):
-            slot, step = wish[backend], steps[backend]
-            while table[slot] is not None:
-                slot = (slot + step) % SLOTS
-            table[slot], wish[backend] = backend, slot
-        self.table = [backend for backend in table if backend is not None]
+        by_name = {backend.name: backend for backend in self.members}
+        self.table = list(map(by_name.__getitem__, self.layout))
 
     def choose(self, candidates: Sequence[Backend], key: bytes, now: float) -> Backend:
         slot = position_of(key)

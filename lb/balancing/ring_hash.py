@@ -7,7 +7,7 @@ active requests, and a full backend passes the key on along the ring.
 Source: Mirrokni, Thorup and Zadimoghaddam, "Consistent Hashing with Bounded Loads" (2016).
 """
 
-from collections.abc import Sequence
+from collections.abc import Generator, Mapping, Sequence
 from math import inf
 
 from hashring import Ring, position_of
@@ -16,7 +16,7 @@ from ..backend import Backend
 from .algorithm import Algorithm
 
 POINTS, RING_POINTS_MAX = 160, 256_000
-"""The points for each unit of weight.  A very heavy pool gets fewer, since traffic waits while its ring is built."""
+"""The points for each unit of weight.  A very heavy pool gets fewer, which bounds the memory of its ring."""
 
 
 class RingHash(Algorithm):
@@ -24,9 +24,12 @@ class RingHash(Algorithm):
 
     keyed = True
 
+    @staticmethod
+    def lay_out(weights: Mapping[str, int]) -> Generator[None, None, Ring]:
+        return Ring.in_steps(weights, min(POINTS, RING_POINTS_MAX // (sum(weights.values()) or 1)))
+
     def prepare(self) -> None:
-        weights = {backend.name: backend.weight for backend in self.members}
-        self.ring = Ring(weights, min(POINTS, RING_POINTS_MAX // (sum(weights.values()) or 1)))
+        self.ring: Ring = self.layout
 
     def choose(self, candidates: Sequence[Backend], key: bytes, now: float) -> Backend:
         fair_share = (sum(each.active for each in candidates) + 1) / sum(each.weight for each in candidates)

@@ -121,18 +121,6 @@ async def test_a_malformed_answer_ejects_only_a_backend_that_does_not_speak_http
     assert ((await rig.ask()).status, states(rig)) == (502, [state])
 
 
-@simulated
-async def test_a_connection_is_not_kept_after_a_server_error(rig):
-    async def fail_and_close_late(peer):
-        seen = await peer.read(h11.Connection(h11.SERVER))
-        peer.write(ok(status=500 if seen.head.method == b"GET" else 200))
-        await asyncio.sleep(0.1)
-
-    await rig.origin(script=fail_and_close_late)
-    await rig.start()
-    assert [(await rig.ask(method)).status for method in ("GET", "POST")] == [500, 200]
-
-
 @pytest.mark.parametrize("value", ["0", '"off"'])
 @simulated
 async def test_keep_alive_can_be_switched_off(rig, value):

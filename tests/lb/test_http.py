@@ -6,7 +6,7 @@ import socket
 import h11
 import pytest
 
-from tests.lb.rig import HOST, now, ok, on_sockets, request, simulated, until
+from tests.lb.rig import HOST, now, ok, on_sockets, request, simulated
 
 CHUNKED = "Transfer-Encoding: chunked\r\n"
 CHUNKED_HEAD = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"
@@ -20,7 +20,7 @@ REFUSED = {
     "chunked not last": (request("POST", fields="Transfer-Encoding: chunked, gzip\r\n"), 400),
     "empty coding": (request("POST", fields="Transfer-Encoding:\r\n"), 400),
     "other coding": (request("POST", fields="Transfer-Encoding: gzip, chunked\r\n"), 501),
-    "chunks in 1.0": (request("POST", fields=CHUNKED).replace(b"1.1", b"1.0"), 400),
+    "chunks in 1.0": (request("POST", fields=CHUNKED).replace(b"1.1", b"1.0") + b"0\r\n\r\n", 400),
     "space before colon": (request(fields="Transfer-Encoding : chunked\r\n"), 400),
     "folded line": (request(fields="A: b\r\n c\r\n"), 400),
     "bare CR": (request(fields="A: b\rc\r\n"), 400),
@@ -88,9 +88,30 @@ async def test_the_fields_of_a_trusted_proxy_are_extended(rig):
     origin = await rig.origin()
     await rig.start('trusted_proxies = "127.0.0.0/8"')
     await rig.ask(fields="X-Forwarded-For: 6.6.6.6\r\nX-Forwarded-For: 203.0.113.9\r\nX-Forwarded-Proto: https\r\n")
-    (seen,) = origin.requests
+    await rig.ask(fields="X-Forwarded-Host: outer\r\nVia: 1.1 cdn\r\n")
+    seen, other = origin.requests
+    assert (other["x-forwarded-for"], other["x-forwarded-host"]) == ("127.0.0.1", "outer")
+    assert other["via"] == "1.1 cdn, 1.1 mini-lb"
     assert (seen["x-forwarded-for"], seen["x-forwarded-proto"]) == ("6.6.6.6, 203.0.113.9, 127.0.0.1", "https")
     assert rig.log()[0]["client"] == "203.0.113.9"
+
+
+@simulated
+async def test_a_streamed_answer_keeps_its_length_and_gets_no_chunks(rig):
+    (await rig.origin()).answer = ok(bytes(1_000_000))
+    await rig.start()
+    answer = await rig.ask()
+    assert (answer["content-length"], answer["transfer-encoding"], len(answer.body)) == ("1000000", "", 1_000_000)
+
+
+@simulated
+async def test_a_field_that_connection_hides_from_the_backend_chooses_no_route(rig):
+    await rig.origin()
+    await rig.start(
+        '[[listeners.routes]]\nheader.Role = "guest"\npool = "web"\n[[listeners.routes]]\nanswer.status = 403'
+    )
+    hidden = "Connection: Role\r\n"
+    assert [(await rig.ask(fields=f"Role: guest\r\n{each}")).status for each in ("", hidden)] == [200, 403]
 
 
 @on_sockets
@@ -312,17 +333,6 @@ async def test_a_backend_that_does_not_read_holds_the_upload_back(rig):
     await asyncio.sleep(45)
     assert client.writer.transport.get_write_buffer_size() > 8_000_000
     assert (await client.ask()).status == 504
-
-
-@on_sockets
-async def test_a_client_past_the_limit_of_connections_gets_503(rig):
-    await rig.origin()
-    await rig.start(max_connections=1)
-    first = await rig.connect()
-    assert ((await first.ask(request())).status, (await rig.ask()).status) == (200, 503)
-    first.writer.close()
-    await until(lambda: not rig.server.shared.clients)
-    assert await rig.who() == "a"
 
 
 @simulated

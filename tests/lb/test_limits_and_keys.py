@@ -91,3 +91,36 @@ async def test_two_balancers_share_limits_and_keys_through_redis(rig):
         statuses = [(await each.ask("POST", "/", KEY)).status for each in (rig, second, rig, second)]
         await second.stop()
     assert (statuses, len(origin.requests)) == ([200, 200, 200, 429], 1)
+
+
+@simulated
+async def test_a_length_above_max_body_is_refused_before_the_body_is_sent(rig):
+    await rig.origin()
+    await rig.start(KEYS)
+    answer = await rig.ask("POST", "/", KEY + "Content-Length: 1001\r\nExpect: 100-continue\r\n")
+    assert (answer.status, answer.interim) == (413, ())
+
+
+@simulated
+async def test_an_answer_that_is_too_long_to_keep_is_broken_off_if_its_client_has_left(rig):
+    origin = await rig.origin()
+    origin.answer, origin.delay = ok(bytes(1_000_000)), 2
+    await rig.start(KEYS)
+    client = await rig.connect()
+    client.write(request("POST", "/", KEY))
+    await asyncio.sleep(1)
+    client.writer.transport.abort()
+    await asyncio.sleep(2)
+    assert (len(origin.requests), rig.backend(origin).active, len(rig.server.shared.upstreams)) == (1, 0, 0)
+
+
+@simulated
+async def test_a_request_whose_key_the_store_has_lost_gets_the_answer_that_is_stored(rig):
+    slow, _ = await rig.several("ab")
+    slow.delay = 2
+    await rig.start(KEYS)
+    first = asyncio.create_task(rig.ask("POST", "/", KEY))
+    await asyncio.sleep(1)
+    keys = rig.server.shared.stores._keys
+    await keys.forget(*keys._held)
+    assert ((await rig.ask("POST", "/", KEY)).body, (await first).body) == (b"b", b"b")

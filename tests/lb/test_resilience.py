@@ -127,6 +127,15 @@ async def test_only_an_idempotent_request_of_up_to_64_kb_is_repeated(rig, method
 
 
 @simulated
+async def test_an_answer_that_is_retried_is_broken_off_before_its_body_comes(rig):
+    failing, _ = await rig.several("ab")
+    failing.answer = ok(b"later", status=503).removesuffix(b"later")
+    await rig.start(pool="retry.status = 503")
+    assert (await rig.who(), len(failing.requests), rig.backend(failing).active) == ("b", 1, 0)
+    assert len(rig.server.shared.upstreams) == 1
+
+
+@simulated
 async def test_retries_stay_within_their_budget(rig):
     for origin in await rig.several("abc"):
         origin.answer = ok(b"E", status=503)

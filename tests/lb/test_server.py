@@ -1,7 +1,6 @@
 """Reloads, discovery, the admin port, and the end."""
 
 import asyncio
-import errno
 
 import httpx
 import pytest
@@ -9,7 +8,6 @@ from click.testing import CliRunner
 from prometheus_client.parser import text_string_to_metric_families
 
 from cli.main import main
-from lb.access_log import AccessLog
 from lb.admin.site import AdminSite
 from tests.lb.rig import HOST, now, on_sockets, request, simulated, until
 
@@ -90,17 +88,6 @@ async def test_a_file_of_backends_is_followed_but_not_into_a_mistake(rig):
         assert await rig.who(2) == "bb"
 
 
-async def test_a_full_disk_costs_log_lines_and_is_told_once(caplog):
-    def write(lines):
-        raise OSError(errno.ENOSPC, "No space left on device")
-
-    log = AccessLog(write, False, now, lambda: 10**12)
-    for _ in range(1000):
-        log.add((b"::1", b"GET /", 200, 0, now(), now(), (), b"", ""))
-    log.flush()
-    assert (log.lost, caplog.text.count("No space left")) == (1000, 1)
-
-
 async def admin_of(rig):
     rig.server.settings.admin_port = 0
     rig.server.admin = AdminSite(rig.server, "lb.toml")
@@ -147,6 +134,8 @@ async def test_the_admin_port_has_metrics_and_refuses_strangers(rig):
         ] == [3, 1, 3]
         for headers in {"Origin": "http://other.test"}, {"Origin": "null"}, {"Host": "rebound.test"}:
             assert (await http.post("/api/reload", headers=headers)).status_code == 403
+        assert (await http.get("/", auth=("", "needless"))).status_code == 200
         rig.server.settings.admin_password = "right"
+        assert (await http.get("/", auth=("", "right"), headers={"Host": "lb.test"})).status_code == 200
         statuses = [(await http.get("/", auth=auth)).status_code for auth in (None, ("", "wrong"), ("", "right"))]
         assert (statuses, rig.server.reloads["done"]) == ([401, 401, 200], 0)

@@ -1,0 +1,138 @@
+"""When a connection to a backend is kept and used again.  Each condition has a case in which it alone decides."""
+
+import asyncio
+from math import inf
+
+import pytest
+
+from lb.l7 import backend_connection
+from lb.l7.backend_connection import BackendConnection, take_idle
+from tests.lb.rig import ok, on_sockets, request, simulated
+
+KEYED = request("POST", fields="Idempotency-Key: one\r\n", body=bytes(900_000))  # it is handed over in one piece
+EXCHANGES = {  # the request, the response, and whether the connection is kept
+    "a GET": (request(), ok(), True),
+    "a POST with a body": (request("POST", body=b"x"), ok(), True),
+    "status 499": (request(), ok(status=499), True),
+    "a GET with a body": (request(body=b"x"), ok(), False),
+    "a HEAD with a body": (request("HEAD", body=b"x"), ok(), False),
+    "the request has not ended": (request("POST", body=b"xx")[:-1], ok(), False),
+    "the request has not been read": (KEYED, ok(), False),
+    "status 500": (request(), ok(status=500), False),
+    "the backend says close": (request(), ok(fields=b"Connection: close\r\n"), False),
+    "the backend speaks HTTP/1.0": (request(), ok().replace(b"1.1", b"1.0"), False),
+    "bytes follow the response": (request(), ok() + b"H", False),
+    "a 204 announces a body": (request(), ok(b"x", status=204)[:-1], False),
+}
+
+
+def answering(*responses):
+    """Return the script of a backend that reads one head, sends these responses with pauses, and never closes."""
+
+    async def script(peer):
+        await peer.reader.readuntil(b"\r\n\r\n")
+        for response in responses:
+            peer.write(response)
+            await asyncio.sleep(1)
+        await asyncio.sleep(60)
+
+    return script
+
+
+@pytest.mark.parametrize(("asked", "response", "kept"), EXCHANGES.values(), ids=EXCHANGES)
+@simulated
+async def test_a_connection_is_kept_only_after_a_clean_exchange(rig, asked, response, kept):
+    origin = await rig.origin(script=answering(response))
+    await rig.start('idempotency.who = "anyone"')
+    answer = await (await rig.connect()).ask(asked)
+    assert (answer.status, len(rig.backend(origin).idle)) == (int(response.split()[1]), kept)
+
+
+@simulated
+async def test_a_kept_connection_is_closed_when_a_byte_arrives_on_it(rig):
+    origin = await rig.origin(script=answering(ok(), b"H"))
+    await rig.start()
+    await rig.ask()
+    assert len(rig.backend(origin).idle) == 1
+    await asyncio.sleep(1.5)
+    assert len(rig.backend(origin).idle) == 0
+
+
+@pytest.mark.parametrize(("mode", "kept"), [("draining", 1), ("disabled", 0)])
+@simulated
+async def test_a_backend_that_is_disabled_during_a_request_keeps_no_connection(rig, mode, kept):
+    origin = await rig.origin()
+    origin.delay = 2
+    await rig.start()
+    asyncio.get_running_loop().call_later(1, rig.pool.set_mode, rig.backend(origin), mode, 1)
+    assert (await rig.who(), len(rig.backend(origin).idle)) == ("a", kept)
+
+
+@simulated
+async def test_only_so_many_connections_are_kept(rig, monkeypatch):
+    monkeypatch.setattr(backend_connection, "IDLE_MAX", 2)
+    origin = await rig.origin()
+    origin.delay = 1
+    await rig.start()
+    await asyncio.gather(*(rig.ask() for _ in range(3)))
+    assert (len(origin.peers), len(rig.backend(origin).idle)) == (3, 2)
+
+
+@pytest.mark.parametrize(
+    ("asked", "pause_s", "reused"),
+    [
+        (request("PUT", body=b"x"), 2, True),
+        (request("POST", body=b"x"), 0.5, True),
+        (request("POST", body=b"x"), 2, False),
+        (request("PUT", fields="Transfer-Encoding: chunked\r\n") + b"0\r\n\r\n", 2, False),
+    ],
+    ids=["repeatable", "used just now", "not repeatable", "of unknown length"],
+)
+@simulated
+async def test_an_old_connection_gets_only_a_request_that_can_surely_be_repeated(rig, asked, pause_s, reused):
+    origin = await rig.origin()
+    await rig.start()
+    await rig.ask()
+    await asyncio.sleep(pause_s)
+    assert ((await (await rig.connect()).ask(asked)).status, len(origin.peers)) == (200, 1 if reused else 2)
+
+
+@pytest.mark.parametrize("pools", [("", 'send_proxy = "v1"'), ('send_proxy = "v1"', "")], ids=["later", "earlier"])
+@on_sockets
+async def test_a_request_with_a_proxy_header_shares_no_connection_across_a_reload(rig, pools):
+    origin = await rig.origin(script=answering(ok(b"a")))
+    await rig.start(pool=pools[0])
+    await rig.ask()
+    await rig.reload(pool=pools[1])
+    assert (await rig.who(), len(origin.peers)) == ("a", 2)
+
+
+@simulated
+async def test_a_connection_that_is_closing_is_not_taken(rig):
+    origin = await rig.origin()
+    await rig.start()
+    await rig.ask()
+    (connection,) = rig.backend(origin).idle
+    connection.transport.close()
+    assert take_idle(rig.backend(origin), -inf) is None
+
+
+@simulated
+async def test_a_new_connection_that_has_ended_at_once_counts_as_a_failed_connect(rig, monkeypatch):
+    async def connect(self, host, port):
+        await honest(self, host, port)
+        if port == first.port:
+            self.abort("reset")
+
+    honest, (first, _) = BackendConnection.connect, await rig.several("ab")
+    monkeypatch.setattr(BackendConnection, "connect", connect)
+    await rig.start()
+    assert (await rig.who(method="POST"), rig.backend(first).failures) == ("b", 1)
+
+
+@simulated
+async def test_without_keep_alive_an_upgrade_is_not_told_to_close(rig):
+    origin = await rig.origin()
+    await rig.start(pool="timeouts.keep_alive = 0")
+    await rig.ask(fields="Connection: Upgrade\r\nUpgrade: websocket\r\n")
+    assert origin.requests[0]["connection"] == "Upgrade"
