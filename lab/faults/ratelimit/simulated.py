@@ -32,7 +32,6 @@ from ratelimit.stores.failing import Blind, GuardedStore
 from ratelimit.stores.memory import MemoryStore
 from ratelimit.stores.redis import RedisStore
 from ratelimit.stores.redis_link import RedisLink
-from serving.background import Tick
 from simulation.world import Host, Software, World
 
 PORT, STORE_PORT = 80, 6379
@@ -117,7 +116,6 @@ async def limiter(host: Host, plan: scenario.Plan, rules: Rules) -> None:
     while not rules.good:  # noqa: ASYNC110 (it would refuse to start, and be started again)
         await asyncio.sleep(RESTART_S)
     file = RulesFile("rules.toml", now_ms=host.clock.now_ms, read=lambda _: rules.text, sign=lambda _: rules.version)
-    Tick(lambda: max(SETTLE_MS, file.wait_ms) / 1000, file.follow, "following the rules")
     file.keep_small(memory := MemoryStore(now_ms=host.clock.now_ms))
     now = asyncio.get_running_loop().time
 
@@ -138,8 +136,10 @@ async def limiter(host: Host, plan: scenario.Plan, rules: Rules) -> None:
                     writer.write(f"{allowed:d} {by} {host.lives} {now() - asked:.6f}\n".encode())
         writer.close()
 
-    async with await asyncio.start_server(serve, None, PORT) as server:
-        await server.serve_forever()
+    async with await asyncio.start_server(serve, None, PORT):
+        while True:
+            await asyncio.sleep(max(SETTLE_MS, file.wait_ms) / 1000)
+            file.follow()
 
 
 def limit_of(limit: scenario.Limit) -> Limit:
