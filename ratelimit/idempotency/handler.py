@@ -114,7 +114,8 @@ class Handler:
             if self.policy.fail_open:
                 self.counts["unguarded"] += 1
                 return None
-            execution.release_later()  # the store may have granted the claim without our knowing
+            if error.sent:  # the store may have granted the claim without our knowing
+                execution.release_later()
             return self.problem(answers.UNAVAILABLE, retry_after_s=1)
         except asyncio.CancelledError:
             execution.release_later()

@@ -91,6 +91,8 @@ class RedisStore:
                 if self._nodes is None or not str(error).startswith("MOVED "):
                     if self._nodes is not None and isinstance(error, OSError):
                         self._nodes.forget(link)
-                    raise StoreUnavailable(str(error) or type(error).__name__) from error
+                    unavailable = StoreUnavailable(str(error) or type(error).__name__)
+                    unavailable.sent = getattr(error, "sent", True)
+                    raise unavailable from error
                 link = self._nodes.redirected(str(error))
         raise StoreUnavailable("too many redirections")

@@ -8,6 +8,9 @@ from .record import Claim, Outcome
 class StoreUnavailable(Exception):
     """The store gave no reply, and may have done the operation or not."""
 
+    sent = True
+    """False if the operation surely has not reached the store."""
+
 
 class Store(Protocol):
     """Keeps each record for a time after its last change.  Every operation may raise StoreUnavailable."""

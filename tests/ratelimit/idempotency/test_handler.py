@@ -4,11 +4,15 @@ import asyncio
 import json
 from random import Random
 
+import pytest
+
 from ratelimit.idempotency.answer import Answer
 from ratelimit.idempotency.field import Request, header
 from ratelimit.idempotency.handler import Execution, Handler
 from ratelimit.idempotency.policy import Policy
+from ratelimit.idempotency.redis_store import RedisStore
 from ratelimit.idempotency.store import StoreUnavailable
+from ratelimit.stores import redis_link
 from tests.ratelimit.idempotency.virtual import BreakableStore, in_virtual_time
 
 CREATED = Answer(201, [(b"location", b"/orders/7")], b"order 7")
@@ -391,3 +395,16 @@ async def test_a_worker_that_cannot_reach_the_store_does_not_believe_that_it_hol
     assert not execution.lost
     await asyncio.sleep(10)
     assert execution.lost
+
+
+@pytest.mark.parametrize(("sent", "releases"), [(True, 1), (False, 0)])
+async def test_only_a_claim_that_may_have_reached_the_store_is_released_later(sent, releases):
+    """Needless releases would delay those that free a key."""
+
+    class Link:
+        async def call(self, *words):
+            raise redis_link.StoreUnavailable("no reply", sent=sent)
+
+    handler = Handler(RedisStore(Link()), lambda request: b"ann")
+    answer = await handler.begin(Request("POST", b"/", [(b"idempotency-key", b"one")]))
+    assert (answer.status, len(handler.backlog)) == (503, releases)
