@@ -16,7 +16,8 @@ ledger (fenced):
                             with growing fences
 
 In every case, all replays of a key are the same, and every order that was answered was executed.  Without faults, each
-key is executed exactly once.  After the last fault, every shopper gets a response.
+key is executed exactly once, unless the network or the disk has delayed the store's replies about it.
+After the last fault, every shopper gets a response.
 
 A new order must be executed during a fault if a worker is left that reaches the store, or that fails open.  An execution
 without the store is unguarded, and no promise holds for it.
@@ -31,7 +32,7 @@ if nothing was done.  Source: draft-ietf-httpapi-idempotency-key-header-07 §2.6
 import asyncio
 from collections import Counter
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import count
 from random import Random
@@ -76,6 +77,7 @@ class Stage(Protocol):
     """What the nemesis can do, and what the checker may see.
 
     ledger           every execution, in order
+    was_delayed      whether the store has answered late, or not at all, about a key
     connect          connect to a worker, as a client
     start, kill      start or kill a worker; None means the store
     power_failure    like kill, and data that was not durable is lost
@@ -87,6 +89,7 @@ class Stage(Protocol):
 
     @property
     def ledger(self) -> list[Deed]: ...
+    def was_delayed(self, key: str) -> bool: ...
     async def connect(self, worker: int) -> Streams: ...
     async def start(self, worker: int | None) -> None: ...
     async def kill(self, worker: int | None) -> None: ...
@@ -264,25 +267,25 @@ class Arena:
         for turn in range(self.plan.orders):
             key = f"{number}-{turn}"
             self.report.keys += 1
-            requests = [self._retry(key, number, fork(random)) for _ in range(random.randint(*self.plan.duplicates))]
+            requests = [self._retry(key, fork(random)) for _ in range(random.randint(*self.plan.duplicates))]
             await asyncio.gather(*requests)
             if random.random() < 0.3:
                 await asyncio.sleep(random.uniform(0, 3))
-                await self._retry(key, number, random)
+                await self._retry(key, random)
 
-    async def _retry(self, key: str, number: int, random: Random) -> None:
+    async def _retry(self, key: str, random: Random) -> None:
         self._open += 1
-        while not await self._attempt(key, number, random):  # noqa: ASYNC110 (each iteration sends a request)
+        while not await self._attempt(key, random):  # noqa: ASYNC110 (each iteration sends a request)
             await asyncio.sleep(random.uniform(*AGAIN_S))
         self._open -= 1
 
-    async def _attempt(self, key: str, number: int, random: Random) -> bool:
+    async def _attempt(self, key: str, random: Random) -> bool:
         """Send the order to one worker, and return whether the shopper is done with it."""
         try:
             async with asyncio.timeout(self.plan.request_s):
                 streams = await self.stage.connect(random.randrange(self._workers))
                 boundary = b"%016x" % random.getrandbits(64)
-                response = await ask(streams, key, b"shopper-%d" % number, b"book of " + key.encode(), boundary)
+                response = await ask(streams, key, owner_of(key), b"book of " + key.encode(), boundary)
         except LOST:
             self.report.answers["lost"] += 1
             return False
@@ -301,13 +304,19 @@ class Arena:
         for execution in self.stage.ledger:
             executions.setdefault(execution.key, []).append(execution)
         for key, responses in self.told.items():
-            for text in violations(self.plan, key, executions.get(key, []), responses):
+            plan = replace(self.plan, faults=("a late reply",)) if self.stage.was_delayed(key) else self.plan
+            for text in violations(plan, key, executions.get(key, []), responses):
                 self.report.violations.append(f"{text}\n    deeds {executions.get(key, [])}\n    answers {responses}")
         report = self.report
         report.deeds = len(self.stage.ledger)
         report.executed_twice = sum(len(done) > 1 for done in executions.values())
         report.successions = sum(execution.attempt > 1 for execution in self.stage.ledger)
         report.nobody_knows = sum(any(response.status == 409 for response in told) for told in self.told.values())
+
+
+def owner_of(key: str) -> bytes:
+    """Return the shopper who sends `key`."""
+    return b"shopper-" + key.partition("-")[0].encode()
 
 
 def violations(plan: Plan, key: str, deeds: list[Deed], answers: list[Answer]) -> list[str]:

@@ -31,6 +31,7 @@ class Ledger:
     deeds: list[Deed] = field(default_factory=list)
     _orders: dict[str, str] = field(default_factory=dict)
     _fences: dict[str, int] = field(default_factory=dict)
+    delayed: set[str] = field(default_factory=set)  # the records about which the store has answered late
 
     def carry_out(self, execution: Execution, worker: int) -> str | None:
         """Execute an order and return its number.  Return None if the worker's fence is old."""

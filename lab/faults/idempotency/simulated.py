@@ -13,6 +13,7 @@ import logging
 import signal
 from dataclasses import replace
 from functools import partial
+from math import inf
 from random import Random
 from typing import Any
 
@@ -21,7 +22,10 @@ from lab.faults.idempotency.scenario import Deed
 from lab.faults.idempotency.shop import Ledger, Shop, serve
 from lab.faults.redis.host import miniredis
 from lab.faults.simulated import STORE, Workers, meet_all, stop_request
-from ratelimit.idempotency import IdempotencyMiddleware, Policy, RedisStore, header
+from ratelimit.idempotency import IdempotencyMiddleware, Policy, RedisStore, field, header
+from ratelimit.idempotency.handler import RENEWALS_PER_LEASE
+from ratelimit.idempotency.record import Claim, Outcome
+from ratelimit.idempotency.store import StoreUnavailable
 from ratelimit.stores.redis_link import RedisLink
 from simulation.world import Host, Software, World
 
@@ -45,8 +49,31 @@ class SimulatedStage(Workers):
     def ledger(self) -> list[Deed]:
         return self._ledger.deeds
 
+    def was_delayed(self, key: str) -> bool:
+        return field.name_of(scenario.owner_of(key), key.encode()) in self._ledger.delayed
+
     async def stop(self, worker: int) -> None:
         self.world.signal(self.host_name(worker), signal.SIGTERM)
+
+
+class TimedStore(RedisStore):
+    """Notes in `ledger` each record about which Redis has answered so late that its lease may have run out."""
+
+    def __init__(self, link: RedisLink, ledger: Ledger) -> None:
+        super().__init__(link)
+        self._ledger = ledger
+
+    async def _run_script(self, operation: bytes, name: str, claim: Claim, *rest: bytes) -> Outcome:
+        due = self._ledger.now() + claim.lease_ms / 1000 / RENEWALS_PER_LEASE
+        late = False
+        try:
+            return await super()._run_script(operation, name, claim, *rest)
+        except StoreUnavailable as error:
+            late, due = error.sent, inf
+            raise
+        finally:
+            if late or self._ledger.now() > due:
+                self._ledger.delayed.add(name)
 
 
 def name_of(worker: int | None) -> str:
@@ -119,7 +146,7 @@ async def worker(number: int, host: Host, plan: scenario.Plan, ledger: Ledger, d
         failing=dice.choice((0.0, 0.0, 0.1)),
         looks=dice.random() < 0.3,
     )
-    app = IdempotencyMiddleware(shop, RedisStore(link), header("authorization"), policy, host.random)
+    app = IdempotencyMiddleware(shop, TimedStore(link, ledger), header("authorization"), policy, host.random)
     request_stop, stopping = stop_request()
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, request_stop)
     server = await serve(app, None, PORT)

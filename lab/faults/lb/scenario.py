@@ -29,6 +29,8 @@ HARMLESS = ("slow", "slow_bytes", "leftover", *VISITS)
 NOTICED_S = 2.5
 """With an interval of 1 s, a fall of 2 and a timeout of 0.5 s, a silent backend gets nothing new after this time."""
 PATIENCE_S, POLL_S = 40.0, 0.05
+PROGRESS_S, PROGRESS_CALLS = 10.0, 120
+"""There is no progress if so much time has passed, and so many requests were begun, without a good response."""
 DEFAULT_TIMEOUT_S = 60.0
 """With the default settings, a request waits this long for a silent backend, and an ejection may last as long."""
 
@@ -152,7 +154,7 @@ class Run:
         self._stage, self._plan, self._random, self._note = stage, plan, random, note
         self._now = asyncio.get_running_loop().time
         self._clients = Clients(stage.http, stage.tcp, Random(random.random()), plan.large)
-        self._layers = sorted(set(map(layer_of, plan.habits)))
+        self._pool = 0 if "L7" in map(layer_of, plan.habits) else 1  # the first pool that has clients
         self._patience_s = PATIENCE_S + plan.defaults * DEFAULT_TIMEOUT_S
         self.report = Report(self._clients.calls)
 
@@ -275,8 +277,9 @@ class Run:
 
     async def _demand_progress(self, fault: Fault) -> None:
         """Wait until a request that was begun during `fault` has got its response, at each layer that allows it."""
-        owed = {layer for layer in self._layers if self._plan.allows_progress(fault, layer)}
-        deadline = self._now() + PATIENCE_S
+        layers = {layer_of(habit) for habit in self._plan.habits if habit != "leaves"}
+        owed = {layer for layer in layers if self._plan.allows_progress(fault, layer)}
+        deadline = self._now() + max(PROGRESS_S, PROGRESS_CALLS / self._plan.rate)
         while True:
             newer = takewhile(lambda call: call.began > fault.began + self._plan.lag_s, reversed(self.report.calls))
             owed -= {call.layer for call in newer if call.whole and call.status == 200}
@@ -294,7 +297,7 @@ class Run:
 
     def _row(self, status: dict[str, Any], name: str) -> dict[str, Any]:
         """Return the figures of a backend in the HTTP pool, or in the TCP pool if only that one has clients."""
-        rows: list[dict[str, Any]] = status["pools"][0 if "L7" in self._layers else 1]["backends"]
+        rows: list[dict[str, Any]] = status["pools"][self._pool]["backends"]
         return next(row for row in rows if row["address"] == self._stage.addresses[name])
 
     async def _until(self, what: str, holds: Callable[[dict[str, Any]], bool], seconds: float = 0) -> None:

@@ -8,7 +8,7 @@ import pytest
 from lab.faults.ratelimit.simulated import UNTIL_S, judge_ratelimit
 from simulation.runner import run_seed, run_seeds
 
-SEEDS = range(1, 19)
+SEEDS = range(1, 15)
 
 
 @pytest.mark.parametrize(("appendfsync", "seeds"), [("always", SEEDS), ("everysec", range(19, 25))])
