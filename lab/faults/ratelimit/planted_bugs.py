@@ -9,8 +9,8 @@ from typing import Any
 from unittest.mock import patch
 
 from lab.faults.planted import ROOT, Bug, Change
-from lab.faults.ratelimit.scenario import RULES_FAULTS, Limit
-from lab.faults.ratelimit.simulated import drawn_plan, ratelimit_run
+from lab.faults.ratelimit.scenario import Limit, Plan
+from lab.faults.ratelimit.simulated import ratelimit_run
 from lab.faults.redis.host import miniredis
 from ratelimit.config.reload import RulesFile
 from ratelimit.matching.rules import WhoIsCounted
@@ -21,6 +21,7 @@ from simulation.world import Scenario, World
 
 ALGORITHMS, DRIVER = ROOT / "ratelimit/algorithms", ROOT / "ratelimit/stores/driver.lua"
 TOO_MANY = "admitted within"
+BUSY = Plan((), timeout_s=1.0, limiters=4, callers=4, faults=(), rounds=1, calm_s=(1.5, 2.0), think_s=0.05)
 
 
 class LuaChange(Change):
@@ -39,11 +40,10 @@ class LuaChange(Change):
 
 
 def busy(algorithm: str = "gcra", **fields: Any) -> Scenario[object]:
-    """Return the scenario with one limit under heavy load, and with these `fields` in its plan."""
+    """Return the scenario with one limit under heavy load, without faults, and with these `fields` in its plan."""
 
     async def judge(world: World) -> object:
-        plan = drawn_plan(world.random("plan"), "always")
-        plan = replace(plan, limits=(Limit(algorithm, 10, 1.0, 10),), think_s=0.02, **fields)
+        plan = replace(BUSY, limits=(Limit(algorithm, 10, 1.0, 10),), **fields)
         return await ratelimit_run(world, partial(miniredis, appendfsync="always"), plan)
 
     return judge
@@ -99,7 +99,7 @@ BUGS = [
         verdict=TOO_MANY, needs=GCRA, seed=1),
     Bug("denial-ignored", "A limiter allows every request, whatever the store has decided.",
         Change(redis_script.decisions_of, "decision_of(reply, first)", "Decision(True, 0, 0, 0)"),
-        verdict=TOO_MANY, needs=GCRA, seed=2),
+        verdict=TOO_MANY, needs=GCRA, seed=1),
     Bug("batch-shares-decision", "All hits that travel in one script get the decision of the first.",
         Change(redis_script.decision_of, "allowed = reply[first]", "first = 0\nallowed = reply[first]"),
         verdict=TOO_MANY, needs=GCRA, seed=1),
@@ -107,22 +107,22 @@ BUGS = [
     # Without a store
     Bug("always-fails-open", "Without its store, a limiter allows requests although the rule says to deny them.",
         Change(Substitute.hit, "policies or [self.on_failure] * len(asks)", '["open"] * len(asks)'),
-        verdict="and yet Hit", needs=GCRA, seed=1),
+        verdict="and yet Hit", needs=busy(faults=("kill store",), fault_s=(2.0, 3.0)), seed=1),
     Bug("always-fails-closed", "Without its store, a limiter denies requests although the rule says to decide locally.",
         Change(Substitute.hit, "policies or [self.on_failure] * len(asks)", '["closed"] * len(asks)'),
         verdict="no progress during kill store", seed=1,
-        needs=busy(on_failure="local", faults=("kill store",), rounds=1, callers=0, calm_s=(1.0, 2.0))),
+        needs=busy(on_failure="local", faults=("kill store",), callers=0)),
     Bug("no-second-connect", "If the store is down at the start, the limiter never tries to connect again.",
         NO_REDIAL,
-        verdict="nobody asks the store again", needs=busy(store_after_s=3.0, faults=()), seed=1),
+        verdict="nobody asks the store again", needs=busy(store_after_s=3.0), seed=1),
 
     # Rules
     Bug("empty-rules-accepted", "A file of rules that is empty for a moment removes all limits.",
         Change(RulesFile.reload, "if self.rules.rules and not rules.rules:", "if False:"),
-        verdict="no rule counts", needs=busy(faults=RULES_FAULTS, rounds=6, fault_s=(2.0, 4.0)), seed=1),
+        verdict="no rule counts", needs=busy(faults=("empty rules",), fault_s=(2.0, 4.0)), seed=1),
     Bug("new-rules-ignored", "A limiter reads a changed file of rules, and goes on with the old ones.",
         Change(RulesFile.reload, "= self.rules, rules, None", "= self.rules, self.rules, None"),
-        verdict=TOO_MANY, needs=busy(faults=(), rounds=1, operations=("add rule",)), seed=1),
+        verdict=TOO_MANY, needs=busy(operations=("add rule",)), seed=1),
     Bug("no-address-is-one-caller", "All requests without an address share one limit.",
         Change(WhoIsCounted.of, "return None", 'return "ip="'),
         verdict="denied for what others without an address have spent", needs=GCRA, seed=2),
