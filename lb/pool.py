@@ -284,6 +284,7 @@ class Pool:
         # Many backends may fail together.  So the tiers are sorted once in the next turn, or by an earlier request.
         self._tiers_until = -inf
         self._soon(partial(self.tier, (), now))
+        self.queue.wake_soon()
 
     def failed(self, backend: Backend, reason: str, now: float, confirmed: bool = True) -> None:
         """Count a failure of the transport to `backend`, which may eject it.  Unless `confirmed`, it is a suspicion."""
