@@ -154,7 +154,7 @@ class Engine:
         )  # set by the server: reply to others while a script runs
         self.take_settings(settings)
         settings.on_change(self.take_settings)
-        settings.on_change(lambda _: self.tracking.end_turn(), "tracking-table-max-keys")
+        settings.on_change(lambda _: self.tracking.shrink(), "tracking-table-max-keys")
         settings.on_change(lambda _: self.eviction.configure(), "maxmemory", "maxmemory-policy")
 
     @cached_property

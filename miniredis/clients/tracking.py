@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from miniredis.engine import Engine
     from miniredis.session import Session
 
+SHRINK_KEYS = 300  # dropped in one turn, after the limit of the table was lowered
 CHANNEL = b"__redis__:invalidate"
 """RESP2 has no pushes.  Its clients redirect invalidations to a second connection, which gets them as messages."""
 
@@ -68,6 +69,7 @@ class Tracking:
         self.readers: OrderedDict[bytes, dict[Session, None]] = OrderedDict()  # by key, the oldest first
         self.listeners: dict[bytes, dict[Session, None]] = {}  # by prefix
         self.unsent: dict[bytes, dict[bytes, Change]] = {}  # by prefix and key
+        self._tolerated = 0  # the size that the table may still have while it shrinks
 
     # -- clients --------------------------------------------------------------------------------------------------
 
@@ -139,8 +141,18 @@ class Tracking:
         while self._is_full():
             self._tell_readers(next(iter(self.readers)), None)
 
+    def shrink(self) -> None:
+        """Bring the table down to a new limit, by SHRINK_KEYS in each turn."""
+        self._tolerated = len(self.readers) - SHRINK_KEYS
+        self.end_turn()
+        if 0 < self.engine.settings.tracking_table_max_keys < len(self.readers):
+            self.engine.call_later(0, self.shrink)
+        else:
+            self._tolerated = 0
+
     def _is_full(self) -> bool:
-        return bool(0 < self.engine.settings.tracking_table_max_keys < len(self.readers))
+        size = len(self.readers)
+        return bool(0 < self.engine.settings.tracking_table_max_keys < size and size > self._tolerated)
 
     def _tell_readers(self, key: bytes, writer: Session | None) -> None:
         for session in self.readers.pop(key, ()):

@@ -178,10 +178,6 @@ async def two_items(subject):
     await subject.put([0, 1])
 
 
-async def save(subject):
-    await subject.remove([0])
-
-
 async def save_in_background(subject):
     subject.allowed.add(subject.item(2))
     await subject.send(("SET", 2, subject.item(2)), "BGSAVE")
@@ -277,7 +273,7 @@ async def nothing(subject):
 
 
 POWER = {
-    "SAVE": Procedure(WithSnapshots, two_items, save),
+    "SAVE": Procedure(WithSnapshots, two_items, lambda subject: subject.remove([0])),
     "SAVE that fails": Procedure(WithSnapshots, two_items, save_in_vain),
     "BGSAVE": Procedure(WithSnapshots, two_items, save_in_background),
     "SHUTDOWN": Procedure(WithDefaults, nothing, shut_down),
@@ -318,9 +314,8 @@ async def idle_consumers(subject):
 
 async def keys_that_expire_together(subject):
     await subject.send("DEBUG POPULATE 8000")
-    database = subject.engine.databases[0]
-    for key in database.values:
-        database.set_expiry(key, subject.engine.now_ms)
+    for key in subject.engine.databases[0].values:
+        subject.engine.databases[0].set_expiry(key, subject.engine.now_ms)
 
 
 async def until_few_keys_are_left(subject):
@@ -336,6 +331,18 @@ async def set_a_limit(subject):
     await subject.send("CONFIG SET maxmemory 1gb")
     database = subject.engine.databases[0]
     await wait_until("all weights", lambda: len(database.weights) == len(database), PATIENCE_S)
+
+
+async def many_tracked_keys(subject):
+    subject.reader = await subject.connect()
+    await subject.reader.pipeline(
+        [(b"HELLO", b"3"), (b"CLIENT", b"TRACKING", b"ON"), as_bytes(["MGET", *range(13000)])]
+    )
+
+
+async def shrink_the_tracking_table(subject):
+    await subject.send("CONFIG SET tracking-table-max-keys 1")
+    await wait_until("the invalidations", lambda: len(subject.engine.tracking.readers) == 1, PATIENCE_S)
 
 
 async def snapshot_and_rewrite(subject):
@@ -361,6 +368,7 @@ FAIRNESS = {
     "active expiry": Job(WithLog, keys_that_expire_together, until_few_keys_are_left),
     "eviction": Job(WithLog, sending("DEBUG POPULATE 1600"), evict),
     "setting maxmemory": Job(WithDefaults, sending("DEBUG POPULATE 36000"), set_a_limit),
+    "shrinking the tracking table": Job(WithDefaults, many_tracked_keys, shrink_the_tracking_table),
     "FLUSHALL ASYNC": Job(WithLog, sending("DEBUG POPULATE 25000"), sending("FLUSHALL ASYNC"), constant=True),
     "snapshots": Job(WithLog, sending("DEBUG POPULATE 15000"), snapshot_and_rewrite, constant=True),
     "loading a snapshot": Job(WithDefaults, stopped_after("DEBUG POPULATE 8000"), Subject.start),
