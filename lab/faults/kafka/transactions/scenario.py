@@ -255,9 +255,9 @@ class Run:
 
     async def _read(self, node: int, partition: Place, offset: int = 0) -> list[Pair]:
         """Return the committed records of one replica, from `offset` to where the longest replica ends."""
-        records = list[Pair]()
+        records, end = list[Pair](), 0
         async with in_time(f"a hanging transaction of {partition} on broker {node}", self.calm_s):
-            while offset < max(map(end_of, self.cluster.logs(*partition).values())):
+            while offset < end or offset < (end := max(map(end_of, self.cluster.logs(*partition).values()))):
                 responses = await self._checker.exchange(
                     node, fetch_committed(partition, offset, self.pace.fetch_wait_ms)
                 )
@@ -267,6 +267,7 @@ class Run:
                 elif responses and responses[0][0] == OUT_OF_RANGE:
                     raise Violated(f"{partition[0]}: broker {node} has lost the records at offset {offset}")
                 else:
+                    end = 0  # the longest replica may be truncated meanwhile
                     await self._checker.pause()
         return records
 

@@ -7,6 +7,7 @@ cleaned within a second or two, so that one run sees many swaps.
 import asyncio
 from collections import Counter
 from collections.abc import Callable
+from dataclasses import replace
 from random import Random
 
 from lab.faults.kafka.clients import Pace
@@ -92,6 +93,8 @@ async def judge_transactions(world: World, faults: tuple[str, ...] = (), layout:
         most_s=10.0,
     )
     pace = Pace(think_s=random.choice(((0.02, 0.1), (0.05, 0.3))), fetch_wait_ms=500)
+    if layout is not None:  # a larger cluster and the outage cost real time, so these clients are less busy
+        pace = replace(pace, think_s=(3 * pace.think_s[0], 3 * pace.think_s[1]))
     world.note(f"plan {nemesis} {pace}")
 
     # Run the scenario.  The invariants of replication are watched here too.
