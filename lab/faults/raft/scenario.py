@@ -43,6 +43,7 @@ WAYS = ("kill", "power_loss", "pause", "cut_off")
 ACTIONS = ("add", "remove", "remove the leader", "transfer")
 """What an operator does.  The faults "members" and "transfer" ask for these."""
 OPERATOR_FAULTS = ("members", "transfer")
+LINK_FAULTS = ("cut_off", "cut_one_way", "split")  # they do nothing to a single node
 
 
 class Cluster(Protocol):
@@ -319,7 +320,7 @@ class Nemesis:
         under_way: list[asyncio.Task[None]] = []
         for _ in range(self._plan.strikes):
             fault = await next_fault(self._random, self._plan.faults, self._plan.between_s, self._arena.report.faults)
-            if fault not in OPERATOR_FAULTS:
+            if fault not in OPERATOR_FAULTS and (fault not in LINK_FAULTS or len(self._cluster.members) > 1):
                 self._cluster.met("fault", fault)
             under_way.append(asyncio.create_task(getattr(self, fault)()))
             if self._random.random() >= self._plan.overlap:
