@@ -7,7 +7,8 @@ A resource's settings are checked together, as they would be after the change.  
 settings/effective.py adds the defaults and the values from a broker's file.
 
 `min.insync.replicas` is special.  The eligible leader replicas (ELR) were chosen under the old value, so a new value
-clears the ELR of the affected topics.  Every node must see the same value, so no single broker may have its own.
+clears the ELR of the affected partitions, except of those that wait for a leader.  Every node must see the same value, so
+no single broker may have its own.
 
 Source: KIP-133, KIP-339, KIP-966; Kafka `ConfigurationControlManager`, `ConfigAdminManager`.
 """
@@ -19,7 +20,7 @@ from enum import IntEnum
 
 from minikafka.controller.image import ResourceType
 from minikafka.controller.state import ControllerState, Decision, Options, decided
-from minikafka.records.metadata import ClearElrRecord, ConfigRecord, MetadataRecord
+from minikafka.records.metadata import ClearElrRecord, ConfigRecord, MetadataRecord, PartitionChangeRecord
 from minikafka.settings.topic_options import TOPIC_OPTIONS
 from minikafka.topic_names import check_name
 from minikafka.wire.errors import ErrorCode, KafkaError
@@ -63,9 +64,8 @@ def incremental_alter_configs(state: ControllerState, request: IncrementalAlterC
             check_once(times[resource.resource_type, resource.resource_name])
             changes = [Change(config.name, config.config_operation, config.value) for config in resource.configs]
             check_values(changes)
-            records += with_cleared_elr(
-                checked_changes(state, known_type(resource.resource_type), resource.resource_name, changes)
-            )
+            checked = checked_changes(state, known_type(resource.resource_type), resource.resource_name, changes)
+            records += keeping_candidates(state, with_cleared_elr(checked))
         except KafkaError as error:
             code, message = error.code, str(error) or None
         responses.append(
@@ -94,9 +94,8 @@ def alter_configs(state: ControllerState, request: AlterConfigsRequest, now_ms: 
             named = {change.name for change in changes}
             current = state.image.configs.get((resource.resource_type, resource.resource_name), {})
             changes += [Change(name, Operation.DELETE, None) for name in current if name not in named]
-            records += with_cleared_elr(
-                checked_changes(state, known_type(resource.resource_type), resource.resource_name, changes)
-            )
+            checked = checked_changes(state, known_type(resource.resource_type), resource.resource_name, changes)
+            records += keeping_candidates(state, with_cleared_elr(checked))
         except KafkaError as error:
             code, message = error.code, str(error)
         responses.append(
@@ -247,3 +246,22 @@ def with_cleared_elr(records: Sequence[ConfigRecord]) -> list[MetadataRecord]:
         if record.name == MIN_ISR
     ]
     return [*records, *cleared]
+
+
+def keeping_candidates(state: ControllerState, records: list[MetadataRecord]) -> list[MetadataRecord]:
+    """Return `records`, followed by records that give each cleared ELR back to a partition without an ISR.
+
+    Such a partition has no leader and commits nothing, so its ELR is still right.  Without it, nobody could be elected.
+    """
+    cleared = {record.topic_name for record in records if isinstance(record, ClearElrRecord)}
+    kept = [
+        PartitionChangeRecord(
+            partition_id=index,
+            topic_id=topic.id,
+            eligible_leader_replicas=list(partition.elr),
+            last_known_elr=list(partition.last_known_elr),
+        )
+        for topic, index, partition in (state.image.partitions() if cleared else ())
+        if not partition.isr and cleared & {topic.name, ""}
+    ]
+    return [*records, *kept]

@@ -112,7 +112,8 @@ def change(
         # What the others hold beyond this leader's log is given up: they are neither in sync nor eligible.
         target_isr, target_elr, recovery = (elected.leader,), (), RECOVERING
     elif elected.from_elr:
-        target_isr, target_elr = (elected.leader,), tuple(one for one in target_elr if one != elected.leader)
+        target_isr = (elected.leader,)
+        target_elr = eligible_after(partition._replace(isr=(), elr=target_elr), target_isr, min_isr)
     last_known = last_known_after(partition, target_isr, elected.leader)
     record = PartitionChangeRecord(
         partition_id=index,

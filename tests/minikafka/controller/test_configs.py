@@ -169,6 +169,17 @@ def test_another_min_insync_replicas_voids_the_elr(resource):
     assert shown(cluster.partition("t")) == "leader 0 isr [0] epochs 0/2"
 
 
+@pytest.mark.parametrize("resource", [{"name": "t"}, {"type": BROKER, "name": ""}])
+def test_a_partition_without_a_leader_comes_back_after_another_min_insync_replicas(resource):
+    cluster = cluster_with_topic(brokers=2)
+    cluster.silence(0, 1)
+    assert alter(cluster, ("min.insync.replicas", SET, "1"), **resource) == (0, None)
+    cluster.heartbeat(1)
+    partition = cluster.partition("t")
+    assert (partition.leader, partition.isr) == (1, (1,))
+    assert partition.elr == (), "the leader now commits alone, so the other replica is no longer eligible"
+
+
 def test_a_resource_twice_is_refused_twice():
     Resource = IncrementalAlterConfigsRequest.Resource
     response = cluster_with_topic().ask(
