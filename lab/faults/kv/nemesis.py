@@ -65,6 +65,7 @@ class Nemesis:
         self, stage: Stage, members: list[str], n: int, random: Random, syncs_always: bool, note: Callable[[str], None]
     ) -> None:
         self.n, self.happened, self.properties = n, set[str](), 0
+        self._refused = {"remove"} if n == 1 else set()  # other buckets keep this N, so a removal would need --force
         self._stage, self._members, self._random, self._note = stage, members, random, note
         self._destructive = {"wipe", "remove"} if syncs_always else {"wipe", "remove", "power_loss"}
         self._new_names = (f"n{number}" for number in count(len(members) + 1))
@@ -82,7 +83,7 @@ class Nemesis:
             is_too_much = fault in self._destructive and (copies < 2 or not self._destructive.isdisjoint(chosen))
             lacks_members = fault in NEED_TWO_MEMBERS and len(self._members) < 2
             needed = min(FAULTS[fault], len(self._members)) if fault == "blackout" else FAULTS[fault]
-            if needed <= len(spared) and not is_too_much and not lacks_members:
+            if needed <= len(spared) and not is_too_much and not lacks_members and fault not in self._refused:
                 chosen[fault], spared = spared[:needed], spared[needed:]
                 if fault in ("wipe", "remove", "disk_full"):  # these make a node forget that it was asked to leave
                     self._unfit_to_leave += chosen[fault]
