@@ -37,6 +37,8 @@ class Asked:
 USUAL = "usual"
 """A usual request names no quorum, so the options of the nodes count."""
 ASKED = {STRICT: Asked(owners="quorum"), SLOPPY: Asked(), WEAK: Asked(1)}
+READ_OPTIONS = {kind: ("R", asked.votes, "PR", asked.owners) for kind, asked in ASKED.items()}
+WRITE_OPTIONS = {kind: ("W", asked.votes, "PW", asked.owners) for kind, asked in ASKED.items()}
 
 Seen = tuple[bytes, list[bytes]]
 """A context, and the values that came with it."""
@@ -60,7 +62,7 @@ class Workload:
         hot_keys: int,
         quorums: Sequence[str],
         patience_s: float,
-        usual: tuple[Asked, Asked],
+        usual: tuple[Asked, Asked] = (ASKED[SLOPPY], ASKED[SLOPPY]),
     ) -> None:
         self.reads_ask, self.writes_ask = (ASKED | {USUAL: each} for each in usual)
         self._address_of, self._nodes, self._random, self._patience_s = address_of, nodes, random, patience_s
@@ -118,8 +120,7 @@ class Workload:
     async def read(self, key: str, quorum: str, node: str | None = None) -> Seen | None:
         """Read a key through `node`, or through any node.  Return None if that fails."""
         began, asked = self._now(), self.reads_ask[quorum]
-        options = () if quorum == USUAL else ("R", asked.votes, "PR", asked.owners)
-        outcome, reply = await self._call(node, "KV.GET", key, *options)
+        outcome, reply = await self._call(node, "KV.GET", key, *READ_OPTIONS.get(quorum, ()))
         if outcome != ACKNOWLEDGED:
             self.failed_reads += 1
             return None
@@ -129,11 +130,10 @@ class Workload:
     async def write(self, key: str, seen: Seen, quorum: str, deletes: bool = False, node: str | None = None) -> bool:
         """Write a key through `node`, or through any node.  Return whether that was acknowledged."""
         asked = self.writes_ask[quorum]
-        options = () if quorum == USUAL else ("W", asked.votes, "PW", asked.owners)
         write = Write(None if deletes else b"v%d" % next(self._numbers), seen[1], asked.kind, self._now())
         self.histories[key].writes.append(write)
         command = ("KV.DEL", key) if write.value is None else ("KV.PUT", key, write.value)
-        write.outcome, _ = await self._call(node, *command, seen[0], *options)
+        write.outcome, _ = await self._call(node, *command, seen[0], *WRITE_OPTIONS.get(quorum, ()))
         write.ended = self._now()
         return write.outcome == ACKNOWLEDGED
 

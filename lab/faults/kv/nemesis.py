@@ -32,7 +32,9 @@ FAULTS = {
 }
 """Each fault is a method of Nemesis.  The number says how many nodes it needs for itself; a blackout takes fewer too."""
 OF_OPERATORS = ("join", "leave", "remove", "set_properties", "change_n_val")
-NEED_TWO_MEMBERS = {"partition", "all_alone", "one_way", "flapping", "leave"}
+MEMBERS_MIN = 2
+"""The faults of BETWEEN_MEMBERS need so many members."""
+BETWEEN_MEMBERS = {"partition", "all_alone", "one_way", "flapping", "leave"}
 
 
 class Stage(Protocol):
@@ -62,7 +64,13 @@ class Nemesis:
     """
 
     def __init__(
-        self, stage: Stage, members: list[str], n: int, random: Random, syncs_always: bool, note: Callable[[str], None]
+        self,
+        stage: Stage,
+        members: list[str],
+        random: Random,
+        syncs_always: bool,
+        note: Callable[[str], None],
+        n: int = 3,
     ) -> None:
         self.n, self.happened, self.properties = n, set[str](), 0
         self._refused = {"remove"} if n == 1 else set()  # other buckets keep this N, so a removal would need --force
@@ -81,7 +89,7 @@ class Nemesis:
         copies = min(self.n // 2 + 1, len(spared) - ("leave" in faults))
         for fault in faults:
             is_too_much = fault in self._destructive and (copies < 2 or not self._destructive.isdisjoint(chosen))
-            lacks_members = fault in NEED_TWO_MEMBERS and len(self._members) < 2
+            lacks_members = fault in BETWEEN_MEMBERS and len(self._members) < MEMBERS_MIN
             needed = min(FAULTS[fault], len(self._members)) if fault == "blackout" else FAULTS[fault]
             if needed <= len(spared) and not is_too_much and not lacks_members and fault not in self._refused:
                 chosen[fault], spared = spared[:needed], spared[needed:]

@@ -24,6 +24,7 @@ from lab.faults.kv.nemesis import Nemesis, Stage
 from lab.faults.kv.outage import Outage, OwnersOf
 
 NODES = ("n1", "n2", "n3", "n4", "n5")
+N = 3
 SETTLE_S = 90.0
 LOOK_S = 0.5
 
@@ -53,10 +54,9 @@ class Plan:
     sync: str = "everysec"
     request_timeout: float = 3.0
     nodes: int = len(NODES)
-    n_val: int = 3
+    n_val: int = N
     usual: tuple[Asked, Asked] = (Asked(), Asked())
     file_size: str = "32mb"
-    failure_timeout: float = 3.0
     new_n_val: int = 0
     outage: str = ""
     tuned: bool = True
@@ -71,7 +71,7 @@ class Plan:
         options = (
             f"--n-val {self.n_val} --r {read.votes} --pr {read.owners} --w {write.votes} --pw {write.owners} "
             f"--allow-mult true --sync {self.sync} --file-size {self.file_size} --request-timeout {self.request_timeout} "
-            f"--failure-timeout {self.failure_timeout} --hint-interval 0.5 --anti-entropy-interval 3"
+            "--hint-interval 0.5 --anti-entropy-interval 3"
         )
         return options.split() if self.tuned else []
 
@@ -82,12 +82,12 @@ class Report(frame.Report):
 
     violations: list[str] = field(default_factory=list)
     faults: list[str] = field(default_factory=list)
-    happened: set[str] = field(default_factory=set)
     histories: list[History] = field(default_factory=list)
     failed_reads: int = 0
     stall_s: float = 0.0
     settling_s: float = 0.0
     hints_delivered: int = 0
+    happened: set[str] = field(default_factory=set)
 
     LAYOUT = Layout(label_width=40, violation_prefix="", violations_max=20)
 
@@ -114,7 +114,7 @@ class Run:
         self._owners_of = owners_of
         self._stage, self._plan, self._random, self._note = stage, plan, random, note
         self._members, self._now = plan.names(), asyncio.get_running_loop().time
-        self._nemesis = Nemesis(stage, self._members, plan.n_val, Random(random.random()), plan.sync == "always", note)
+        self._nemesis = Nemesis(stage, self._members, Random(random.random()), plan.sync == "always", note, plan.n_val)
         self._workload = Workload(
             stage.address_of, self._members, random, plan.hot_keys, plan.quorums, plan.patience_s, plan.usual
         )

@@ -20,6 +20,7 @@ from lab.faults.kv.simulated_cluster import SimulatedCluster
 from simulation.world import World
 
 UNTIL_S = 900.0
+OPTIONS = ("--failure-timeout", "1.5")  # for a tuned plan, so that short faults let gossip declare a node dead
 N_VALUES = (1, 2, 3, 3, 5)
 VOTES: tuple[Count, ...] = (1, "quorum", "quorum", "all")
 OWNERS: tuple[Count, ...] = (0, 0, "quorum")
@@ -40,7 +41,6 @@ def drawn_plan(random: Random) -> Plan:
         quorums=random.choice(((SLOPPY, STRICT), (SLOPPY, STRICT, WEAK), (STRICT,), (SLOPPY, SLOPPY, SLOPPY, WEAK))),
         sync=random.choice(("everysec", "always")),
         request_timeout=1.5,
-        failure_timeout=1.5,
         file_size="2kb",  # so that the run merges some
     )
 
@@ -80,7 +80,7 @@ async def kv_run(world: World, plan: Plan) -> None:
         watcher.watch(node)
         Promises(node, watcher.violations)
 
-    cluster = SimulatedCluster(world, plan.names(), plan.options(), watch)
+    cluster = SimulatedCluster(world, plan.names(), [*plan.options(), *OPTIONS] if plan.tuned else [], watch)
     report = await Run(cluster, plan, world.random("scenario"), world.note, cluster.owners_of).run()
     for what, names in (("fault", [name for name in FAULTS if name not in OF_OPERATORS]), ("operator", OF_OPERATORS)):
         world.met[what] = {name: name in report.happened for name in names}
