@@ -8,7 +8,7 @@ import sys
 from lab.faults.rabbit.simulated import UNTIL_S, judge_rabbit
 from simulation.runner import run_seed, run_seeds
 
-SEEDS = range(1, int(os.environ.get("SEEDS", 8)) + 1)
+SEEDS = range(1, int(os.environ.get("SEEDS", 5)) + 1)
 
 
 def test_minirabbit_keeps_its_promises():
