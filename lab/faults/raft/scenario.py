@@ -486,9 +486,12 @@ class Nemesis:
 
     async def _leave(self, node: int) -> None:
         self._leaving, leads = node, node == self._cluster.leader()
-        if await self._change("remove", node) and node in self._cluster.members:
+        acknowledged = await self._change("remove", node)
+        if leads and (voters := self._cluster.voters()) and node not in voters:  # it steps down before it can answer
+            self._cluster.met("operator", "remove the leader")
+        if acknowledged and node in self._cluster.members:
             self._cluster.members.remove(node)
-            self._cluster.met("operator", "remove the leader" if leads else "remove")
+            self._cluster.met("operator", "remove")
             await asyncio.sleep(self._random.uniform(0.0, 2.0))
             if self._cluster.running(node):
                 self._cluster.kill(node)
