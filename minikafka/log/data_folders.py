@@ -91,6 +91,7 @@ class DataFolders(LogRemoval, DamagedLogs, FullDisks, LogFlushing):
             least_used = min(online, key=lambda log_dir: len(log_dir.logs))
             made = self._open(least_used, (topic, index), topic_id, settings)
             if made is not None:
+                self._settle_name(made)
                 return made
         raise KafkaError(ErrorCode.KAFKA_STORAGE_ERROR, "no log directory is left")
 

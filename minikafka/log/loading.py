@@ -70,6 +70,7 @@ class LoadedFolders(FolderSet):
         self._log_dir_of: dict[PartitionLog, DataFolder] = {}
         self._topic_ids: dict[PartitionLog, bytes | None] = {}
         self._to_remove: list[tuple[int, str]] = []  # (when, path) of deleted logs
+        self._freed: dict[str, None] = {}  # the newest paths from which a log was renamed, perhaps not durably
         self._unreadable: dict[TopicPartition, str] = {}
         """The logs that are undamaged but cannot be read by this broker, each with the reason."""
 

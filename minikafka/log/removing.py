@@ -18,7 +18,7 @@ from minikafka.log.loading import LoadedFolders
 from minikafka.log.partition_log import PartitionLog
 from minikafka.log.settings import FOREVER
 from minikafka.turns import Turns
-from minikafka.wire.errors import KafkaError
+from minikafka.wire.errors import ErrorCode, KafkaError
 
 if TYPE_CHECKING:
     from minikafka.replication.partition import Partition
@@ -26,6 +26,7 @@ if TYPE_CHECKING:
 logger = logging.getLogger("minikafka.log")
 
 SEGMENTS_IN_A_STEP = 4
+FREED_MAX = 10_000
 
 
 class LogRemoval(LoadedFolders):
@@ -55,7 +56,23 @@ class LogRemoval(LoadedFolders):
         except OSError as error:
             self._offline(log_dir, error)
             return ""
+        self._freed[log.folder] = None
+        if len(self._freed) > FREED_MAX:  # the sync of a checkpoint has made older renames durable
+            del self._freed[next(iter(self._freed))]
         return path
+
+    def _settle_name(self, log: PartitionLog) -> None:
+        """Make the directory of a new log durable, if an earlier log had its name.  Raises KafkaError.
+
+        Otherwise a power failure could bring the old directory back, and its records would pass for the new topic's.
+        """
+        if log.folder in self._freed:
+            del self._freed[log.folder]
+            try:
+                log.fsync_folder()
+            except OSError as error:
+                self._offline(self._log_dir_of[log], error)
+                raise KafkaError(ErrorCode.KAFKA_STORAGE_ERROR, str(error)) from error
 
     def sweep(self) -> None:
         """Remove the directories of deleted logs whose delay has passed.  This call blocks."""

@@ -1,6 +1,8 @@
 """The folders of a broker: where logs are placed, and what is checkpointed when."""
 
 import asyncio
+from copy import deepcopy
+from random import Random
 from types import SimpleNamespace
 
 import pytest
@@ -61,6 +63,22 @@ def test_partitions_go_to_the_folder_with_the_fewest():
         return [len(folder.logs) for folder in folders.folders]
 
     assert in_process(story, folders="one,two,three") == [[2, 2, 2]]
+
+
+def test_a_power_failure_does_not_give_a_new_topic_the_records_of_a_deleted_one():
+    async def story(host: Host, folders: DataFolders) -> None:
+        old = opened(folders)
+        append(old, 1)
+        await old.flush()
+        folders.delete(old)
+        folders.open_or_create("orders", 0, bytes(reversed(TOPIC)), LogSettings())
+        for seed in range(10):
+            disk = deepcopy(host.disk)
+            disk.random = Random(seed)
+            disk.power_loss()
+            assert disk.read(old.active.path) == b""
+
+    in_process(story)
 
 
 def test_a_clean_stop_is_known_at_the_next_start_and_once():
