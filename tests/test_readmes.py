@@ -7,6 +7,7 @@ A snippet is run when the line above it is one of these comments, which no reade
     <!-- run: up -->     a console block: every `$ ` line goes to a shell beside a running `mini up`; what follows it, up
                          to the next `$ `, is what must be printed.  `redis-cli` is led to that server's port and told
                          to print as on a terminal; `.venv/bin/mini` is this tree's.
+    <!-- step: NAME -->  shell commands that tests/contracts/test_backups.py runs
 
 Blocks without a mark are not run.  They hold pictures, long commands and exercises.
 """
@@ -28,6 +29,7 @@ ROOT = Path(__file__).parent.parent
 PAGES = [
     *sorted(path for path in ROOT.glob("*/README.md") if path.parent.name != "data"),
     *sorted(ROOT.glob("lab/*/README.md")),
+    ROOT / "tests/contracts/README.md",
     *(ROOT / name for name in ("README.md", "CONTRIBUTING.md", "CHANGELOG.md", "GLOSSARY.md")),
     *sorted(ROOT.glob("docs/**/*.md")),
 ]
@@ -135,7 +137,7 @@ def blocks(language: str, mark: str) -> list[object]:
 
 def test_every_mark_is_known():
     marks = {fence["mark"] for page in PAGES for fence in FENCE.finditer(page.read_text())}
-    assert marks == {None, "run", "prints", "run: up"}
+    assert marks == {None, "run", "prints", "run: up", "step: back up", "step: restore", "step: copy"}
 
 
 def environment() -> dict[str, str]:

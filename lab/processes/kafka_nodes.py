@@ -35,6 +35,12 @@ def properties_of(base_port: int, number: int, nodes: int, directory: Path) -> d
         "transaction.state.log.replication.factor": str(copies),
         "transaction.state.log.min.isr": str(max(copies - 1, 1)),
         "offsets.topic.replication.factor": str(copies),
+        # In a copied folder, the metadata has the addresses of the original cluster.
+        **{
+            f"mini.dial.{each}": f"127.0.0.1:{port_of(base_port, each)}"
+            for each in range(1, nodes + 1)
+            if each != number
+        },
     }
 
 

@@ -171,10 +171,8 @@ def recorded(records):
     """Append every warning and error of the block to `records`."""
 
     def emit(record):
-        record.msg, record.args = (
-            record.getMessage(),
-            None,
-        )  # pytest keeps the record, whose arguments hold a whole world
+        # pytest keeps the record, and its arguments would keep a whole world alive.
+        record.msg, record.args = record.getMessage(), None
         records.append(record)
 
     handler = logging.Handler(logging.WARNING)

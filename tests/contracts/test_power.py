@@ -108,8 +108,6 @@ def functions_that_move_data(package):
 
 @each_server
 def test_every_function_that_moves_data_is_part_of_a_procedure(row):
-    if not cases_of(row, "POWER"):
-        return
     reached = set().union(*(record(case)[1] for case in cases_of(row, "POWER").values()))
     left_out = functions_that_move_data(row.fixture.package) - reached
     names = {f"{Path(path).relative_to(PARTS)}: {function}" for path, function in left_out}

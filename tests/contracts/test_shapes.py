@@ -15,8 +15,7 @@ from simulation.world import World
 
 SEEDS = range(1, 301)
 SIMULATIONS = sorted(path.parent.name for path in (PARTS / "lab/faults").glob("*/simulated.py"))
-DRAWN = [name for name in SIMULATIONS if "draw_shape" in (PARTS / f"lab/faults/{name}/simulated.py").read_text()]
-each_simulation = pytest.mark.parametrize("name", DRAWN)
+each_simulation = pytest.mark.parametrize("name", SIMULATIONS)
 
 ONE_NODE_ONLY = {"redis": "it has no replicas", "rabbit": "it has no cluster"}
 """The simulations that do not draw their number of nodes, with the reasons."""

@@ -4,7 +4,9 @@ from cli.main import WORDS
 from mini_infra import PARTS
 from mini_infra.our_packages import NAMES
 from mini_infra.testing import plugin
-from tests.contracts.each_server import each_server
+from tests.contracts.cases import Exempt
+from tests.contracts.each_server import cases_of, declared, each_server
+from tests.contracts.test_put_back import CONTRACTS
 
 
 @each_server
@@ -14,3 +16,10 @@ def test_a_server_has_a_command_a_fixture_a_scenario_and_a_benchmark(row):
     assert hasattr(plugin, f"mini_{row.name}")
     assert (PARTS / "lab/faults" / row.name / "scenario.py").exists()
     assert (PARTS / "lab/bench" / row.name / "rows.py").exists()
+    assert (PARTS / "lab/faults" / row.name / "simulated.py").exists()
+
+
+@each_server
+def test_a_server_has_cases_for_each_contract_or_a_reason_why_not(row):
+    missing = [name for name in CONTRACTS if not (cases_of(row, name) or isinstance(declared(row, name), Exempt))]
+    assert not missing, f"tests/contracts/servers/{row.name}.py must declare these"
