@@ -27,7 +27,8 @@ from lab.faults.kafka.nemesis import Nemesis
 ACTIONS = ("delete_records", "alter_configs", "add_partitions", "recreate_topic", "elect_preferred")
 OWN_TOPIC = "scratch"
 TIMEOUT_MS, ATTEMPTS = 500, 3
-TOPIC_RESOURCE, SET, PREFERRED = 2, 0, 0
+TOPIC_RESOURCE, SET = 2, 0
+PREFERRED, UNCLEAN = 0, 1
 CONFIGS = {
     "compression.type": ("producer", "uncompressed", *CODECS[1:]),
     "segment.index.bytes": ("72", "256", "10485760"),
@@ -175,6 +176,10 @@ class Operator(Client):
                 return False
             self._written.append(value)
         return bool(leaders)
+
+
+def unclean_election_request(topic: str, partition: int) -> bytes:
+    return bytes([UNCLEAN]) + one(topic) + struct.pack(">iii", 1, partition, TIMEOUT_MS)
 
 
 def one(name: str) -> bytes:

@@ -173,7 +173,7 @@ BUGS = [
     # Indexes
     Bug("time-index-not-truncated", "A truncation leaves the entries of the removed batches in the time index.",
         Change(segment.Segment.truncate_to, "self.time_index.truncate_to(offset)", "pass"),
-        verdict="rebuilt: the (time index|newest timestamp)", needs=large_segments, seed=1),
+        verdict="rebuilt: the (time index|newest timestamp)", needs=large_segments, seed=2),
 
     # Idempotent producers
     Bug("retry-appended-again", "A leader does not check sequence numbers, so a retry is appended a second time.",

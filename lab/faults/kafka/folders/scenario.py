@@ -161,7 +161,16 @@ class Operator:
         for each in (node, *stopped):
             self.cluster.start(each)
             await self.sleep(0.0, 3.0)
+        # With min.insync.replicas=1, `node` may be the only eligible replica.  It then asks for an unclean election,
+        # which loses nothing here, because no record was written since all replicas were in sync.
+        if stopped and self.cluster.min_isr(TOPIC) == 1:
+            await self.done("elect a replica that is whole", self.elect_uncleanly)
         await self.in_sync()
+
+    async def elect_uncleanly(self) -> bool:
+        """Ask for an unclean election if the topic has no leader.  Return whether all replicas are in sync."""
+        await self.ask(self.anyone(), wire.ELECT_LEADERS, admin.unclean_election_request(TOPIC, 0))
+        return self.cluster.all_in_sync()
 
     async def made_again(self) -> None:
         node = self.random.choice(self.brokers_of(TOPIC))
