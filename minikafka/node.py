@@ -242,13 +242,21 @@ class Node:
         self.broker.producer_ids.prefetch()
         self.server.open_gates()
 
+    async def _ask_for_cluster_id(self) -> str:
+        """Return the cluster id, or "" if no controller has one or answers.  The caller decides how long to go on."""
+        assert self.follower is not None
+        try:
+            return await self.follower.learn_cluster_id()
+        except ControllerUnavailable:
+            return ""
+
     async def _join(self) -> None:
         """Register, catch up with the metadata, and wait to be unfenced."""
         assert self.lifecycle is not None and self.follower is not None and self.broker is not None
         timeout_s = self.settings.initial_broker_registration_timeout_ms / 1000
         try:
             async with asyncio.timeout(timeout_s):
-                while not (cluster_id := await self.follower.learn_cluster_id()):  # noqa: ASYNC110 — asked over the network
+                while not (cluster_id := await self._ask_for_cluster_id()):  # noqa: ASYNC110 — asked over the network
                     await asyncio.sleep(CLUSTER_ID_LOOK_S)
             if wrong := self.folders.belongs_to(cluster_id):
                 raise StartError(wrong)
