@@ -56,6 +56,9 @@ class Sent:
     offsets: dict[int, int] = field(default_factory=dict)
     """The offset of each acknowledged record, by its number; -1 if the broker only said that it is a duplicate."""
 
+    def unacknowledged(self) -> list[bytes]:
+        return [value for number, value in enumerate(self.values) if number not in self.offsets]
+
 
 class History:
     """What every client saw."""

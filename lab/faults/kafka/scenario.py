@@ -192,9 +192,14 @@ class Arena:
         return demands
 
     def _give_up(self, random: Random) -> admin.Deletion:
-        """Choose records that the operator may delete.  A consumer has read them."""
+        """Choose records that the operator may delete.  A consumer has read them, and no producer still retries them.
+
+        As in Kafka, a replica that begins after a deleted batch cannot tell that a retry of it is a duplicate.
+        """
         partition = random.randrange(self.plan.partitions)
-        read = len(self.history.read.get(partition, ()))
+        waiting = {each for sent in self.history.producers if sent.idempotent for each in sent.unacknowledged()}
+        values = self.history.read.get(partition, {})
+        read = min((offset for offset, value in values.items() if value in waiting), default=len(values))
         offset = self.history.deleted[partition] = max(self.history.deleted[partition], read - random.randint(0, 5))
         return TOPIC, partition, offset
 
