@@ -136,7 +136,7 @@ class Broker:
         self.coordination: Coordination | None = None
         self.transactions = Transactions(self)
         self._moved = asyncio.Event()  # metadata was applied
-        self._flushing: dict[Key, None] = {}
+        self._flushing: dict[Key, list[Callable[[], None]]] = {}  # for each running fsync: who waits for the next
         self.producer_ids = ProducerIds(self)
         self.bytes_out = self.records_in = 0
         self.auto_creation = AutoCreation(self)
@@ -404,17 +404,23 @@ class Broker:
 
         self.background.start(flush(), "flush")
 
-    def flush_soon(self, partition: Partition) -> None:
-        """Start to sync the log of `partition`.  Records that arrive during this fsync share the next one."""
+    def flush_soon(self, partition: Partition, *then: Callable[[], None]) -> None:
+        """Start to sync the log of `partition`.  Records that arrive during this fsync share the next one.
+
+        then  each is called when the present records are durable, or when the log has failed
+        """
         key = partition.topic_id, partition.index
         if key in self._flushing:
+            self._flushing[key] += then
             return
-        self._flushing[key] = None
+        self._flushing[key] = []
 
         def flushed() -> None:
-            del self._flushing[key]
-            if partition.flush_asked and partition.log.offline is None:
-                self.flush_soon(partition)
+            waiting = self._flushing.pop(key)
+            if waiting or (partition.flush_asked and partition.log.offline is None):
+                self.flush_soon(partition, *waiting)
+            for each in then:
+                each()
 
         self.flush_then([partition], flushed)
 

@@ -4,6 +4,9 @@
                                                                       acks=1   the offset, at once
                                                                       acks=-1  the offset, when the watermark has passed it
 
+If `flush.messages` asks for an fsync, the response waits for it, as in Kafka.  That also slows down a producer that is
+faster than the disk.
+
 The records are a view of the frame they came in: the log stamps offsets into it and writes it, once for each partition.
 
 If there are several reasons to refuse the records of a partition, the client is told the first of these, as by Kafka:
@@ -19,6 +22,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING
 
 from minikafka.controller.features import has_transactions
@@ -152,6 +156,7 @@ def append_all(
     any_failed = False
     now_ms, wall_ms = broker.now_ms(), broker.wall_ms()
     topics = []
+    unflushed: list[tuple[Partition, Answer]] = []
     for topic, parts in named_once(request.topic_data):
         responses = []
         if context.api_version >= WITH_TOPIC_IDS:
@@ -193,7 +198,7 @@ def append_all(
             )
             responses.append(partition_response)
             if partition.flush_asked:
-                broker.flush_soon(partition)
+                unflushed.append((partition, partition_response))
             if acks == ALL and partition.log.high_watermark <= last_offset:
                 if waiting is None:
                     waiting = WaitingProduce(broker.deadlines, outcome, finish)
@@ -208,10 +213,30 @@ def append_all(
         if any_failed:
             context.disconnect("a produce with acks=0 failed")  # the client notices this, and asks for metadata
         reply(None)
+        for partition, _ in unflushed:
+            broker.flush_soon(partition)
+    elif unflushed:
+        then = partial(reply, response) if waiting is None else partial(waiting.begin, now_ms, request.timeout_ms)
+        after_flush(broker, unflushed, then)
     elif waiting is not None:
         waiting.begin(now_ms, request.timeout_ms)
     else:
         reply(response)
+
+
+def after_flush(broker: Broker, unflushed: list[tuple[Partition, Answer]], then: Callable[[], None]) -> None:
+    """Sync the logs of some partitions, and call `then`.  The response of a log that fails gets KAFKA_STORAGE_ERROR."""
+    left = len(unflushed)
+
+    def flushed(partition: Partition, answer: Answer) -> None:
+        nonlocal left
+        if partition.log.offline is not None:
+            outcome(answer, ErrorCode.KAFKA_STORAGE_ERROR)
+        if not (left := left - 1):
+            then()
+
+    for partition, answer in unflushed:
+        broker.flush_soon(partition, partial(flushed, partition, answer))
 
 
 def expect_again(partition: Partition, records: Buffer, wall_ms: int) -> None:

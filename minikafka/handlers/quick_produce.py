@@ -17,6 +17,7 @@ from struct import error as StructError
 from typing import TYPE_CHECKING
 
 from minikafka.handlers.internal_topics import INTERNAL
+from minikafka.log.settings import FOREVER
 from minikafka.records.batch import is_transactional
 from minikafka.wire.errors import KafkaError
 from minikafka.wire.types import WireError
@@ -69,6 +70,8 @@ def quick_produce(
     # The response must be ready right after the append: acks=1, or acks=all with nothing to wait for.
     if partition is None or (acks != 1 and (acks != -1 or not commits_at_once(partition))):
         return None
+    if partition.settings.flush_messages != FOREVER:  # the response may have to wait for an fsync
+        return None
     try:
         base_offset, _, append_time_ms, log_start_offset, _, count = partition.append(
             records, acks, broker.now_ms(), broker.wall_ms()
@@ -76,8 +79,6 @@ def quick_produce(
     except KafkaError:
         return None  # nothing was written: the general path finds the same error, and reports it in full
     broker.records_in += count
-    if partition.flush_asked:
-        broker.flush_soon(partition)
     head = BEFORE_NAME.pack(FIXED + len(topic), correlation_id, ONE)
     outcome = OUTCOME.pack(ONE, index, 0, base_offset, append_time_ms, log_start_offset)
     return b"".join((head, topic, outcome, AFTER))

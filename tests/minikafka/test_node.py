@@ -268,6 +268,22 @@ def test_a_flush_that_fails_takes_its_folder_offline():
     in_world(story, log_flush_interval_messages=1, **TWO_FOLDERS)
 
 
+@pytest.mark.parametrize("acks", [1, -1])
+def test_a_produce_is_answered_after_the_fsync_that_its_topic_asks_for(acks):
+    async def story(nodes: Nodes) -> list[bool]:
+        clients = [await nodes.connect() for _ in range(3)]
+        await clients[0].create("orders", flush_messages="1")
+        (partition,) = nodes.node[1].broker.partitions.values()
+
+        async def is_durable_when_answered(client) -> bool:
+            answer = await client.produce("orders", b"x", acks=acks)
+            return answer.base_offset < partition.log.recovery_point
+
+        return await asyncio.gather(*map(is_durable_when_answered, clients))
+
+    assert in_world(story) == [True] * 3
+
+
 def test_a_log_whose_folder_failed_is_not_flushed_again():
     """The fsync can never succeed, and endless retries would block all other work."""
 
@@ -285,7 +301,7 @@ def test_a_log_whose_folder_failed_is_not_flushed_again():
 
         partition.log.flush = counted  # type: ignore[method-assign]
         nodes.disk().fail_next("fsync", path="orders")
-        await client.produce("orders", b"x", acks=1)
+        assert (await client.produce("orders", b"x", acks=1)).error_code == ErrorCode.KAFKA_STORAGE_ERROR
         await asyncio.sleep(1)
         return flushes, [folder.online for folder in nodes.node[1].folders.folders]
 

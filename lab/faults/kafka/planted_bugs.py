@@ -164,7 +164,7 @@ BUGS = [
     Bug("stale-metadata-applied", "A starting broker acts on each old record of the metadata log while it catches up.",
         Change(MetadataFollower.catch_up, "while self.image.offset < offset:",
                "while self.image.offset < offset:\n    await self.fetch_once(100)\nreturn\nwhile False:"),
-        verdict="timed out after", seed=2,
+        verdict="timed out after|not every replica is in sync again", seed=2,
         needs=under("power_loss", "kill_all", "kill", "power_loss_of_all", flushed=True)),
     Bug("end-offset-goes-back", "A new leader reports its high watermark before that has reached its own epoch.",
         Change(Partition._begin_leader_epoch, "_start = self.log.log_end_offset", "_start = 0"),

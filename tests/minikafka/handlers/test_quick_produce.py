@@ -26,7 +26,6 @@ def lone_broker(isr=(1,), replicas=(1,)):
         now_ms=lambda: 0,
         wall_ms=lambda: WALL,
         records_in=0,
-        flush_soon=lambda _: None,
     )
 
 
