@@ -17,6 +17,8 @@ from struct import error as StructError
 from typing import TYPE_CHECKING
 
 from minikafka.handlers.internal_topics import INTERNAL
+from minikafka.handlers.produce import expect_again
+from minikafka.log.segment import NoRoom
 from minikafka.log.settings import FOREVER
 from minikafka.records.batch import is_transactional
 from minikafka.wire.errors import KafkaError
@@ -72,15 +74,21 @@ def quick_produce(
         return None
     if partition.settings.flush_messages != FOREVER:  # the response may have to wait for an fsync
         return None
+    error = 0
     try:
         base_offset, _, append_time_ms, log_start_offset, _, count = partition.append(
             records, acks, broker.now_ms(), broker.wall_ms()
         )
-    except KafkaError:
-        return None  # nothing was written: the general path finds the same error, and reports it in full
+    except KafkaError as refused:
+        if not isinstance(refused.__cause__, NoRoom):
+            return None  # nothing was changed: the general path finds the same error, and reports it in full
+        # The batch is stamped with its offset by now, so the general path would call it invalid.
+        broker.log_failed(partition, refused)
+        expect_again(partition, records, broker.wall_ms())
+        error, base_offset, append_time_ms, log_start_offset, count = refused.code, -1, -1, -1, 0
     broker.records_in += count
     head = BEFORE_NAME.pack(FIXED + len(topic), correlation_id, ONE)
-    outcome = OUTCOME.pack(ONE, index, 0, base_offset, append_time_ms, log_start_offset)
+    outcome = OUTCOME.pack(ONE, index, error, base_offset, append_time_ms, log_start_offset)
     return b"".join((head, topic, outcome, AFTER))
 
 
