@@ -284,6 +284,21 @@ def test_a_produce_is_answered_after_the_fsync_that_its_topic_asks_for(acks):
     assert in_world(story) == [True] * 3
 
 
+def test_the_quick_path_of_produce_reports_a_full_disk():
+    large = bytes(200_000)  # such a batch is stamped where it was received, without a copy
+
+    async def story(nodes: Nodes) -> tuple[list[int], bool]:
+        client, disk = await nodes.connect(), nodes.disk()
+        await client.create("orders")
+        errors = []
+        for room in (None, 100, None):
+            disk.options.capacity = room and disk.used() + room
+            errors.append((await client.produce("orders", large, acks=1)).error_code)
+        return errors, nodes.node[1].folders.any_full()
+
+    assert in_world(story) == ([0, ErrorCode.KAFKA_STORAGE_ERROR, 0], True)
+
+
 def test_a_log_whose_folder_failed_is_not_flushed_again():
     """The fsync can never succeed, and endless retries would block all other work."""
 

@@ -45,11 +45,11 @@ BUGS = [
         verdict="must survive", needs=EVERYSEC, seed=4),
     Bug("failed-append-stays", "The bytes of a failed append stay in the middle of the log.",
         Change(Appender._cut, "self.file.truncate(self.written)", "pass"),
-        verdict="Bad file format", needs=EVERYSEC, seed=33),
+        verdict="Bad file format", needs=EVERYSEC, seed=51),
 
     Bug("misconf-refuses-reads", "While the disk fails, reads are refused as well as writes.",
         Change(Engine.check_memory_and_disk, "& Flag.WRITE", "& (Flag.WRITE | Flag.READONLY)"),
-        verdict="no progress during", needs=EVERYSEC, seed=33),
+        verdict="no progress during", needs=EVERYSEC, seed=35),
     Bug("switched-off-without-fsync", "The log is switched off before its end is durable.",
         Change(FilePersistence._close_log, "self.log.flush_now()", "self.log.flush(sync=False)"),
         verdict="must survive", needs=SWITCHING, seed=1),

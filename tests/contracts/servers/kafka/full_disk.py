@@ -19,10 +19,6 @@ class Reserving(OneNode):
 
 
 class DeletingTheTopic(Reserving):
-    """Without a flush for each batch, produces take the path of handlers/quick_produce.py."""
-
-    settings = "log.flush.interval.messages=9223372036854775807"
-
     async def delete(self, numbers):
         async with self.client() as client:
             await admin.delete_topic(client, PLACE[0])
