@@ -69,7 +69,8 @@ def _derived(log: PartitionLog) -> Iterator[Found]:
                         aborted.add((batch.producer_id, batch.base_offset))
             elif batch.base_sequence >= 0 and batch.producer_id >= 0:
                 last[batch.producer_id] = batch
-            if batch.is_transactional and batch.record_count:
+            # As in Kafka, a batch that the cleaner has emptied still opens its transaction.  An emptied marker ends none.
+            if batch.is_transactional and (batch.record_count or not batch.is_control):
                 is_open[batch.producer_id] = not batch.is_control
         # An entry may outlive the records of its transaction, which retention or the cleaner has removed.
         entries = {(each.producer_id, each.last_offset) for each in segment.transactions.read()}
