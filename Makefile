@@ -79,7 +79,8 @@ test-page: setup  ## the pages for people, in a headless Chromium
 
 # A short test of every server and fixture.  The Python comes from conda-forge, so this needs micromamba.
 NEWEST := $(VENV)/newest-python
-ON_NEWEST := tests/testing/test_fixtures.py tests/contracts tests/serving tests/cli/test_learn.py
+ON_NEWEST := tests/testing/test_fixtures.py tests/serving tests/cli/test_learn.py \
+             $(patsubst %,tests/contracts/test_%.py,doors environment floods settings)
 test-newest-python: setup  ## every server and fixture on the newest Python that conda-forge has
 	@command -v micromamba >/dev/null || { echo "micromamba is needed to fetch the newest Python" >&2; exit 1; }
 	micromamba create --yes --quiet --prefix $(abspath $(NEWEST)) --channel conda-forge python pip
