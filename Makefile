@@ -86,7 +86,7 @@ test-newest-python: setup  ## every server and fixture on the newest Python that
 	micromamba create --yes --quiet --prefix $(abspath $(NEWEST)) --channel conda-forge python pip
 	$(NEWEST)/bin/python --version
 	$(NEWEST)/bin/python -m pip install --quiet --disable-pip-version-check --editable . \
-	    pytest pytest-asyncio pytest-xdist hypothesis redis pika confluent-kafka
+	    pytest pytest-asyncio pytest-xdist hypothesis redis pika confluent-kafka grpclib
 	$(NEWEST)/bin/python -m pytest -q -n 2 --dist loadfile $(ON_NEWEST)
 
 tests/java/amqp-client/jars: tests/java/amqp-client/pom.xml
