@@ -275,9 +275,8 @@ class Producer(Client):
             return False
         batch.done = True
         self.acknowledged += len(batch.values)
-        for index in range(
-            len(batch.values) if self.acks == wire.ALL else 0
-        ):  # with acks=1, a record may still be lost
+        promised = len(batch.values) if self.acks == wire.ALL else 0  # with acks=1, a record may still be lost
+        for index in range(promised):
             its_offset = offset + index if not error and offset >= 0 else -1
             self.sent.offsets[batch.first + index] = its_offset
         while self.window and self.window[0].done:

@@ -34,9 +34,8 @@ class Operator(Owner):
         super().__init__(name, place, random)
         self._manage = manage
         self._max_lengths: dict[Owned, int] = {}  # of the queues that have a policy
-        self._bindings: dict[
-            Owned, tuple[bool, Deed]
-        ] = {}  # whether a queue is bound, and the operation that decided it
+        # For each queue: whether it is bound, and the operation that decided it.
+        self._bindings: dict[Owned, tuple[bool, Deed]] = {}
 
     def works(self) -> Sequence[Work]:
         return (*super().works(), self._fill, self._set_policy, self._remove_policy, self._unbind, self._import)

@@ -135,12 +135,8 @@ class Shape:
 
     def use_defaults(self, tick_s: float) -> None:
         """Replace the drawn sizes with the defaults of raft.host.Host."""
-        self.snapshot_entries, self.segment_bytes, self.tick_s, self.settings = (
-            10_000,
-            SEGMENT_BYTES,
-            tick_s,
-            Settings(),
-        )
+        self.snapshot_entries, self.segment_bytes = 10_000, SEGMENT_BYTES
+        self.tick_s, self.settings = tick_s, Settings()
 
     def host(self, node: int, host: Host, report: Report, on_failed: Callable[[BaseException], None]) -> RaftHost:
         return WatchedHost(

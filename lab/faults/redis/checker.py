@@ -105,9 +105,8 @@ class History:
     violations: list[str] = field(default_factory=list)
     lost: int = 0  # acknowledged and not found by the last check, whether or not that was allowed
     streams: StreamHistory = field(default_factory=StreamHistory)
-    losses: list[tuple[float, float]] = field(
-        default_factory=list
-    )  # a crash may have lost the writes between two times
+    # Each pair of times says that a crash may have lost the writes between them.
+    losses: list[tuple[float, float]] = field(default_factory=list)
 
     @property
     def may_have_lost(self) -> bool:
