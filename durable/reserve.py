@@ -12,6 +12,7 @@ from __future__ import annotations
 import errno
 from collections.abc import Callable, Iterable
 from contextlib import closing, suppress
+from functools import partial
 from posixpath import join
 from random import Random
 from typing import TypeVar
@@ -97,7 +98,7 @@ class ReservingFile:
         while written < len(data):
             rest = memoryview(data)[written:]
             try:
-                written += self._disk.with_room(self.path, len(rest), lambda rest=rest: self._file.append(rest))  # type: ignore[misc]
+                written += self._disk.with_room(self.path, len(rest), partial(self._file.append, rest))
             except OSError:
                 if not written:
                     raise

@@ -15,7 +15,7 @@ UNSEEN = {
 
 
 class WithOffsetsAndSettings(OneNode):
-    """Of every hundred items, the ninth is the committed offset of a group, and the tenth is part of a topic's setting."""
+    """The ninth item of each hundred is stored as a group's committed offset, and the tenth in a topic's setting."""
 
     deletes_are_durable = True  # this subject is only stopped in order
     topic_settings = "segment.ms=1"  # the log gets a full segment and an active one
