@@ -6,6 +6,12 @@
 The levels have Redis's names, which cover those of the other servers: debug, verbose, notice, warning, and error.  Code
 logs in Python's usual way, `logging.getLogger("miniredis").info(...)`.  Python's info is Redis's notice.
 
+An event is a change in a cluster, such as an election.  The code that decides it logs a sentence with
+`extra={"event": "elected"}`.  The line then ends with the kind of the event and its place in the source, and `mini events`
+finds it:
+
+    2026-03-01 09:30:02.500 notice  minikafka: Broker 2 is fenced [fenced, minikafka/controller/brokers.py:88]
+
 No client can fill the log: after LINES_BURST lines, one call in the code logs only one line a second.
 """
 
@@ -15,8 +21,10 @@ import logging.handlers
 import os
 import sys
 from datetime import UTC, datetime
+from pathlib import Path
 from typing import NamedTuple
 
+ROOT = Path(__file__).parents[1]
 VERBOSE = 15
 LEVELS = {
     "debug": logging.DEBUG,
@@ -37,6 +45,8 @@ class HumanFormatter(logging.Formatter):
     def format(self, record: logging.LogRecord) -> str:
         when = datetime.fromtimestamp(record.created).isoformat(" ", "milliseconds")
         text = f"{when} {_level(record):7} {record.name}: {record.getMessage()}"
+        if kind := getattr(record, "event", ""):
+            text = f"{' '.join(text.splitlines())} [{kind}, {source_of(record)}]"
         return f"{text}\n{self.formatException(record.exc_info)}" if record.exc_info else text
 
 
@@ -51,9 +61,16 @@ class JsonFormatter(logging.Formatter):
             "logger": record.name,
             "message": record.getMessage(),
         }
+        if kind := getattr(record, "event", ""):
+            line |= {"event": kind, "source": source_of(record)}
         if record.exc_info:
             line["exception"] = self.formatException(record.exc_info)
         return json.dumps(line, ensure_ascii=False)
+
+
+def source_of(record: logging.LogRecord) -> str:
+    """Return the file and line that logged a record, as in `raft/driver.py:34`."""
+    return f"{os.path.relpath(record.pathname, ROOT)}:{record.lineno}"
 
 
 def _level(record: logging.LogRecord) -> str:

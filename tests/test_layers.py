@@ -153,7 +153,8 @@ def test_arrows_only_point_right(package):
 ROOMS_OF_THE_LAB = {
     "processes": set(),
     "faults": {"processes"},
-    "up": {"faults", "processes"},
+    "status": {"faults", "processes"},
+    "up": {"faults", "processes", "status"},
     "bench": {"faults", "processes"},
 }
 """For each folder of the lab, the other folders that it may import."""

@@ -1,0 +1,62 @@
+"""Reads what has happened in a lab from the logs of its processes.
+
+A server marks the log lines that tell of a change in its cluster (serving/logs.py).  The supervisor writes such lines
+about the faults that it was asked for.  All processes share one clock, so sorting by time gives the story.
+"""
+
+import json
+import re
+from collections.abc import Iterator
+from contextlib import suppress
+from datetime import datetime
+from pathlib import Path
+from typing import NamedTuple
+
+TIME = r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{3}"
+MARKED = re.compile(rf"({TIME}) \w+ +[\w.]+: (.*) \[([a-z][a-z -]*), ([\w/]+\.py:\d+)\]$")
+
+
+class Event(NamedTuple):
+    """One change.  `node` is the process that has logged it, and `source` is the file and line that decided it."""
+
+    time: float  # seconds since 1970
+    node: str
+    kind: str
+    text: str
+    source: str
+
+
+def event_in(node: str, line: str) -> Event | None:
+    """Return the event that a line of the log of `node` tells, or None if the line is not marked."""
+    with suppress(ValueError, KeyError):
+        if line.startswith("{"):
+            fields = json.loads(line)
+            time = datetime.fromisoformat(fields["time"]).timestamp()
+            return Event(time, node, fields["event"], fields["message"], fields["source"])
+        if found := MARKED.match(line):
+            return Event(datetime.fromisoformat(found[1]).timestamp(), node, found[3], found[2], found[4])
+    return None
+
+
+class Logs:
+    """The folder of a lab's logs, and how far each has been read."""
+
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+        self._positions: dict[Path, int] = {}
+
+    def new_events(self) -> list[Event]:
+        """Return the events that were logged since the last call, in order of time."""
+        found = (event_in(path.stem, line) for path in self.folder.glob("*.log") for line in self.new_lines(path))
+        return sorted(filter(None, found), key=lambda event: event.time)
+
+    def new_lines(self, path: Path) -> Iterator[str]:
+        """Yield the complete lines of a log that were not read yet.  A file that was truncated is read from its start."""
+        with suppress(FileNotFoundError), path.open("rb") as file:
+            position = self._positions.get(path, 0)
+            self._positions[path] = file.seek(position if position <= path.stat().st_size else 0)
+            for line in file:
+                if not line.endswith(b"\n"):
+                    return
+                self._positions[path] += len(line)
+                yield line.decode(errors="replace")
