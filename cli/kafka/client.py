@@ -11,6 +11,7 @@ from typing import Any, TypeVar
 
 import click
 
+from cli.addresses import Nodes, address_option
 from minikafka.client.cluster import Address, Cluster, Timeouts, parse_bootstrap
 from minikafka.wire.errors import KafkaError
 
@@ -38,15 +39,16 @@ def setting(text: str) -> tuple[str, str]:
     return key, value
 
 
-def bootstrap_option(command: Command) -> Command:
-    """Add the option `--bootstrap-server` to a command."""
-    option = click.option(
+def bootstrap_option(command: Command, nodes: Nodes = "living") -> Command:
+    """Add the options `--address` and `--bootstrap-server` to a command."""
+    option = address_option(
+        "kafka",
         "--bootstrap-server",
         "bootstrap",
-        type=addresses,
+        parse=addresses,
+        nodes=nodes,
         metavar="HOST:PORT,...",
         default="127.0.0.1:9092",
-        show_default=True,
         help="Brokers to ask first; one that answers is enough.",
     )
     return option(command)

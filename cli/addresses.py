@@ -1,0 +1,103 @@
+"""Decides which server a client command talks to.  The first of these that exists counts:
+
+    --address kv-2, --address 8098, --address host:8098     the same flag for every server
+    the server's own flag or variable                        such as --bootstrap-server or AMQP_URL
+    the lab in this folder or above it                       its nodes that live
+    the server's default port
+
+While a lab runs, the default port is never used, because it may belong to somebody else's server.
+"""
+
+import re
+from collections.abc import Callable
+from typing import Any, Literal, TypeVar
+
+import click
+from click.core import ParameterSource
+
+Command = TypeVar("Command", bound=Callable[..., Any])
+Nodes = Literal["one", "living", "all"]
+"""Which nodes of the lab a command wants.  "all" includes the dead and paused ones."""
+
+ADDRESS_HELP = "[HOST:]PORT, or a node of the lab.  [default: the lab in this folder or above it]"
+
+
+def address_option(
+    server: str,
+    *flags: str,
+    parse: Callable[[str], Any] = str,
+    scheme: str = "",
+    port: str = "",
+    nodes: Nodes = "one",
+    **attributes: Any,
+) -> Callable[[Command], Command]:
+    """Return a decorator that adds `--address` and the server's own option.  The command gets one value for both.
+
+    flags, attributes   declare the server's own option, as for `click.option`
+    parse               turns the text of that option into the value; several addresses are separated by commas
+    scheme              is put before an address that has none, as in "amqp://"
+    port                names one of a node's `other_ports`, if the command does not use the main one
+    """
+
+    def remember(context: click.Context, _: click.Parameter, address: str | None) -> None:
+        context.meta["address"] = address
+
+    def choose(context: click.Context, option: click.Parameter, text: str) -> Any:
+        if context.resilient_parsing:  # the shell is completing a word
+            return None
+        address, source = context.meta["address"], context.get_parameter_source(str(option.name))
+        if address and source is ParameterSource.COMMANDLINE:
+            raise click.UsageError(f"either --address or {flags[0]}")
+        if address and not re.fullmatch(rf"{server}(-\d+)?", address):
+            text = f"127.0.0.1:{address}" if address.isdecimal() else address
+            text = text if "://" in text else scheme + text
+        elif (address or source is ParameterSource.DEFAULT) and (found := in_the_lab(server, port, nodes, address)):
+            text = scheme + ",".join(found)
+        try:
+            return parse(text)
+        except (ValueError, click.BadParameter) as error:
+            raise click.BadParameter(str(error), param_hint="--address" if address else None) from None
+
+    common = click.option(
+        "--address", metavar="ADDRESS", is_eager=True, expose_value=False, callback=remember, help=ADDRESS_HELP
+    )
+    own = click.option(*flags, callback=choose, show_default=True, **attributes)
+    return lambda command: common(own(command))
+
+
+def in_the_lab(server: str, port: str = "", nodes: Nodes = "one", name: str | None = None) -> list[str]:
+    """Return the `host:port` of a server's nodes in the user's lab, or only that of the node `name`.
+
+    The lab is named on stderr.  Without a lab, the list is empty.  Raises ClickException if no node can be asked.
+    """
+    from lab.up import control, finding  # only now: `--help` need not wait for them
+    from lab.up.overview import mini
+
+    if (data := finding.running_lab()) is None:
+        if name:
+            raise click.ClickException(f"{name} is a name in a lab, but no lab runs in this folder or above it")
+        return []
+    try:
+        rows = finding.nodes_of(data, server)
+    except control.NotRunning as error:
+        raise click.ClickException(str(error)) from None
+    if not rows:
+        advice = f"`{mini()} up -d {server}` adds it, and --address names another server"
+        raise click.ClickException(f"the lab in {data} has no {server}; {advice}")
+    if name and not (named := [row for row in rows if name in (server, row["name"])]):
+        raise click.ClickException(f"the lab in {data} has no {name}, but {', '.join(row['name'] for row in rows)}")
+    rows = named if name else rows
+
+    # A node that is cut off from its cluster is the last choice.
+    living = sorted((row for row in rows if row["state"] == "running"), key=lambda row: bool(row.get("cut")))
+    if not living:
+        state = rows[0]["state"]
+        verb = {"paused": "resume", "starting": "wait"}.get(state, "start")
+        who = name or server
+        raise click.ClickException(f"{who} is {state} in the lab in {data}; try `{mini()} {verb} {who}`")
+    chosen = {"one": living[:1], "living": living, "all": living + [row for row in rows if row not in living]}[nodes]
+    click.echo(f"Using {chosen[0]['name'] if len(chosen) == 1 else server} of the lab in {data}", err=True)
+    return [f"127.0.0.1:{row['other_ports'][port] if port else row['port']}" for row in chosen if row["port"]]
+
+
+json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON, for a script.")
