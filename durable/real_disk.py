@@ -36,7 +36,20 @@ MODES = {
 WRITE_MAX = 1 << 30  # bytes per call; Linux takes no more than 2 GiB at once
 FSYNC_THREADS = 4  # how many files can be synced at the same time
 
-force_out = getattr(os, "fdatasync", os.fsync)
+
+def full_fsync(fd: int) -> None:
+    """Write a file or folder through to the disk.  On macOS, a plain fsync leaves the data in the drive's cache."""
+    if hasattr(fcntl, "F_FULLFSYNC"):
+        try:
+            fcntl.fcntl(fd, fcntl.F_FULLFSYNC)
+            return
+        except OSError as error:
+            if error.errno not in (errno.ENOTSUP, errno.ENOTTY, errno.EINVAL):  # some file systems lack it
+                raise
+    os.fsync(fd)
+
+
+force_out = full_fsync if hasattr(fcntl, "F_FULLFSYNC") else getattr(os, "fdatasync", os.fsync)
 
 
 class RealFile:
@@ -228,7 +241,7 @@ class RealDisk:
     def fsync_dir(self, path: str) -> None:
         fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
-            os.fsync(fd)
+            full_fsync(fd)
         finally:
             os.close(fd)
 

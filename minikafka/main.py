@@ -6,7 +6,6 @@ import gc
 import logging
 import os
 import re
-import resource
 import socket
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -28,6 +27,7 @@ from serving.config import Given, SettingError
 from serving.encodings import decode_properties
 from serving.garbage import collect_seldom
 from serving.logs import LEVELS
+from serving.open_files import allow_many_files
 from serving.program import Process, Program, StartError
 from serving.program import main as run
 from serving.readers import Include, read_environment, read_properties
@@ -156,9 +156,7 @@ def make_admin(node: Node) -> Admin:
 
 def raise_file_limit() -> None:
     """Raise the limit on open files as far as the system allows: a broker has many segments and sockets."""
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    if soft < hard:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
+    allow_many_files()
 
 
 def arguments_of(argv: Sequence[str]) -> list[str]:

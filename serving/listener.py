@@ -26,6 +26,7 @@ from typing import Any
 OPTIONAL_ERRORS = (errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT, errno.ENOPROTOOPT, errno.EPROTONOSUPPORT)
 KEEPALIVE_MAX = 32767
 """The longest silence in seconds that Linux accepts for TCP_KEEPIDLE."""
+TCP_KEEPIDLE: int = vars(socket).get("TCP_KEEPIDLE") or vars(socket)["TCP_KEEPALIVE"]  # the second is its name on macOS
 EVERYWHERE = {"*": "0.0.0.0", "::*": "::"}
 
 
@@ -184,7 +185,7 @@ class Listener:
             with contextlib.suppress(OSError), socket.socket(fileno=os.dup(listening.fileno())) as sock:
                 sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, int(seconds > 0))
                 if seconds:
-                    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, min(seconds, KEEPALIVE_MAX))
+                    sock.setsockopt(socket.IPPROTO_TCP, TCP_KEEPIDLE, min(seconds, KEEPALIVE_MAX))
                     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, min(max(seconds // 3, 1), KEEPALIVE_MAX))
                     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, 3)
 

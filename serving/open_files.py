@@ -3,10 +3,14 @@
 import resource
 from contextlib import suppress
 
+OPEN_MAX = 10240
+"""The highest soft limit that every macOS accepts.  There the hard limit is "unlimited", which it may refuse."""
+
 
 def allow_many_files() -> int:
     """Raise the soft limit to the hard one if the system allows it, and return the limit that is in force."""
-    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    with suppress(ValueError, OSError):
-        resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    for wanted in (max(soft, OPEN_MAX), hard):
+        with suppress(ValueError, OSError):
+            resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
     return resource.getrlimit(resource.RLIMIT_NOFILE)[0]

@@ -107,7 +107,7 @@ def metrics_of(server: Server, each_queue: bool) -> list[Metric]:
         Metric("process_resident_memory_bytes", "gauge", "Memory that the process uses.", resident_octets),
         Metric("resident_memory_limit_bytes", "gauge", "Limit of the memory alarm.", lambda: alarm_limit(broker)),
         Metric("disk_space_available_bytes", "gauge", "Free octets of the disk.", lambda: server.disk_free() or 0),
-        Metric("process_open_fds", "gauge", "Open files and sockets.", lambda: len(os.listdir("/proc/self/fd"))),
+        Metric("process_open_fds", "gauge", "Open files and sockets.", lambda: len(os.listdir("/dev/fd"))),
         Metric("process_max_fds", "gauge", "Limit of open files and sockets.", open_files_max),
         Metric("process_open_tcp_sockets", "gauge", "Open sockets.", lambda: len(broker.sessions)),
         Metric("process_max_tcp_sockets", "gauge", "Limit of open sockets.", open_files_max),

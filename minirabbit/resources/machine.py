@@ -13,6 +13,7 @@ from pathlib import Path
 
 from serving.clock import SystemClock, steady_ms
 from serving.open_files import allow_many_files as allow_many_files
+from serving.resident_memory import resident_bytes
 
 CONTAINER_LIMITS = ("/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes")
 """Where Linux says how much memory a container may use: control groups of version 2 and of version 1."""
@@ -52,7 +53,7 @@ def free_octets_at(folder: str) -> Callable[[], int | None]:
 
 def resident_octets() -> int:
     """The memory that the process holds, as the kernel counts it."""
-    return int(Path("/proc/self/statm").read_text().split()[1]) * resource.getpagesize()
+    return resident_bytes()
 
 
 def open_files_max() -> int:

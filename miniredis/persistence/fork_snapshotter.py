@@ -36,7 +36,7 @@ PR_SET_PDEATHSIG = 1
 # busy with the whole file, and the fsync of the append-only file would wait behind it.
 REPORT_EVERY = 4 * 1024 * 1024
 
-_prctl = ctypes.CDLL(None, use_errno=True).prctl
+_prctl = getattr(ctypes.CDLL(None, use_errno=True), "prctl", None)  # only Linux has it
 
 
 class ForkSnapshotter:
@@ -67,7 +67,8 @@ class ForkSnapshotter:
 
     def _be_the_child(self, parent: int, report: int, path: str, chunks: Chunks) -> NoReturn:
         try:
-            _prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
+            if _prctl:
+                _prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
             if os.getppid() != parent:
                 os._exit(1)
             forget_signals()

@@ -16,13 +16,14 @@ import sys
 from collections.abc import Callable, Collection, Sequence
 from pathlib import Path
 
-from durable.real_disk import RealDisk
+from durable.real_disk import RealDisk, full_fsync
 from miniredis.acl.files import PASSWORD_IGNORED, own_lines, users_of_file, with_user_lines
 from miniredis.process.host import ProcessFacts, ProcessUse, ShutdownWish
 from serving.config import Given, SettingError, Settings
 from serving.encodings import decode_bytes
 from serving.program import StartError, include_files
 from serving.readers import read_redis_conf
+from serving.resident_memory import resident_bytes
 
 PAGE = os.sysconf("SC_PAGE_SIZE")
 
@@ -66,9 +67,9 @@ class Machine:
         """Return the memory and CPU time that the process uses."""
         own = resource.getrusage(resource.RUSAGE_SELF)
         children = resource.getrusage(resource.RUSAGE_CHILDREN)
-        thread = resource.getrusage(resource.RUSAGE_THREAD)
+        thread = resource.getrusage(getattr(resource, "RUSAGE_THREAD", resource.RUSAGE_SELF))  # macOS has none
         return ProcessUse(
-            resident_bytes=int(Path("/proc/self/statm").read_text().split()[1]) * PAGE,
+            resident_bytes=resident_bytes(),
             system_seconds=own.ru_stime,
             user_seconds=own.ru_utime,
             children_system_seconds=children.ru_stime,
@@ -153,7 +154,7 @@ class Machine:
                 os.fchmod(file.fileno(), mode)
             file.write(content)
             file.flush()
-            os.fsync(file.fileno())
+            full_fsync(file.fileno())
         aside.replace(path)
         RealDisk().fsync_dir(str(path.parent))
 
