@@ -7,6 +7,7 @@ from aiohttp import web
 
 from ..cluster.buckets import switch_of
 from ..errors import BadRequest, KvError, NotFound
+from ..inspection import copy_of, status_of
 from ..node import Node
 from ..stats import ring_of, stats_of
 from . import buckets, objects
@@ -41,6 +42,14 @@ async def stats(call: Call) -> web.Response:
 
 async def ring(call: Call) -> web.Response:
     return web.json_response(ring_of(call.node))
+
+
+async def status(call: Call) -> web.Response:
+    return web.json_response(status_of(call.node))
+
+
+async def own_copy(call: Call) -> web.Response:
+    return web.json_response(copy_of(call.node, call.key))
 
 
 async def leave(call: Call) -> web.Response:
@@ -89,6 +98,7 @@ ROUTES: dict[str, dict[str, Handler]] = {
     KEY: OBJECT,
     "/ping": {"GET": ping},
     KEY + "/preflist": {"GET": objects.preflist},
+    KEY + "/copy": {"GET": own_copy},
     BUCKET + "/keys": {"GET": buckets.list_names, "POST": objects.create},
     BUCKET + "/props": {**PROPERTIES, "DELETE": buckets.reset_properties},
     TYPE + "/buckets": {"GET": buckets.list_names},
@@ -96,6 +106,7 @@ ROUTES: dict[str, dict[str, Handler]] = {
     "": {"GET": resources},
     "/stats": {"GET": stats},
     "/admin/ring": {"GET": ring},
+    "/admin/status": {"GET": status},
     "/admin/leave": {"POST": leave},
     "/admin/remove": {"POST": remove},
     "/admin/repair": {"POST": repair},
