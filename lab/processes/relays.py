@@ -7,120 +7,219 @@ without root (as `iptables` or `tc netem` would need).  A relay cannot lose or r
 anyway, and a program would only see a delay.
 
     delay_s     each piece waits that long, in order; several pieces can wait at once
-    hold()      bytes wait and connections stay open until `release()`, as with a paused switch
+    hold()      bytes wait, and old and new connections stay open until `release()`, as with a paused switch
     cut()       every connection is reset, new ones too, until `heal()`, as in the end with a pulled cable
+    refuse()    nothing listens until `listen()`, as on the port of a dead process
     forwarded, returned    bytes that reached the target, and that came back
+
+Next: links.py puts relays between all nodes of a cluster.
 """
 
 import asyncio
 import socket
 import struct
+from collections import deque
 from contextlib import suppress
+from typing import cast
 
 PIECE_BYTES = 65536
 LINGER_ZERO = struct.pack("ii", 1, 0)  # on, zero seconds: close() sends a reset
-QUEUED_PIECES_MAX = 64  # per direction; beyond that the sender gets backpressure, as on a full link
+QUEUED_PIECES_MAX = 64  # of that size, per direction; beyond that the sender gets backpressure, as on a full link
 
 
 class Relay:
     """One listening port in front of one target.  `async with` starts and stops it."""
 
     def __init__(self, target_port: int, target_host: str = "127.0.0.1", delay_s: float = 0.0) -> None:
-        self.delay_s = delay_s
-        self.port = 0  # known once started
+        self.target_port, self.target_host, self.delay_s = target_port, target_host, delay_s
+        self.port = 0  # the kernel chooses it, unless it is set before the start
         self.forwarded = self.returned = 0
-        self._target = target_host, target_port
-        self._flowing = asyncio.Event()
-        self._flowing.set()
-        self._is_cut = False
-        self._links: set[asyncio.Task[None]] = set()
+        self.flowing = asyncio.Event()
+        self.flowing.set()
+        self.sides: set[Side] = set()
+        self._is_cut = self._listens = False
+        self._joining: set[asyncio.Task[None]] = set()
 
     async def __aenter__(self) -> "Relay":
-        self._server = await asyncio.start_server(self._accepted, "127.0.0.1", 0)
-        self.port = self._server.sockets[0].getsockname()[1]
+        self.bind()
+        self.listen()
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        self._server.close()
-        self._drop_links()
-        await asyncio.gather(*self._links, return_exceptions=True)
+        self.close()
+        await asyncio.gather(*self._joining, return_exceptions=True)
+
+    def bind(self) -> None:
+        """Take a port without listening on it, so that the kernel gives it to nobody else.  Raises OSError."""
+        self._socket = socket.socket()
+        self._socket.setblocking(False)
+        self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        self._socket.bind(("127.0.0.1", self.port))
+        self.port = self._socket.getsockname()[1]
+
+    def listen(self) -> None:
+        """Accept connections on the port that `bind` has taken."""
+        if not self._listens:
+            self._listens = True
+            self._socket.listen(socket.SOMAXCONN)
+            asyncio.get_running_loop().add_reader(self._socket.fileno(), self._accept)
+
+    def refuse(self) -> None:
+        """Refuse new connections, but keep the port and the open connections."""
+        if self._listens:
+            self._close_socket()  # a socket cannot stop listening
+            self.bind()
+
+    def close(self) -> None:
+        """Give up the port, and reset all connections."""
+        self._close_socket()
+        self._drop_connections()
 
     def hold(self) -> None:
-        self._flowing.clear()
+        self.flowing.clear()
 
     def release(self) -> None:
-        self._flowing.set()
+        self.flowing.set()
+        for side in list(self.sides):
+            side.pass_on()
+            side.other.pass_on()  # it may be closed, with its last pieces still waiting
 
     def cut(self) -> None:
         self._is_cut = True
-        self._drop_links()
+        self._drop_connections()
 
     def heal(self) -> None:
         self._is_cut = False
 
-    def _drop_links(self) -> None:
-        for link in self._links:
-            link.cancel()
+    def _close_socket(self) -> None:
+        if self._listens:
+            self._listens = False
+            asyncio.get_running_loop().remove_reader(self._socket.fileno())
+        self._socket.close()
 
-    async def _accepted(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        if self._is_cut:
-            reset(writer)
-            return
-        link = asyncio.current_task()
-        assert link is not None
-        self._links.add(link)
-        try:
-            await self._join(reader, writer)
-        except asyncio.CancelledError:
-            pass  # the link was cut; asyncio would log the cancellation as an error
-        finally:
-            self._links.discard(link)
-            reset(writer)
+    def _drop_connections(self) -> None:
+        for task in self._joining:
+            task.cancel()
+        for side in list(self.sides):
+            side.abort()
 
-    async def _join(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """Relay both directions until both have ended or one is broken."""
+    def _accept(self) -> None:
         with suppress(OSError):
-            far_reader, far_writer = await asyncio.open_connection(*self._target)
-            try:
-                async with asyncio.TaskGroup() as directions:
-                    directions.create_task(self._pump(reader, far_writer, "forwarded"))
-                    directions.create_task(self._pump(far_reader, writer, "returned"))
-            except* OSError:
-                pass
-            finally:
-                reset(far_writer)
+            task = asyncio.create_task(self._join(self._socket.accept()[0]))
+            self._joining.add(task)
+            task.add_done_callback(self._joining.discard)
 
-    async def _pump(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, direction: str) -> None:
-        """Relay one direction.  Reading and writing are separate tasks, so that a delay does not lower the rate."""
-        pieces: asyncio.Queue[tuple[float, bytes]] = asyncio.Queue(QUEUED_PIECES_MAX)
-        now = asyncio.get_running_loop().time
-
-        async def fill() -> None:
-            data = None
-            while data != b"":
-                data = await reader.read(PIECE_BYTES)
-                await pieces.put((now() + self.delay_s, data))
-
-        async def empty() -> None:
-            while True:
-                due, data = await pieces.get()
-                if (wait_s := due - now()) > 0:
-                    await asyncio.sleep(wait_s)
-                await self._flowing.wait()
-                if not data:
-                    writer.write_eof()
-                    return
-                writer.write(data)
-                await writer.drain()
-                setattr(self, direction, getattr(self, direction) + len(data))
-
-        async with asyncio.TaskGroup() as both:
-            both.create_task(fill())
-            both.create_task(empty())
+    async def _join(self, accepted: socket.socket) -> None:
+        """Connect a new client with the target, as soon as the relay is not held."""
+        loop = asyncio.get_running_loop()
+        near, far = Side(self, "forwarded"), Side(self, "returned")
+        near.other, far.other, near.joining = far, near, asyncio.current_task()
+        try:
+            with suppress(OSError):
+                await loop.connect_accepted_socket(lambda: near, accepted)
+                if not self._is_cut:
+                    await self.flowing.wait()
+                    await loop.create_connection(lambda: far, self.target_host, self.target_port)
+                    near.joining = None
+        finally:
+            if near.joining:
+                near.abort()
+                far.abort()
 
 
-def reset(writer: asyncio.StreamWriter) -> None:
+class Side(asyncio.Protocol):
+    """One of the two sockets of a relayed connection.  What it reads waits here until the `other` one may write it."""
+
+    other: "Side"
+
+    def __init__(self, relay: Relay, counter: str) -> None:
+        self._relay, self._counter = relay, counter
+        self._loop = asyncio.get_running_loop()
+        self.joining: asyncio.Task[None] | None = None  # the task that has yet to dial the target
+        self._transport: asyncio.Transport | None = None
+        self._pieces: deque[tuple[float, bytes | None]] = deque()  # when each is due; b"" is the end, None a reset
+        self._queued_bytes = 0
+        self._timer: asyncio.TimerHandle | None = None
+        self._can_write = self._has_ended = self._is_paused = False
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = cast(asyncio.Transport, transport)
+        self._relay.sides.add(self)
+        self.resume_writing()
+
+    def data_received(self, data: bytes) -> None:
+        self._queued_bytes += len(data)
+        self._queue(data)
+
+    def eof_received(self) -> bool:
+        self._queue(b"")
+        return True  # the other direction stays open
+
+    def connection_lost(self, error: Exception | None) -> None:
+        self._relay.sides.discard(self)
+        self._transport = None
+        self._queue(None)
+        self.resume_writing()  # what waits for this side is dropped
+
+    def pause_writing(self) -> None:
+        self._can_write = False
+
+    def resume_writing(self) -> None:
+        self._can_write = True
+        self.other.pass_on()
+
+    def abort(self) -> None:
+        """Close with a TCP reset, unless the socket is closing already."""
+        if self._transport and not self._transport.is_closing():
+            reset(self._transport)
+
+    def _queue(self, piece: bytes | None) -> None:
+        if not piece and self.joining and not self._relay.flowing.is_set():
+            self.joining.cancel()  # the client has given up; a long hold would otherwise collect all its attempts
+            return
+        self._pieces.append((self._loop.time() + self._relay.delay_s if self._relay.delay_s else 0, piece))
+        self.pass_on()
+
+    def pass_on(self) -> None:
+        """Hand the pieces that are due to the other side, and read only while there is room for more."""
+        while self._pieces and self._relay.flowing.is_set() and self.other._can_write and not self._timer:
+            due, piece = self._pieces[0]
+            if due and due > self._loop.time():
+                self._timer = self._loop.call_at(due, self._wake)
+            else:
+                self._pieces.popleft()
+                self._deliver(piece)
+        is_full = self._queued_bytes > QUEUED_PIECES_MAX * PIECE_BYTES
+        if is_full != self._is_paused and self._transport and not self._transport.is_closing():
+            self._is_paused = is_full
+            self._transport.pause_reading() if is_full else self._transport.resume_reading()
+
+    def _wake(self) -> None:
+        self._timer = None
+        self.pass_on()
+
+    def _deliver(self, piece: bytes | None) -> None:
+        self._queued_bytes -= len(piece or b"")
+        transport = self.other._transport
+        if transport is None or transport.is_closing():
+            return
+        if piece:
+            transport.write(piece)
+            setattr(self._relay, self._counter, getattr(self._relay, self._counter) + len(piece))
+        elif piece is None:
+            reset(transport)
+        elif self.other._has_ended:  # both directions have ended
+            transport.close()
+            if self._transport:
+                self._transport.close()
+        else:
+            self._has_ended = True
+            with suppress(OSError):
+                transport.write_eof()
+
+
+def reset(writer: asyncio.StreamWriter | asyncio.Transport) -> None:
     """Close with a TCP reset.  This has no effect if both ends have already closed normally."""
     with suppress(OSError):
         writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, LINGER_ZERO)
-    writer.transport.abort()
+    (writer.transport if isinstance(writer, asyncio.StreamWriter) else writer).abort()
