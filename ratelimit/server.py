@@ -90,6 +90,7 @@ class Server:
         self.now_ms = now_ms
         self.admin: Any = None  # /metrics and /health, if `admin-port` is set
         self.decided: dict[tuple[str, str], int] = {}  # by policy and result: see `decide`
+        self.verdicts = {True: 0, False: 0}  # how many requests were allowed, and how many were not
         self.answered: dict[tuple[str, str], int] = {}  # by route and status
         self.busiest = Busiest(now_ms())
         if isinstance(store, MemoryStore):
@@ -154,6 +155,7 @@ class Server:
     async def decide(self, rules: RuleSet, asked: Asked) -> Verdict:
         """Ask the store, count the result for the metrics, and return the verdict.  HTTP and gRPC both come here."""
         verdict = await rules.decide_async(asked, self._asked)
+        self.verdicts[verdict.allowed] += 1
         now_ms = self.now_ms()
         for ask in asked.asks:
             self.busiest.count(ask.key, verdict.allowed, now_ms)

@@ -9,7 +9,7 @@ Source: the HTTP API documentation of RabbitMQ's management plugin; a real one's
 from collections.abc import Callable
 from typing import Any
 
-from minirabbit.management import clients, limits, messages, node, objects, people
+from minirabbit.management import clients, limits, messages, node, objects, people, summary
 from minirabbit.management.call import Call, Needs
 
 Answer = Callable[[Call], Any]
@@ -21,6 +21,7 @@ BETWEEN = "/bindings/{vhost}/e/{source}/{kind:[eq]}/{destination}"
 ROUTES: tuple[tuple[str, str, Needs, Answer], ...] = (
     # The broker as a whole.
     ("GET", "/overview", ANY, node.overview),
+    ("GET", "/summary", MONITOR, summary.summary),
     ("GET", "/cluster-name", ANY, node.cluster_name),
     ("PUT", "/cluster-name", ADMIN, node.put_cluster_name),
     ("GET", "/nodes", MONITOR, node.nodes),

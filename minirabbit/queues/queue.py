@@ -61,7 +61,8 @@ class Queue:
     unacked       deliveries that are not acknowledged;  unacked_bytes: the bytes of their bodies
     persistent_count   the ready and unacknowledged messages that would survive a restart
     held_letters  the dead letters that wait for their targets; None unless a quorum queue has had some
-    published, delivered, delivered_no_ack, redelivered, acked, got, got_no_ack, get_empty   counted since the declaration
+    published, delivered, delivered_no_ack, redelivered, acked, got, got_no_ack, get_empty, dead_lettered
+                  counted since the declaration
     """
 
     kind = CLASSIC
@@ -72,10 +73,10 @@ class Queue:
 
     __slots__ = (
         "_expiry_at", "_last_position", "_logged_unacked", "_may_expire", "_store", "_subscribers", "_timers",
-        "_waiting", "_warned", "acked", "arguments", "auto_delete", "deleted", "delivered", "delivered_no_ack",
-        "durable", "far_bytes", "get_empty", "got", "got_no_ack", "held_letters", "host", "max_priority", "name",
-        "number", "owner", "persistent_count", "published", "ready", "ready_bytes", "redelivered", "rules", "survives",
-        "unacked", "unacked_bytes", "used_at",
+        "_waiting", "_warned", "acked", "arguments", "auto_delete", "dead_lettered", "deleted", "delivered",
+        "delivered_no_ack", "durable", "far_bytes", "get_empty", "got", "got_no_ack", "held_letters", "host",
+        "max_priority", "name", "number", "owner", "persistent_count", "published", "ready", "ready_bytes",
+        "redelivered", "rules", "survives", "unacked", "unacked_bytes", "used_at",
     )  # fmt: skip
 
     def __init__(
@@ -102,7 +103,7 @@ class Queue:
         self.deleted = False
         self.ready = self.ready_bytes = self.far_bytes = self.unacked = self.unacked_bytes = 0
         self.published = self.delivered = self.delivered_no_ack = self.redelivered = self.acked = 0
-        self.got = self.got_no_ack = self.get_empty = self.persistent_count = 0
+        self.got = self.got_no_ack = self.get_empty = self.persistent_count = self.dead_lettered = 0
         self.held_letters: HeldLetters | None = None
         self.max_priority = int(self.arguments.get("x-max-priority", 0))
         self.used_at = host.now_ms
@@ -378,6 +379,7 @@ class Queue:
     def _dead_letter(self, message: Message, reason: str) -> None:
         """Hand a message to the host, which publishes it to the dead-letter exchange."""
         if self.rules.dead_letter_exchange is not None:
+            self.dead_lettered += 1
             self.host.dead_letter(self, message, reason)
 
     # -- limits ---------------------------------------------------------------------------------------------------

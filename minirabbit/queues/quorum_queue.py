@@ -86,6 +86,7 @@ class QuorumQueue(Queue):
             return
         if self.held_letters is None:
             self.held_letters = HeldLetters(self)
+        self.dead_lettered += 1
         self.held_letters.hold(message, reason)
 
     def use_policy(self, definition: Mapping[str, Any]) -> None:

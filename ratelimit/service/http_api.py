@@ -6,6 +6,7 @@
     GET    /limits/{key}    what a key has left; changes nothing            ?rule=NAME
     DELETE /limits/{key}    forget what a key has spent                     ?rule=NAME
     GET    /rules           what is limited, and whether the file is valid
+    GET    /status          how many requests were allowed and denied, and whether the store answers
     GET    /busiest         the keys with the most hits                     ?top=20
 
 Every response of /check and /auth carries the header fields that the application's own responses should carry.  An invalid
@@ -78,6 +79,7 @@ class HttpApi:
                 web.get("/limits/{key:.+}", self._get_limits),
                 web.delete("/limits/{key:.+}", self._delete_limits),
                 web.get("/rules", self._get_rules),
+                web.get("/status", self._get_status),
                 web.get("/busiest", self._get_busiest),
             ]
         )
@@ -210,6 +212,19 @@ class HttpApi:
                 "rules": [described_rule(rule) for rule in file.rules.rules],
             }
         )
+
+    async def _get_status(self, request: web.Request) -> web.Response:
+        server, store = self._server, self._store
+        policies = [
+            {"name": policy.name, "limit": str(policy.limit), "algorithm": policy.limit.algorithm}
+            | {result: server.decided.get((policy.name, result), 0) for result in ("allowed", "denied")}
+            for policy in server.rules_file.rules.policies()
+        ]
+        about_store = {"kind": "memory", "answers": True, "decided_without": 0}
+        if isinstance(store, GuardedStore):  # only requests show whether the store answers
+            about_store = {"kind": "redis", "answers": not store.outage.lasts, "decided_without": store.failures}
+        verdicts = {"allowed": server.verdicts[True], "denied": server.verdicts[False]}
+        return json_response({**verdicts, "store": about_store, "policies": policies})
 
     async def _get_busiest(self, request: web.Request) -> web.Response:
         text = request.query.get("top", "20")

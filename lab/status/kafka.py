@@ -1,0 +1,301 @@
+"""The state of a Kafka cluster, read through Kafka's own protocol.
+
+    every broker          the offset of its metadata, its groups, and the log end of each of its replicas
+    every controller      whether it is the active one
+    the freshest broker   the brokers and the partitions; a broker that is cut off has older metadata
+    every leader          the high watermarks
+
+All nodes are asked at the same time.  A node that fails is left out of the later steps, so it is waited for only once.
+"""
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from contextlib import closing, suppress
+from typing import Any
+
+from minikafka.client.admin import BROKER
+from minikafka.client.cluster import Address, parse_bootstrap
+from minikafka.client.connection import ClientConnection, connect
+from minikafka.client.consumer import Consumed, Fetched, records_of
+from minikafka.client.offsets import EARLIEST, LATEST, Place
+from minikafka.controller_channel import wrap
+from minikafka.peer_link import dial
+from minikafka.records.batch import BadBatch
+from minikafka.wire.apis import APIS
+from minikafka.wire.compile import decode
+from minikafka.wire.errors import KafkaError
+from minikafka.wire.messages.cluster import ApiVersionsRequest, DescribeQuorumRequest, DescribeQuorumResponse
+from minikafka.wire.messages.configs import DescribeConfigsRequest
+from minikafka.wire.messages.controller import EnvelopeRequest
+from minikafka.wire.messages.fetch import FetchRequest, ListOffsetsRequest
+from minikafka.wire.messages.groups import DescribeGroupsRequest, ListGroupsRequest
+from minikafka.wire.messages.metadata import DescribeClusterRequest, MetadataRequest, MetadataResponse
+from minikafka.wire.messages.offsets import OffsetFetchRequest
+
+CONSUMER, DEBUGGER = -1, -2
+"""Who asks for the latest offset.  A leader tells a consumer the high watermark; any replica tells a debugger its log end."""
+GROUPS_MAX = 20  # of each broker
+FETCH_BYTES = 256 * 1024
+TEXT_BYTES = 200  # of each key and value
+
+Status = dict[str, Any]
+
+
+def read(addresses: Sequence[str], patience_s: float = 1.0, limit: int = 100, topic: str | None = None) -> Status:
+    """Return the brokers, the controller, the first `limit` partitions, the groups, and totals.
+
+    The partitions are those of `topic`, or of all topics except Kafka's internal ones.  What no node has told is None.
+    Raises ConnectionError if no broker answers.
+    """
+
+    async def run() -> Status:
+        with closing(Nodes(patience_s)) as nodes:
+            await nodes.find(addresses)
+            controller, status = await asyncio.gather(active_controller(nodes), cluster_of(nodes, limit, topic))
+            return {"controller": controller, **status}
+
+    return asyncio.run(run())
+
+
+def last_records(addresses: Sequence[str], topic: str, count: int = 10, patience_s: float = 1.0) -> list[Status]:
+    """Return the newest `count` committed records of a topic, oldest first.  Raises ConnectionError."""
+
+    async def run() -> list[Consumed]:
+        with closing(Nodes(patience_s)) as nodes:
+            await nodes.find(addresses)
+            found = await nodes.topics(topic)
+            tails = [tails_of(nodes, broker, each, count) for each in found for broker in nodes.brokers]
+            return [record for tail in await asyncio.gather(*tails) for record in tail]
+
+    def text(data: bytes | None) -> str | None:
+        return None if data is None else bytes(data[:TEXT_BYTES]).decode(errors="backslashreplace")
+
+    records = sorted(asyncio.run(run()), key=lambda record: (record.timestamp_ms, record.offset))
+    return [
+        {"partition": each.partition, "offset": each.offset, "timestamp_ms": each.timestamp_ms}
+        | {"key": text(each.key), "value": text(each.value)}
+        for each in records[-count:]
+    ]
+
+
+class Nodes:
+    """A connection to each node that answers.  Unlike `Cluster`, it never retries, since a failure is a result here."""
+
+    def __init__(self, patience_s: float) -> None:
+        self.patience_s = patience_s
+        self.brokers: dict[int, Any] = {}  # as DescribeCluster lists them, with the fenced ones
+        self._connections: dict[Address, ClientConnection | None] = {}
+        self._metadata_offsets: dict[Address, int] = {}
+
+    def close(self) -> None:
+        for connection in self._connections.values():
+            if connection is not None:
+                connection.close()
+
+    async def ask(self, node: int | Address, request: Any) -> Any:
+        """Return the response of the broker with that id, or of the node at that address.  Return None if it fails."""
+        address = self.address_of(node) if isinstance(node, int) else node
+        if address is None:
+            return None
+        with suppress(OSError, KafkaError):
+            if address not in self._connections:
+                self._connections[address] = None
+                self._connections[address] = await connect(*address, "mini-status", lambda _: None, self.patience_s)
+            if (connection := self._connections[address]) is not None:
+                return await connection.ask(request, self.patience_s)
+        return None
+
+    def address_of(self, broker: int) -> Address | None:
+        return (self.brokers[broker].host, self.brokers[broker].port) if broker in self.brokers else None
+
+    def answers(self, broker: int) -> bool:
+        return self.address_of(broker) in self._metadata_offsets
+
+    async def find(self, addresses: Sequence[str]) -> None:
+        """Connect to `addresses`, and to the further brokers that they name.  Raises ConnectionError."""
+        await asyncio.gather(*map(self._greet, set(parse_bootstrap(",".join(addresses)))))
+        described = await self._ask_freshest(DescribeClusterRequest(include_fenced_brokers=True))
+        self.brokers = {each.broker_id: each for each in sorted(described.brokers, key=lambda each: each.broker_id)}
+        further = {(each.host, each.port) for each in described.brokers} - self._connections.keys()
+        await asyncio.gather(*map(self._greet, further))
+
+    async def topics(self, name: str | None) -> list[MetadataResponse.Topic]:
+        """Return the topic of that name if it exists, or all topics.  Raises ConnectionError."""
+        names = None if name is None else [MetadataRequest.Topic(name=name)]
+        response = await self._ask_freshest(MetadataRequest(topics=names, allow_auto_topic_creation=False))
+        return sorted((each for each in response.topics if each.partitions), key=lambda each: each.name)
+
+    async def _greet(self, address: Address) -> None:
+        hello = ApiVersionsRequest(client_software_name="mini", client_software_version="1")
+        if response := await self.ask(address, hello):
+            self._metadata_offsets[address] = response.finalized_features_epoch
+
+    async def _ask_freshest(self, request: Any) -> Any:
+        for address in sorted(self._metadata_offsets, key=lambda each: -self._metadata_offsets[each]):
+            if response := await self.ask(address, request):
+                return response
+        asked = ", ".join(f"{host}:{port}" for host, port in sorted(self._connections))
+        raise ConnectionError(f"no broker answers at {asked}")
+
+
+async def active_controller(nodes: Nodes) -> Status | None:
+    """Return the id and epoch of the active controller, or None.
+
+    The controllers are asked directly.  A broker would forward the request, and wait while no controller is active.
+    """
+
+    async def voters_known_to(broker: int) -> list[Address]:
+        keys = ["controller.quorum.voters"]
+        own = DescribeConfigsRequest.Resource(resource_type=BROKER, resource_name=str(broker), configuration_keys=keys)
+        response = await nodes.ask(broker, DescribeConfigsRequest(resources=[own]))
+        text = "".join(each.value or "" for each in response.results[0].configs) if response else ""
+        voters = dict(voter.split("@") for voter in text.split(",") if "@" in voter)
+        # A broker that is a controller names only itself, because it may reach the others through relays.
+        return parse_bootstrap(voters.get(str(broker)) or ",".join(voters.values())) if voters else []
+
+    voters = {voter for some in await asyncio.gather(*map(voters_known_to, nodes.brokers)) for voter in some}
+    claims = await asyncio.gather(*(claim_of(voter, nodes.patience_s) for voter in voters))
+    return max(filter(None, claims), key=lambda claim: claim["epoch"], default=None)
+
+
+async def claim_of(controller: Address, patience_s: float) -> Status | None:
+    """Return a controller's id and epoch if it says that it is the active one.  It takes requests only in an Envelope."""
+    Topic, envelope = DescribeQuorumRequest.Topic, EnvelopeRequest.__api_key__
+    log = Topic(topic_name="__cluster_metadata", partitions=[Topic.Partition(partition_index=0)])
+    with suppress(OSError, KafkaError):
+        dialling = dial(ClientConnection, *controller, "mini-status", lambda _: None)
+        with closing(await asyncio.wait_for(dialling, patience_s)) as connection:
+            connection.versions[envelope] = (0, 0)
+            response = await connection.ask(wrap(DescribeQuorumRequest(topics=[log])), patience_s)
+        if not response.error_code:
+            version = APIS[DescribeQuorumRequest.__api_key__].newest
+            found = decode(DescribeQuorumResponse, version, response.response_data)[0].topics[0].partitions[0]
+            return {"id": found.leader_id, "epoch": found.leader_epoch}
+    return None
+
+
+async def cluster_of(nodes: Nodes, limit: int, topic: str | None) -> Status:
+    """Return all of the status except the controller."""
+    # Learn the partitions and the groups, and choose what is shown.
+    topics = [each for each in await nodes.topics(None) if (each.name == topic if topic else not each.is_internal)]
+    partitions = {(found.name or "", each.partition_index): each for found in topics for each in found.partitions}
+    shown = sorted(partitions)[:limit]
+    listed = await asyncio.gather(*(groups_of(nodes, broker) for broker in nodes.brokers))
+    groups = sorted((group for _, some in listed for group in some), key=lambda group: group["name"])
+    committed = {place for group in groups for place in group["committed"] if place in partitions}
+
+    # Each broker tells its log ends, and the high watermarks of the partitions that it leads.
+    log_ends: dict[int, dict[Place, int]] = {}
+    high_watermarks: dict[Place, int] = {}
+
+    async def ask_for_offsets(broker: int) -> None:
+        held = [place for place in shown if broker in partitions[place].replica_nodes]
+        led = [place for place in {*shown, *committed} if partitions[place].leader_id == broker]
+        high_watermarks.update(await offsets_of(nodes, broker, led, LATEST, CONSUMER))
+        log_ends[broker] = await offsets_of(nodes, broker, held, LATEST, DEBUGGER)
+
+    await asyncio.gather(*map(ask_for_offsets, nodes.brokers))
+    for group in groups:
+        offsets = {place: offset for place, offset in group.pop("committed").items() if place in partitions}
+        lags = [max(0, high_watermarks[place] - at) for place, at in offsets.items() if place in high_watermarks]
+        group["topics"] = sorted({name for name, _ in offsets})[:limit]
+        group["lag"] = sum(lags) if offsets and len(lags) == len(offsets) else None
+
+    # Put it all together.
+    def broker_row(broker: int, described: Any) -> Status:
+        leads = sum(each.leader_id == broker for each in partitions.values())
+        state = {"fenced": described.is_fenced, "answers": nodes.answers(broker), "leads": leads}
+        return {"id": broker, "address": f"{described.host}:{described.port}", **state}
+
+    def partition_row(place: Place) -> Status:
+        each = partitions[place]
+        return {
+            "topic": place[0],
+            "index": place[1],
+            "leader": each.leader_id if each.leader_id >= 0 else None,
+            "leader_epoch": each.leader_epoch,
+            "replicas": each.replica_nodes,
+            "isr": each.isr_nodes,
+            "log_ends": [log_ends.get(broker, {}).get(place) for broker in each.replica_nodes],
+            "high_watermark": high_watermarks.get(place),
+        }
+
+    return {
+        "brokers": [broker_row(*each) for each in nodes.brokers.items()],
+        "topics": [{"name": each.name, "partitions": len(each.partitions)} for each in topics[:limit]],
+        "partitions": [partition_row(place) for place in shown],
+        "groups": groups,
+        "totals": {
+            "topics": len(topics),
+            "partitions": len(partitions),
+            "under_replicated": sum(len(each.isr_nodes) < len(each.replica_nodes) for each in partitions.values()),
+            "leaderless": sum(each.leader_id < 0 for each in partitions.values()),
+            "groups": sum(count for count, _ in listed),
+        },
+    }
+
+
+async def groups_of(nodes: Nodes, broker: int) -> tuple[int, list[Status]]:
+    """Return how many groups a broker coordinates, and the first of them with their committed offsets."""
+    listed = None if nodes.brokers[broker].is_fenced else await nodes.ask(broker, ListGroupsRequest())
+    if not listed or not listed.groups:
+        return 0, []
+    names = sorted(each.group_id for each in listed.groups)[:GROUPS_MAX]
+    described = await nodes.ask(broker, DescribeGroupsRequest(groups=names))
+    wanted = [OffsetFetchRequest.Group(group_id=name, topics=None) for name in names]
+    fetched = await nodes.ask(broker, OffsetFetchRequest(groups=wanted, topics=None))
+    if not described or not fetched:
+        return len(listed.groups), []
+    committed: dict[str, dict[Place, int]] = defaultdict(dict)
+    for group in fetched.groups:
+        for topic in group.topics:
+            committed[group.group_id] |= {
+                (topic.name, one.partition_index): one.committed_offset for one in topic.partitions
+            }
+    return len(listed.groups), [
+        {"name": each.group_id, "state": each.group_state, "members": len(each.members), "coordinator": broker}
+        | {"committed": committed[each.group_id]}
+        for each in described.groups
+        if not each.error_code
+    ]
+
+
+async def offsets_of(nodes: Nodes, broker: int, places: Iterable[Place], when: int, asker: int) -> dict[Place, int]:
+    """Return the EARLIEST or LATEST offsets that one broker tells.  A partition with an error is left out."""
+    Topic = ListOffsetsRequest.Topic
+    topics: dict[str, list[ListOffsetsRequest.Topic.Partition]] = defaultdict(list)
+    for name, index in places:
+        topics[name].append(Topic.Partition(partition_index=index, timestamp=when))
+    asked = [Topic(name=name, partitions=partitions) for name, partitions in topics.items()]
+    request = ListOffsetsRequest(replica_id=asker, topics=asked, timeout_ms=int(nodes.patience_s * 1000))
+    response = await nodes.ask(broker, request) if asked else None
+    return {
+        (topic.name, each.partition_index): each.offset
+        for topic in (response.topics if response else ())
+        for each in topic.partitions
+        if not each.error_code
+    }
+
+
+async def tails_of(nodes: Nodes, leader: int, topic: MetadataResponse.Topic, count: int) -> list[Consumed]:
+    """Return the last `count` records of each partition that a broker leads, as far as FETCH_BYTES holds them."""
+    name, Topic = topic.name or "", FetchRequest.Topic
+    places = [(name, each.partition_index) for each in topic.partitions if each.leader_id == leader]
+    starts = await offsets_of(nodes, leader, places, EARLIEST, CONSUMER)
+    ends = await offsets_of(nodes, leader, starts, LATEST, CONSUMER)
+    offsets = {place: max(starts[place], end - count) for place, end in ends.items() if end > starts[place]}
+    if not offsets:
+        return []
+    wanted = [
+        Topic.Partition(partition=index, fetch_offset=offset, partition_max_bytes=FETCH_BYTES)
+        for (_, index), offset in offsets.items()
+    ]
+    asked = Topic(topic=name, topic_id=topic.topic_id, partitions=wanted)
+    response = await nodes.ask(leader, FetchRequest(max_bytes=FETCH_BYTES, topics=[asked]))
+    records: list[Consumed] = []
+    for data in (each for found in (response.responses if response else ()) for each in found.partitions):
+        place = name, data.partition_index
+        with suppress(BadBatch):
+            records += records_of(Fetched(place, offsets[place], data), read_committed=False) if data.records else ()
+    return records

@@ -1,0 +1,19 @@
+"""The state of a balancer, read from its admin port.  lb/admin/status.py lists the fields."""
+
+from collections.abc import Sequence
+from typing import Any
+
+from lab.status.json_api import ask
+
+
+def read(
+    addresses: Sequence[str], patience_s: float = 1.0, limit: int | None = 100, password: str = ""
+) -> dict[str, Any]:
+    """Return the pools, each with its first `limit` backends and their shares of its requests.  Raises OSError."""
+    status: dict[str, Any] = ask(addresses[0], "/api/status", patience_s, login=password and f"admin:{password}")
+    for pool in status["pools"]:
+        backends = pool["backends"]
+        requests = sum(backend["requests"] for backend in backends)
+        pool["totals"] = {"backends": len(backends), "requests": requests}
+        pool["backends"] = [each | {"share": round(each["requests"] / (requests or 1), 3)} for each in backends[:limit]]
+    return status
