@@ -23,6 +23,7 @@ ours.  The versions are old ones, from before the compact layout: counts have fo
      21  1         DeleteRecords                  21, 37, 43 and 44 are in admin.py
      22  1         InitProducerId
      37  1         CreatePartitions
+     42  1         DeleteGroups
      43  1         ElectLeaders
      44  0         IncrementalAlterConfigs
 
@@ -44,13 +45,13 @@ from lab.faults.kafka.compression import CODEC_MASK, pack, unpack
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 LOST = (OSError, EOFError, TimeoutError)  # IncompleteReadError is an EOFError
 PRODUCE, FETCH, LIST_OFFSETS, METADATA, OFFSET_COMMIT, OFFSET_FETCH = 0, 1, 2, 3, 8, 9
-FIND_COORDINATOR, CREATE_TOPICS, DELETE_TOPICS, INIT_PRODUCER_ID = 10, 19, 20, 22
+FIND_COORDINATOR, CREATE_TOPICS, DELETE_TOPICS, INIT_PRODUCER_ID, DELETE_GROUPS = 10, 19, 20, 22, 42
 JOIN_GROUP, HEARTBEAT, LEAVE_GROUP, SYNC_GROUP = 11, 12, 13, 14
 DELETE_RECORDS, CREATE_PARTITIONS, ELECT_LEADERS, INCREMENTAL_ALTER_CONFIGS = 21, 37, 43, 44
 VERSIONS = {
     PRODUCE: 7, FETCH: 11, LIST_OFFSETS: 5, METADATA: 7, OFFSET_COMMIT: 7, OFFSET_FETCH: 5, FIND_COORDINATOR: 2,
     JOIN_GROUP: 5, HEARTBEAT: 3, LEAVE_GROUP: 3, SYNC_GROUP: 3, CREATE_TOPICS: 4, DELETE_TOPICS: 3, INIT_PRODUCER_ID: 1,
-    DELETE_RECORDS: 1, CREATE_PARTITIONS: 1, ELECT_LEADERS: 1, INCREMENTAL_ALTER_CONFIGS: 0,
+    DELETE_RECORDS: 1, CREATE_PARTITIONS: 1, ELECT_LEADERS: 1, INCREMENTAL_ALTER_CONFIGS: 0, DELETE_GROUPS: 1,
 }  # fmt: skip
 LATEST = ALL = -1
 BATCH = struct.Struct(">qiibIhiqqqhii")

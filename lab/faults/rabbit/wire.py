@@ -285,7 +285,9 @@ class Client:
         self._coming: asyncio.Task[Received] | None = None  # the read in progress; a timeout must not cancel it
 
     @classmethod
-    async def connected(cls, connect: Connect, user: str = "guest", password: str = "guest") -> "Client":
+    async def connected(
+        cls, connect: Connect, user: str = "guest", password: str = "guest", virtual_host: str = "/"
+    ) -> "Client":
         """Connect, go through the handshake and open the channel.  Raises OSError, EOFError or Refused."""
         client = cls(await connect())
         try:
@@ -295,7 +297,7 @@ class Client:
             client.send("connection.start-ok", ours, "PLAIN", f"\0{user}\0{password}", "en_US", channel=0)
             await client._expect("connection.tune")
             client.send("connection.tune-ok", 1, FRAME_MAX, 0, channel=0)
-            client.send("connection.open", "/", "", False, channel=0)
+            client.send("connection.open", virtual_host, "", False, channel=0)
             await client._expect("connection.open-ok")
             await client.call("channel.open", "")
         except BaseException:

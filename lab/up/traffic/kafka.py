@@ -1,0 +1,198 @@
+"""The traffic of Kafka: a topic with a lane for each partition, and a consumer group that reads it with some lag.
+
+The lanes use acks=all without idempotence, so an order that is sent again after a timeout may be stored twice.  The topic
+has no retention by time or size, which could delete orders before a check.  The check deletes the retired ones instead.
+"""
+
+import asyncio
+import random
+import struct
+import time
+from contextlib import suppress
+from dataclasses import dataclass, field
+from itertools import cycle, takewhile
+
+from lab.faults.frame import LOST
+from lab.faults.kafka import wire
+from lab.faults.kafka.admin import one
+from lab.faults.kafka.clients import MAY_BE_REPEATED
+from lab.faults.kafka.groups import wire as group_wire
+from lab.up.traffic.client import Client, Failed
+from lab.up.traffic.ledger import Reading, order, orders_in
+
+PARTITIONS, DEFAULT_REPLICAS = 3, -1
+CONFIGS = {"retention.ms": "-1", "retention.bytes": "-1", "segment.bytes": "1048576", "segment.ms": "300000"}
+EARLIEST, FETCH_BYTES = -2, 32_768
+METADATA_S, ANSWER_S, TIMEOUT_MS = 0.5, 6.0, 5000
+TIMEOUTS = group_wire.Timeouts(session_ms=10_000, rebalance_ms=5000)
+POLL_S = 1.5  # the consumer sleeps this long after each partition, so that its lag can be seen
+UNKNOWN_TOPIC, TOPIC_ALREADY_EXISTS, GROUP_ID_NOT_FOUND = 3, 36, 69
+
+
+def demand(error: int, *harmless: int) -> None:
+    """Raise Failed if an error code is neither zero nor `harmless`."""
+    if error and error not in harmless:
+        raise Failed(MAY_BE_REPEATED.get(error, f"error {error}"))
+
+
+@dataclass
+class Kafka(Client):
+    """A client of the brokers.  The topic and the group have the traffic's name."""
+
+    connections: dict[int, wire.Connection] = field(default_factory=dict)
+    leaders: dict[int, wire.Led] = field(default_factory=dict)
+
+    def lanes(self) -> int:
+        return PARTITIONS
+
+    async def open(self) -> None:
+        """Find the leaders, and create the topic if no broker knows it."""
+        await self._look_up()
+        if not self.leaders:
+            request = wire.create_topics_request(self.name, PARTITIONS, DEFAULT_REPLICAS, CONFIGS, TIMEOUT_MS)
+            demand(
+                wire.create_topics(await self._ask(self.any_broker, wire.CREATE_TOPICS, request))[0],
+                TOPIC_ALREADY_EXISTS,
+            )
+        while not self.leaders:
+            await asyncio.sleep(0.05)
+            await self._look_up()
+
+    async def _look_up(self) -> None:
+        """Ask all brokers for the leaders.  The highest leader epoch counts, since a broker that is cut off is behind."""
+
+        async def ask(broker: int) -> None:
+            response = await self._ask(broker, wire.METADATA, wire.metadata_request(self.name), METADATA_S)
+            for partition, led in wire.metadata(response)[1].items():
+                if led.epoch >= self.leaders.get(partition, led).epoch:
+                    self.leaders[partition] = led
+            answered.append(broker)
+
+        answered: list[int] = []
+        brokers = [number for number, node in enumerate(self.nodes(), 1) if node["state"] == "running"]
+        await asyncio.gather(*map(ask, brokers), return_exceptions=True)
+        if not answered:
+            raise Failed("no broker answers")
+        self.any_broker = random.choice(answered)
+
+    async def _ask(self, broker: int, key: int, body: bytes, answer_s: float = ANSWER_S) -> wire.Reader:
+        if broker < 1:
+            raise Failed("LEADER_NOT_AVAILABLE")
+        connection = self.connections.pop(broker, None)  # it is used again only after a whole response
+        connection = connection or wire.Connection(await self.connect(self.nodes()[broker - 1]), self.name)
+        response = await connection.ask(key, body, answer_s)
+        self.connections[broker] = connection
+        return response
+
+    async def _ask_leader(self, partition: int, key: int, body: bytes) -> wire.Reader:
+        return await self._ask(self.leaders[partition].leader, key, body)
+
+    # Writing and reading
+
+    async def send(self, number: int) -> None:
+        await self._produce(self.lane, order(number))
+
+    async def _produce(self, partition: int, value: bytes) -> int:
+        """Append a record to a partition, and return its offset."""
+        request = wire.produce_request(
+            self.name, partition, wire.batch_of([value], int(time.time() * 1000)), TIMEOUT_MS
+        )
+        error, offset = wire.produce(await self._ask_leader(partition, wire.PRODUCE, request))
+        demand(error)
+        return offset
+
+    async def _offset(self, partition: int, which: int) -> int:
+        """Return the EARLIEST or the LATEST offset of a partition."""
+        request = wire.list_offsets_request(self.name, partition, self.leaders[partition].epoch, which)
+        error, offset, _ = wire.list_offsets(await self._ask_leader(partition, wire.LIST_OFFSETS, request))
+        demand(error)
+        return offset
+
+    async def _records(self, partition: int, start: int, end: int) -> list[wire.Stored]:
+        """Return the records of a partition from `start`, or from its first one, up to `end` at least."""
+        records: list[wire.Stored] = []
+        position = max(start, await self._offset(partition, EARLIEST))
+        while position < end:
+            request = wire.fetch_request(
+                self.name, partition, self.leaders[partition].epoch, position, 100, FETCH_BYTES
+            )
+            fetched = wire.fetch(await self._ask_leader(partition, wire.FETCH, request))
+            demand(fetched.error)
+            records += [record for record in wire.records_of(fetched.records) if record.offset >= position]
+            position = records[-1].offset + 1 if records else position
+        return records
+
+    async def read_back(self, reading: Reading) -> None:
+        """Read all partitions.  If an order is missing, append a record to each, and read up to that record.
+
+        A leader that was cut off still answers, but lacks the newest orders.  Only the true leader can commit a record.
+        """
+        positions = dict.fromkeys(range(PARTITIONS), 0)
+        retired_up_to = {}
+
+        async def read(partition: int, end: int) -> list[wire.Stored]:
+            records = await self._records(partition, positions[partition], end)
+            for record in records:
+                reading.found.update(orders_in(record.value))
+                positions[partition] = record.offset + 1
+            return records
+
+        for partition in positions:
+            with suppress(Failed, *LOST):
+                records = await read(partition, await self._offset(partition, wire.LATEST))
+                for record in takewhile(self._is_retired, records):
+                    retired_up_to[partition] = record.offset + 1
+        if reading.missing:
+            for partition in positions:
+                await read(partition, await self._produce(partition, b"check") + 1)
+            reading.lost = reading.missing
+        for partition, offset in retired_up_to.items():
+            request = one(self.name) + struct.pack(">iiqi", 1, partition, offset, 0)
+            await self._ask_leader(partition, wire.DELETE_RECORDS, request)
+
+    def _is_retired(self, record: wire.Stored) -> bool:
+        return all(number < self.ledger.floor for number in orders_in(record.value))
+
+    # The group
+
+    async def consume(self) -> None:
+        """Be the group's only member: read what is new in each partition, commit that, and sleep."""
+        coordinator, me = await self._coordinator(), wire.Membership(instance=self.name)
+        request = group_wire.join_group_request(self.name, self.name, me, TIMEOUTS)
+        joined = group_wire.join_group(await self._ask(coordinator, wire.JOIN_GROUP, request))
+        demand(joined.error)
+        me = wire.Membership(joined.generation, joined.member, self.name)
+        request = group_wire.sync_group_request(
+            self.name, me, {me.member: group_wire.share(self.name, [*self.leaders])}
+        )
+        demand(group_wire.sync_group(await self._ask(coordinator, wire.SYNC_GROUP, request))[0])
+        for partition in cycle(self.leaders):
+            request = wire.offset_fetch_request(self.name, self.name, partition)
+            error, committed = wire.offset_fetch(await self._ask(coordinator, wire.OFFSET_FETCH, request))
+            demand(error)
+            if records := await self._records(partition, committed, await self._offset(partition, wire.LATEST)):
+                request = wire.offset_commit_request(self.name, self.name, partition, records[-1].offset + 1, me)
+                demand(wire.offset_commit(await self._ask(coordinator, wire.OFFSET_COMMIT, request)))
+            request = group_wire.heartbeat_request(self.name, me)
+            demand(group_wire.error_of(await self._ask(coordinator, wire.HEARTBEAT, request)))
+            await asyncio.sleep(POLL_S)
+
+    async def _coordinator(self) -> int:
+        request = wire.find_coordinator_request(self.name)
+        error, broker = wire.find_coordinator(await self._ask(self.any_broker, wire.FIND_COORDINATOR, request))
+        demand(error)
+        return broker
+
+    async def remove(self) -> None:
+        """Remove the group's member, the group, and the topic."""
+        await self._look_up()
+        if self.leaders:
+            coordinator = await self._coordinator()
+            request = group_wire.leave_group_request(self.name, wire.Membership(instance=self.name))
+            await self._ask(coordinator, wire.LEAVE_GROUP, request)
+            response = await self._ask(coordinator, wire.DELETE_GROUPS, one(self.name))
+            demand(wire.delete_topics(response), GROUP_ID_NOT_FOUND)  # both responses have the same fields
+            response = await self._ask(
+                self.any_broker, wire.DELETE_TOPICS, wire.delete_topics_request(self.name, TIMEOUT_MS)
+            )
+            demand(wire.delete_topics(response), UNKNOWN_TOPIC)

@@ -1,0 +1,84 @@
+"""The traffic of the key-value store: Dynamo's shopping carts, in a bucket that keeps siblings.
+
+Each node has a lane, so both sides of a cut get writes.  All lanes add their orders to the same cart: they read it, take
+the union of its siblings, and write that back.  Soon they go on to the next cart, and so the siblings of a cut stay to be
+seen.  A cart is a set, so no order is ever doubled.
+"""
+
+import asyncio
+from collections import Counter
+from contextlib import suppress
+
+from lab.faults.frame import LOST
+from lab.up.traffic.client import Client, Failed, Response, Row
+from lab.up.traffic.ledger import Reading, order, orders_in
+
+CARTS, ORDERS_IN_A_ROW = 40, 20
+NOT_FOUND, UNAVAILABLE = 404, 503
+NODE_PATIENCE_S = 1.5
+
+
+def cart_of(number: int) -> int:
+    """Return the number of the cart that holds an order."""
+    return number // ORDERS_IN_A_ROW % CARTS
+
+
+class KeyValueStore(Client):
+    """A client of Riak's HTTP API."""
+
+    def lanes(self) -> int:
+        return len(self.nodes())
+
+    async def open(self) -> None:
+        self.bucket = f"/buckets/{self.name}"
+        self.prepared: set[str] = set()
+
+    async def send(self, number: int) -> None:
+        """Add an order to its cart through the lane's own node.  While that node is away, use the next one."""
+        nodes = self.nodes()
+        node = next((each for each in nodes[self.lane :] + nodes if each["state"] == "running"), nodes[0])
+        cart = cart_of(number)
+        read = await self._get(node, cart, "r=1", UNAVAILABLE)  # a write without a context only adds a sibling
+        kept = {each for each in orders_in(read.body) if each >= self.ledger.floor}
+        fields = {"content-type": "text/plain", "x-riak-vclock": read.fields.get("x-riak-vclock", "")}
+        body = b" ".join(map(order, sorted({number, *kept})))
+        await self.http(node, f"PUT {self.bucket}/keys/cart-{cart}", body, fields)
+
+    async def read_back(self, reading: Reading) -> None:
+        """Read the carts as a client does.  An order that is missing there is lost only if no node has it on its disk.
+
+        The disks are read twice, because a hint may move from a node that was not read yet to one that was.
+        """
+        for node in sorted(self.nodes(), key=lambda node: node["state"] != "running"):
+            with suppress(Failed, *LOST):
+                for cart in set(map(cart_of, reading.missing)):
+                    reading.found |= Counter(await self._orders(node, cart, "r=quorum"))
+        nowhere = reading.missing
+        for node in self.nodes() * 2:
+            for cart in set(map(cart_of, nowhere)):
+                nowhere -= await self._orders(node, cart, "local=true")
+        reading.lost = nowhere
+
+    async def _orders(self, node: Row, cart: int, query: str) -> set[int]:
+        async with asyncio.timeout(NODE_PATIENCE_S):
+            return set(orders_in((await self._get(node, cart, query)).body))
+
+    async def _get(self, node: Row, cart: int, query: str, *allowed: int) -> Response:
+        """Return a cart with all its siblings.  A node is told to keep siblings first, since gossip may be cut."""
+        if node["name"] not in self.prepared:
+            await self.http(node, f"PUT {self.bucket}/props", b'{"props": {"allow_mult": true}}')
+            self.prepared.add(node["name"])
+        request = f"GET {self.bucket}/keys/cart-{cart}?{query}"
+        return await self.http(node, request, fields={"accept": "multipart/mixed, */*"}, allowed=(NOT_FOUND, *allowed))
+
+    async def remove(self) -> None:
+        """Delete the carts and the bucket's properties.  All nodes take part, or one could keep a cart as a hint."""
+        await self.open()
+        for node in self.nodes():
+            for cart in range(CARTS):
+                read = await self._get(node, cart, "local=true")
+                if read.status != NOT_FOUND:
+                    context = {"x-riak-vclock": read.fields["x-riak-vclock"]}
+                    await self.http(node, f"DELETE {self.bucket}/keys/cart-{cart}?pw=all", fields=context)
+        for node in self.nodes():
+            await self.http(node, f"DELETE {self.bucket}/props")

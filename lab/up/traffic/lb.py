@@ -1,0 +1,25 @@
+"""The traffic of the load balancer: plain GET requests, which change nothing even if the backends are the user's own."""
+
+import sys
+
+from lab.faults.frame import Streams
+from lab.up.traffic.client import Client, Limited, Row
+
+SOURCE = "127.0.0.2" if sys.platform == "linux" else None
+"""A second loopback address, so that a limit for each client address does not count the traffic as the user."""
+
+
+class LoadBalancer(Client):
+    """A client of the balancer's first listener."""
+
+    STORES = False
+
+    def lanes(self) -> int:
+        return 2
+
+    async def connect_http(self, node: Row) -> Streams:
+        return await self.connect(node, source=SOURCE)
+
+    async def send(self, number: int) -> None:
+        if (await self.http(self.nodes()[0], f"GET /?{self.name}", allowed=(429,))).status == 429:
+            raise Limited

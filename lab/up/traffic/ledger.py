@@ -1,0 +1,85 @@
+"""The accounts of one server's traffic: which orders must be in the server, and which were lost or doubled.
+
+    orders   ... retired ... | floor ... acknowledged, and read back by every check ... | pending | next
+
+An order is retired only after a check has found it or has proved that it is lost.  Only then may a client delete it.  So
+the ledger and the server hold a bounded number of orders, and yet no loss escapes the count.
+"""
+
+import re
+from collections import Counter
+from dataclasses import dataclass, field
+
+
+def order(number: int) -> bytes:
+    """Return the text that is stored for an order."""
+    return b"order %d;" % number
+
+
+def orders_in(data: bytes) -> list[int]:
+    """Return the numbers of all orders that occur in some bytes."""
+    return [int(number) for number in re.findall(rb"order (\d{1,18});", data)]
+
+
+@dataclass
+class Reading:
+    """What one check has learned so far.  A client fills it in, and may fail halfway.
+
+    expected   the orders that were acknowledged before the check began
+    found      how many copies of each order the server has returned
+    lost       the orders that are certainly gone; any other missing order only cannot be read now
+    """
+
+    expected: frozenset[int]
+    found: Counter[int] = field(default_factory=Counter)
+    lost: set[int] = field(default_factory=set)
+
+    @property
+    def missing(self) -> set[int]:
+        """The expected orders that were not found."""
+        return {number for number in self.expected if not self.found[number]}
+
+
+class Ledger:
+    """The orders of one server, numbered from `first`."""
+
+    def __init__(self, first: int) -> None:
+        self.floor = self.next = first
+        self.pending: set[int] = set()
+        self.acknowledged: set[int] = set()
+        self.lost: set[int] = set()
+        self._doubled: set[int] = set()
+        self._retired_lost = self._retired_doubled = 0
+
+    @property
+    def lost_count(self) -> int:
+        """How many acknowledged orders were lost, since the first one."""
+        return self._retired_lost + len(self.lost)
+
+    @property
+    def doubled_count(self) -> int:
+        """How many orders were stored more than once, since the first one."""
+        return self._retired_doubled + len(self._doubled)
+
+    def begin(self) -> int:
+        """Return the number of a new order, which is pending from now on."""
+        self.pending.add(self.next)
+        self.next += 1
+        return self.next - 1
+
+    def reading(self) -> Reading:
+        """Return the empty result of a check that begins now."""
+        return Reading(frozenset(self.acknowledged))
+
+    def enter(self, reading: Reading, kept: int) -> None:
+        """Take over the result of a check.  Then retire the old orders that are decided, but not the last `kept`."""
+        missing = reading.missing
+        self.lost = (self.lost & missing) | reading.lost
+        self._doubled |= {number for number in reading.expected if reading.found[number] > 1}
+        undecided = (missing - self.lost) | (self.acknowledged - reading.expected) | self.pending
+        self.floor = max(self.floor, min([self.next - kept, *undecided]))
+        retired = {number for number in self.acknowledged if number < self.floor}
+        self._retired_lost += len(self.lost & retired)
+        self._retired_doubled += len(self._doubled & retired)
+        for numbers in (self.acknowledged, self.lost, self._doubled):
+            numbers -= retired

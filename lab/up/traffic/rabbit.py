@@ -1,0 +1,96 @@
+"""The traffic of RabbitMQ: persistent orders with publisher confirms, in a virtual host of their own.
+
+orders (topic) ── # ────────► archive     only a check reads it, and puts back what is not retired
+               ├─ order.* ──► packing     a worker takes these, and rejects a few ─┐
+               └─ *.express ► express     nobody takes these, so they expire ──────┴─► failed (fanout) ─► dead-letters
+"""
+
+import asyncio
+import base64
+import json
+
+from lab.faults.frame import Streams
+from lab.faults.rabbit import wire
+from lab.up.traffic.client import Client, Failed, Response, Row
+from lab.up.traffic.ledger import Reading, order, orders_in
+
+EXCHANGES = {"orders": "topic", "failed": "fanout"}
+QUEUES = {
+    # name: the exchange, the binding key, the arguments
+    "archive": ("orders", "#", {}),
+    "packing": ("orders", "order.*", {"x-dead-letter-exchange": "failed", "x-max-length": 1000}),
+    "express": ("orders", "*.express", {"x-dead-letter-exchange": "failed", "x-message-ttl": 10_000}),
+    "dead-letters": ("failed", "", {"x-max-length": 200}),
+}
+EXPRESS_EVERY, REJECTED_EVERY = 10, 23
+PREFETCH, PACKING_S = 5, 0.08
+GUEST = {"authorization": f"Basic {base64.b64encode(b'guest:guest').decode()}"}
+PERSISTENT = {"delivery-mode": 2}
+
+
+class Rabbit(Client):
+    """A client of AMQP 0-9-1.  It creates and deletes its virtual host through the management API."""
+
+    async def connect_http(self, node: Row) -> Streams:
+        return await self.connect(node, "management")
+
+    async def _manage(self, request: str, *allowed: int) -> Response:
+        return await self.http(self.nodes()[0], request, b"{}", GUEST, allowed)
+
+    async def open(self) -> None:
+        await self._manage(f"PUT /api/vhosts/{self.name}")
+        self.amqp = amqp = await wire.Client.connected(lambda: self.connect(self.nodes()[0]), virtual_host=self.name)
+        self.opened.push_async_callback(amqp.hang_up)
+        for exchange, kind in EXCHANGES.items():
+            await amqp.call("exchange.declare", 0, exchange, kind, False, True, False, False, False, {})
+        for queue, (exchange, key, arguments) in QUEUES.items():
+            await amqp.call("queue.declare", 0, queue, False, True, False, False, False, arguments)
+            await amqp.call("queue.bind", 0, queue, exchange, key, False, {})
+        await amqp.call("confirm.select", False)
+
+    async def send(self, number: int) -> None:
+        key = "order.standard" if number % EXPRESS_EVERY else "order.express"
+        self.amqp.publish("orders", key, order(number), True, PERSISTENT)
+        reply = await self.amqp.receive()
+        if reply is None or reply.method != "basic.ack":
+            raise Failed("the broker has refused the message")
+
+    async def consume(self) -> None:
+        await self.amqp.call("basic.qos", 0, PREFETCH, False)
+        await self.amqp.call("basic.consume", 0, "packing", "worker", False, False, False, False, {})
+        while (delivery := await self.amqp.receive()) and delivery.method == "basic.deliver":
+            await asyncio.sleep(PACKING_S)
+            tag = delivery.arguments[1]
+            self.amqp.send("basic.ack" if tag % REJECTED_EVERY else "basic.reject", tag, False)
+
+    async def read_back(self, reading: Reading) -> None:
+        """Take all messages of the archive, and acknowledge only the retired ones.  The others return to the queue."""
+        amqp = self.amqp
+        held_before = await self._unacknowledged()
+        await amqp.call("basic.consume", 0, "archive", "check", False, False, True, False, {})
+        ready = None
+        while ready != 0:
+            _, ready, _ = (
+                await amqp.call("queue.declare", 0, "archive", True, False, False, False, False, {})
+            ).arguments
+        await amqp.call("basic.cancel", "check", False)
+        deliveries = []
+        while delivery := await amqp.receive(0):
+            deliveries.append(delivery)
+            reading.found.update(orders_in(delivery.body))
+
+        if reading.missing and (held_before or await self._unacknowledged() != len(deliveries)):
+            raise Failed("another client holds messages of the archive")
+        reading.lost = reading.missing
+        for delivery in deliveries:
+            if all(number < self.ledger.floor for number in orders_in(delivery.body)):
+                amqp.send("basic.ack", delivery.arguments[1], False)
+        await amqp.close()
+
+    async def _unacknowledged(self) -> int:
+        """Return how many messages of the archive are with clients now."""
+        queue = json.loads((await self._manage(f"GET /api/queues/{self.name}/archive")).body)
+        return int(queue["messages_unacknowledged"])
+
+    async def remove(self) -> None:
+        await self._manage(f"DELETE /api/vhosts/{self.name}", 404)
