@@ -45,7 +45,7 @@ MAY_IMPORT = {
     "kvstore": {"durable", "hashring", "serving"},
     "lb": {"hashring", "ratelimit", "serving"},
     "lab": set(PACKAGES) - {"cli", "learn"},
-    "mini_infra": {"cli", "durable", "miniredis", "serving"},
+    "mini_infra": {"cli", "durable", "lab", "miniredis", "serving"},
     "learn": set(PACKAGES) - {"cli", "mini_infra"},
     "cli": set(PACKAGES),
 }

@@ -115,7 +115,7 @@ def rabbitmq_server(*settings: str, management: bool = False) -> Iterator[Rabbit
     """
     with tempfile.TemporaryDirectory(prefix="mini-rabbitmq-") as folder:
         for attempt in range(1, ATTEMPTS + 1):
-            rabbit = _planned(settings, management, Path(folder) / str(attempt))
+            rabbit = planned(settings, management, Path(folder) / str(attempt))
             try:
                 rabbit.start()
                 break
@@ -133,7 +133,7 @@ def rabbitmq_server(*settings: str, management: bool = False) -> Iterator[Rabbit
             rabbit.stop()
 
 
-def _planned(settings: tuple[str, ...], management: bool, folder: Path) -> Rabbit:
+def planned(settings: tuple[str, ...], management: bool, folder: Path) -> Rabbit:
     """Choose ports and write the files of a broker, without starting it."""
     folder.mkdir(parents=True)
     ports = [free_port() for _ in range(5)]

@@ -1,10 +1,10 @@
 """The launcher: a process that imports a server once, and forks a new one for each start.
 
-    test process ── lines of JSON on pipes ──▶ launcher ── fork ──▶ server
+    test process ── remote.py ──▶ launcher ── fork ──▶ server, or each node of a cluster
 
 Most of a start is imports.  A fork skips them, so each test can have a server that no other test has touched.
 
-The launcher also cleans up.  When the test process ends, even by SIGKILL, it kills the server and removes its folder.
+The launcher also cleans up.  When the test process ends, even by SIGKILL, it kills the servers and removes their folders.
 """
 
 import ctypes
@@ -18,11 +18,11 @@ import sys
 import tempfile
 import time
 import traceback
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from importlib import import_module
 from pathlib import Path
-from typing import NoReturn
+from typing import Any, NoReturn
 
 PR_SET_PDEATHSIG = 1
 DEADLINE_S = 60.0
@@ -36,22 +36,37 @@ class Launcher:
     def __init__(self, main: Callable[[list[str]], int], root: Path) -> None:
         self._main, self._root = main, root
         self._pid: int | None = None
+        self._paused = False
+        self.nodes: dict[str, Launcher] = {}
+
+    def node(self, name: str) -> "Launcher":
+        """Return the launcher of one node.  Each node has its own process and its own folder."""
+        return self.nodes.setdefault(name, Launcher(self._main, self._root / name))
 
     def clear(self) -> str:
         """Kill the server, delete its data and its log, and return the path of the empty data folder."""
         self.kill()
         shutil.rmtree(self._root / "data", ignore_errors=True)
-        (self._root / "data").mkdir()
+        (self._root / "data").mkdir(parents=True)
         (self._root / "log").write_bytes(b"")
         return str(self._root / "data")
 
     def start(self, *arguments: str) -> None:
         """Start the server, and wait until it accepts clients.  Raises OSError."""
+        self.fork(*arguments)
+        self.wait_ready()
+
+    def fork(self, *arguments: str) -> None:
+        """Start the server without waiting for it.  The nodes of a cluster become ready only together."""
         ready = self._root / "ready"
         ready.unlink(missing_ok=True)
-        self._pid = os.fork()
+        self._pid, self._paused = os.fork(), False
         if not self._pid:
             self._be_the_server([*arguments, "--ready-file", str(ready)])
+
+    def wait_ready(self) -> None:
+        """Wait until the server accepts clients.  Raises OSError."""
+        ready = self._root / "ready"
         self._wait_for(ready.exists)
         if not ready.exists():
             self.kill()
@@ -59,18 +74,14 @@ class Launcher:
 
     def pid(self) -> int | None:
         """Return the process id of the server, or None if it has ended."""
-        if self._pid and os.waitid(os.P_PID, self._pid, os.WEXITED | os.WNOHANG | os.WNOWAIT):
-            self.kill()
+        self._wait(os.WNOHANG)
         return self._pid
 
     def kill(self) -> None:
         """Kill the server and its children, such as a process that writes a snapshot."""
         if self._pid:
             os.kill(self._pid, signal.SIGKILL)
-            with suppress(ProcessLookupError):  # the server may not have created its group yet
-                os.killpg(self._pid, signal.SIGKILL)
-            os.waitpid(self._pid, 0)
-            self._pid = None
+            self._wait(0)
 
     def stop(self) -> None:
         """Send SIGTERM, and wait until the server has ended.  After the deadline, kill it."""
@@ -82,17 +93,29 @@ class Launcher:
 
     def pause(self) -> None:
         """Send SIGSTOP, and wait until it has taken effect.  Raises OSError."""
-        os.waitid(os.P_PID, self._signal(signal.SIGSTOP), os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+        self._signal(signal.SIGSTOP)
+        if not self._paused:  # the kernel reports a pause only once
+            self._wait(os.WUNTRACED)
+        self._paused = True
 
     def resume(self) -> None:
         """Send SIGCONT.  Raises OSError."""
         self._signal(signal.SIGCONT)
+        self._paused = False
 
-    def _signal(self, number: int) -> int:
+    def _signal(self, number: int) -> None:
         if (pid := self.pid()) is None:
             raise OSError("the server is not running")
         os.kill(pid, number)
-        return pid
+
+    def _wait(self, options: int) -> None:
+        """Call waitpid with `options`.  If the server has ended, kill its children and forget it."""
+        if self._pid:
+            changed, status = os.waitpid(self._pid, options)
+            if changed and not os.WIFSTOPPED(status):
+                with suppress(ProcessLookupError, PermissionError):  # usually no child is left
+                    os.killpg(self._pid, signal.SIGKILL)
+                self._pid = None
 
     def _wait_for(self, condition: Callable[[], bool]) -> None:
         """Wait until `condition` holds, the server ends, or the deadline passes."""
@@ -104,7 +127,8 @@ class Launcher:
         """Run the server in the forked child, which must never return into the launcher's loop."""
         try:
             os.setpgid(0, 0)
-            ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
+            if prctl := getattr(ctypes.CDLL(None), "prctl", None):  # on Linux, the server ends with a killed launcher
+                prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
             log = os.open(self._root / "log", os.O_WRONLY | os.O_APPEND)
             for standard, replacement in enumerate((os.open(os.devnull, os.O_RDONLY), log, log)):
                 os.dup2(replacement, standard)
@@ -115,8 +139,8 @@ class Launcher:
             os._exit(1)
 
 
-def serve(launcher: Launcher, owner: int) -> None:
-    """Answer requests until the process `owner` is gone.
+def requests_of(owner: int) -> Iterator[list[Any]]:
+    """Yield the requests on the standard input until the process `owner` is gone.
 
     The end of the input is not enough as a sign, because a fork of the owner may hold the pipe open.
     """
@@ -125,28 +149,39 @@ def serve(launcher: Launcher, owner: int) -> None:
             if select.select([requests], [], [], OWNER_POLL_S)[0]:
                 if not (line := requests.readline()):
                     return
-                number, method, *arguments = json.loads(line)
-                try:
-                    answer = [number, getattr(launcher, method)(*arguments), None]
-                except OSError as error:
-                    answer = [number, None, str(error)]
-                print(json.dumps(answer), flush=True)
+                yield json.loads(line)
+
+
+def serve(launcher: Launcher, owner: int) -> None:
+    """Answer requests until the process `owner` is gone."""
+    for number, node, method, *arguments in requests_of(owner):
+        try:
+            answer = [number, getattr(launcher.node(node), method)(*arguments), None]
+        except OSError as error:
+            answer = [number, None, str(error)]
+        print(json.dumps(answer), flush=True)
+
+
+def launch(program: Callable[[list[str]], int], package: str, owner: int) -> None:
+    """Fork `program` whenever the process `owner` asks for it.  In the end, kill the servers and remove their folders."""
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit())
+    with tempfile.TemporaryDirectory(prefix=f"{package}-") as root, suppress(BrokenPipeError):
+        launcher = Launcher(program, Path(root))
+        try:
+            serve(launcher, owner)
+        finally:
+            signal.signal(signal.SIGTERM, signal.SIG_IGN)
+            for node in launcher.nodes.values():
+                node.kill()
 
 
 def main(owner: str, package: str, *preloaded: str) -> None:
     """Import the server in `package` and the modules `preloaded`, and then serve the process `owner`."""
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit())
     gc.disable()
     program, *_ = map(import_module, (f"{package}.main", "uvloop", *preloaded))
     gc.freeze()  # a collection in a fork would otherwise copy every page that it looks at
     gc.enable()
-    with tempfile.TemporaryDirectory(prefix=f"{package}-") as root, suppress(BrokenPipeError):
-        launcher = Launcher(program.main, Path(root))
-        try:
-            serve(launcher, int(owner))
-        finally:
-            signal.signal(signal.SIGTERM, signal.SIG_IGN)
-            launcher.kill()
+    launch(program.main, package, int(owner))
 
 
 if __name__ == "__main__":

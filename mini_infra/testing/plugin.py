@@ -1,8 +1,10 @@
 """The pytest plugin, which pytest loads wherever mini is installed.  Nothing starts until a test asks for a fixture.
 
 Each kind of server has one launcher for the session, and each test gets a newly forked server without data.
+Each fixture NAME also exists as NAME_session, whose server lives for the whole run.
 """
 
+import inspect
 from collections.abc import Callable, Generator, Iterator
 from contextlib import ExitStack, closing
 from typing import Any
@@ -17,25 +19,61 @@ STARTED = pytest.StashKey[list[Server]]()
 Start = Callable[..., Any]
 
 
-@pytest.fixture
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.getgroup("mini").addoption(
+        "--mini-real",
+        action="store_true",
+        help="start throw-away redis-server, Apache Kafka and RabbitMQ in place of mini's servers; "
+        "tests whose engine is not installed are skipped",
+    )
+
+
+def pytest_report_header(config: pytest.Config) -> list[str]:
+    real = ", ".join(kind.engine for kind in FIXTURES.values() if kind.engine)
+    ours = ", ".join(name for name, kind in FIXTURES.items() if not kind.engine)
+    return [f"mini: the fixtures start the real {real}, and mini's own {ours}"] if config.option.mini_real else []
+
+
+def _in_both_scopes(function: Callable[..., Any]) -> Any:
+    """Make `function` a fixture, and add NAME_session, which asks for the session variants of the fixtures it needs."""
+    needed = {name: name if name == "request" else f"{name}_session" for name in inspect.signature(function).parameters}
+
+    def variant(**values: object) -> Any:
+        return function(*(values[name] for name in needed.values()))
+
+    # pytest reads the names of the fixtures that a function needs from its signature.
+    parameters = [inspect.Parameter(name, inspect.Parameter.KEYWORD_ONLY) for name in needed.values()]
+    vars(variant)["__signature__"] = inspect.Signature(parameters)
+    variant.__doc__ = f"As {function.__name__}, but once for the whole run."
+    globals()[f"{function.__name__}_session"] = pytest.fixture(variant, scope="session")
+    return pytest.fixture(function)
+
+
+@_in_both_scopes
 def mini_settings() -> dict[str, Settings]:
     """Override this to give settings to redis, kafka, rabbit, kv, ratelimit or lb: {"redis": {"maxmemory": "1mb"}}."""
     return {}
 
 
-@pytest.fixture
+@_in_both_scopes
 def ratelimit_rules() -> str | None:
     """Override this with the text of a rules.toml.  The default is what `mini ratelimit example` prints."""
     return None
 
 
 @pytest.fixture(scope="session")
-def _mini_servers() -> Iterator[dict[str, Server]]:
+def _mini_servers(pytestconfig: pytest.Config) -> Iterator[dict[str, Server]]:
     with ExitStack() as stack:
-        yield {name: stack.enter_context(closing(kind())) for name, kind in FIXTURES.items()}
+        real = pytestconfig.option.mini_real
+        yield {name: stack.enter_context(closing(kind(real=real))) for name, kind in FIXTURES.items()}
 
 
-@pytest.fixture
+@pytest.fixture(scope="session")
+def _mini_servers_session(pytestconfig: pytest.Config) -> Iterator[dict[str, Server]]:
+    yield from inspect.unwrap(_mini_servers)(pytestconfig)
+
+
+@_in_both_scopes
 def _mini_start(
     request: pytest.FixtureRequest, _mini_servers: dict[str, Server], mini_settings: dict[str, Settings]
 ) -> Start:
@@ -58,44 +96,46 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any, None]:
     """Add the logs of a test's servers to the report of its failure."""
     report = (yield).get_result()
     if report.failed:
-        report.sections += [(f"Captured log of {server.package}", server.log) for server in item.stash.get(STARTED, [])]
+        nodes = [item.session, item] if "_mini_start_session" in getattr(item, "fixturenames", ()) else [item]
+        servers = [server for node in nodes for server in node.stash.get(STARTED, [])]
+        report.sections += [(f"Captured log of {server.name}", server.log) for server in servers]
 
 
 # -- servers ----------------------------------------------------------------------------------------------------------
 
 
-@pytest.fixture
+@_in_both_scopes
 def mini_redis(_mini_start: Start) -> Any:
     """A newly forked miniredis, with kill(), restart(), pause() and resume()."""
     return _mini_start("redis")
 
 
-@pytest.fixture
+@_in_both_scopes
 def mini_kafka(_mini_start: Start) -> Any:
     """A newly forked minikafka, with kill(), restart(), pause() and resume()."""
     return _mini_start("kafka")
 
 
-@pytest.fixture
+@_in_both_scopes
 def mini_rabbit(_mini_start: Start) -> Any:
     """A newly forked minirabbit, with kill(), restart(), pause() and resume()."""
     return _mini_start("rabbit")
 
 
-@pytest.fixture
+@_in_both_scopes
 def mini_kv(_mini_start: Start) -> Any:
     """A newly forked node of kvstore, with kill(), restart(), pause() and resume()."""
     return _mini_start("kv")
 
 
-@pytest.fixture
+@_in_both_scopes
 def mini_ratelimit(_mini_start: Start, _mini_servers: dict[str, Any], ratelimit_rules: str | None) -> Any:
     """A newly forked limiter service, with kill(), restart(), pause() and resume()."""
     _mini_servers["ratelimit"].rules = ratelimit_rules
     return _mini_start("ratelimit")
 
 
-@pytest.fixture
+@_in_both_scopes
 def mini_lb(_mini_start: Start) -> Callable[..., LoadBalancer]:
     """A function that starts the test's load balancer in front of some backends: mini_lb("127.0.0.1:8001")."""
     return lambda *backends: _mini_start("lb", backend=backends)
@@ -104,42 +144,43 @@ def mini_lb(_mini_start: Start) -> Callable[..., LoadBalancer]:
 # -- their addresses --------------------------------------------------------------------------------------------------
 
 
-@pytest.fixture
+@_in_both_scopes
 def redis_url(mini_redis: Redis) -> str:
     """The URL of an empty Redis."""
     return mini_redis.url
 
 
-@pytest.fixture
-def redis_client(redis_url: str) -> Iterator[Any]:
+@_in_both_scopes
+def redis_client(request: pytest.FixtureRequest, redis_url: str) -> Any:
     """A redis-py client of an empty Redis."""
     try:
         import redis
     except ImportError:
         pytest.fail("the fixture redis_client needs redis-py: pip install redis", pytrace=False)
-    with redis.Redis.from_url(redis_url) as client:
-        yield client
+    client = redis.Redis.from_url(redis_url)
+    request.addfinalizer(client.close)
+    return client
 
 
-@pytest.fixture
+@_in_both_scopes
 def kafka_bootstrap(mini_kafka: Kafka) -> str:
     """The host:port of an empty Kafka."""
     return mini_kafka.url
 
 
-@pytest.fixture
+@_in_both_scopes
 def rabbit_url(mini_rabbit: Rabbit) -> str:
     """The AMQP URL of an empty RabbitMQ."""
     return mini_rabbit.url
 
 
-@pytest.fixture
+@_in_both_scopes
 def kv_url(mini_kv: KeyValueStore) -> str:
     """The HTTP URL of an empty key-value store with Riak's API."""
     return mini_kv.url
 
 
-@pytest.fixture
+@_in_both_scopes
 def ratelimit_url(mini_ratelimit: RateLimiter) -> str:
     """The HTTP URL of a limiter service that has counted nothing."""
     return mini_ratelimit.url

@@ -3,24 +3,22 @@
 The processes belong to the launcher (launcher.py).  servers.py says how each kind of server is started.
 """
 
-import itertools
-import json
-import os
 import socket
-import subprocess
 import sys
 import tempfile
-import threading
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import Any, ClassVar, Self
 
-from mini_infra import PARTS, REAL_SERVERS_VARIABLES
+from mini_infra.our_packages import our_packages
+from mini_infra.testing.remote import Remote
 
 Settings = Mapping[str, object]
 """Options by the names that `mini SERVER start --help` lists, without the leading dashes."""
+
+EVERY_ADDRESS = ("", "*", "0.0.0.0", "::", "::*")
 
 
 class ServerError(Exception):
@@ -31,29 +29,38 @@ class Server(ABC):
     """A server in a process of its own, on free ports of the loopback.
 
     `with` starts it, and in the end kills it and removes its data.  The address stays the same across restarts.
+
+    real    run the real engine in place of ours, if this kind of server has one.  If the engine is not installed, the
+            start raises unittest.SkipTest, so that pytest and unittest skip the test
     """
 
     host = "127.0.0.1"
     package: ClassVar[str]
+    engine: ClassVar[str] = ""  # the name of the real server, if real.py can start it
     url_format: ClassVar[str] = "http://{}"
+    booleans: ClassVar[tuple[str, str]] = ("false", "true")  # how the server's settings spell them
     preloaded: ClassVar[tuple[str, ...]] = ()  # modules that the server would import during each start
     folder: Path  # holds the server's data, from the start on
 
-    def __init__(self, settings: Settings | None = None) -> None:
+    def __init__(self, settings: Settings | None = None, *, real: bool = False) -> None:
         self.settings = dict(settings or {})
-        self._reserved: dict[str, socket.socket] = {}
-        self._launcher: subprocess.Popen[bytes] | None = None
-        self._numbers, self._lock = itertools.count(), threading.Lock()
+        self.real = real and bool(self.engine)
+        self.name = self.engine if self.real else self.package
+        self._reserved: dict[str, int] = {}
+        self._holding: list[socket.socket] = []
+        self._launcher = (
+            Remote("real.py", self.package) if self.real else Remote("launcher.py", self.package, *self.preloaded)
+        )
 
     @property
     def port(self) -> int:
         """The port for clients."""
-        return self._port("clients")
+        return int(self.address.rpartition(":")[2])
 
     @property
     def address(self) -> str:
         """The host and the port, as in `127.0.0.1:40123`."""
-        return f"{self.host}:{self.port}"
+        return self._resolved(self._given_address(), "clients")
 
     @property
     def url(self) -> str:
@@ -63,7 +70,7 @@ class Server(ABC):
     @property
     def pid(self) -> int | None:
         """The process id of the server, or None if it is not running."""
-        return self._ask("pid") if self._launcher else None
+        return self._ask("pid") if self._launcher.is_open else None
 
     @property
     def log(self) -> str:
@@ -87,17 +94,12 @@ class Server(ABC):
 
     def reset(self) -> None:
         """Start a new server without any data, in place of the present one.  Raises ServerError."""
-        if self._launcher is None or self._launcher.poll() is not None:
-            self._launcher = self._start_launcher()
-        self.folder = Path(self._ask("clear"))
+        self._clear()
         self.restart()
 
     def close(self) -> None:
         """Kill the server, remove its data, and release its ports."""
-        if launcher := self._launcher:
-            self._launcher = None
-            launcher.terminate()
-            launcher.communicate()
+        self._launcher.close()
         self._release_ports()
 
     @asynccontextmanager
@@ -108,6 +110,8 @@ class Server(ABC):
         """
         from mini_infra.testing.embedded import running
 
+        if self.real:
+            raise ServerError(f"{self.name} cannot run in this process")
         try:
             with tempfile.TemporaryDirectory(prefix=f"{self.package}-") as folder:
                 self.folder = Path(folder, "data")
@@ -130,7 +134,8 @@ class Server(ABC):
     def restart(self) -> None:
         """Kill the server if it runs, and start it again with its data and its `settings`.  Raises ServerError."""
         self.kill()
-        self._ask("start", *self._arguments())
+        self._fork()
+        self._ask("wait_ready")
 
     def pause(self) -> None:
         """Freeze the server with SIGSTOP.  Its connections stay open, but nothing is answered."""
@@ -146,57 +151,64 @@ class Server(ABC):
     def _defaults(self) -> Settings:
         """Return the settings that put the server on its ports and into its folder."""
 
+    def _given_address(self) -> str:
+        """Return the address for clients as the test's `settings` give it: `host:port`, a part of it, or ""."""
+        return ""
+
+    def _resolved(self, given: object, purpose: str) -> str:
+        """Return the `host:port` that reaches the address `given`.  If that has no port, ours for `purpose` is taken."""
+        host, _, port = str(given).rpartition(":")
+        host = self.host if (host := host.strip("[]")) in EVERY_ADDRESS else f"[{host}]" if ":" in host else host
+        if port and not (port.isdecimal() and int(port)):
+            raise ServerError(f"{self.name} has no address for {purpose}, because its settings give the port {port}")
+        return f"{host}:{port or self._port(purpose)}"
+
+    def _clear(self) -> None:
+        """Kill the server, and give it an empty folder."""
+        if self.real:
+            with our_packages():
+                from mini_infra.testing.real import skip_if_missing
+            skip_if_missing(self.package)
+        self._launcher.open()
+        self.folder = Path(self._ask("clear"))
+
+    def _fork(self) -> None:
+        """Start the server, without waiting until it is ready."""
+        self._ask("fork", *([self.address] if self.real else []), *self._arguments())
+
     def _arguments(self) -> list[str]:
         """Return the command line of the server.  A setting whose value is a list is repeated for each item."""
         words = []
         for name, value in {"drain-seconds": 0, **self._defaults(), **self.settings}.items():
             for item in value if isinstance(value, list | tuple) else [value]:
-                words += [f"--{name}", str(item)]
+                words += [f"--{name}", self.booleans[item] if isinstance(item, bool) else str(item)]
         return words
 
     def _port(self, purpose: str) -> int:
         """Return the port for `purpose`, which the kernel chooses at the first call.
 
         A socket that is bound and does not listen reserves the port.  The server can still listen on it, but Linux hands
-        it to no other test, even while the server is dead.
+        it to no other test, even while the server is dead.  Other systems would refuse the server too, so there the
+        port is not held.
         """
         if purpose not in self._reserved:
-            reserved = self._reserved[purpose] = socket.socket()
+            reserved = socket.socket()
             reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             reserved.bind((self.host, 0))
-        return int(self._reserved[purpose].getsockname()[1])
+            self._reserved[purpose] = reserved.getsockname()[1]
+            self._holding.append(reserved)
+            if sys.platform != "linux":
+                reserved.close()
+        return self._reserved[purpose]
 
     def _release_ports(self) -> None:
-        while self._reserved:
-            self._reserved.popitem()[1].close()
-
-    def _start_launcher(self) -> subprocess.Popen[bytes]:
-        # A developer's MINI_REDIS_REQUIREPASS is meant for another server.  Our packages must win over the project's.
-        foreign = ("MINI_", *REAL_SERVERS_VARIABLES)
-        environment = {name: value for name, value in os.environ.items() if not name.startswith(foreign)}
-        environment["PYTHONPATH"] = os.pathsep.join(filter(None, [str(PARTS), os.environ.get("PYTHONPATH")]))
-        program = str(Path(__file__).with_name("launcher.py"))
-        return subprocess.Popen(
-            [sys.executable, "-P", "-u", program, str(os.getpid()), self.package, *self.preloaded],
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-            env=environment,
-            start_new_session=True,  # it must survive a signal to the tests' process group, to clean up
-        )
+        self._reserved.clear()
+        while self._holding:
+            self._holding.pop().close()
 
     def _ask(self, method: str, *arguments: str) -> Any:
         """Call a method of the launcher, and return its result.  Raises ServerError."""
-        if self._launcher is None:
-            raise ServerError(f"{self.package} has no process: start it with `with`")
-        assert self._launcher.stdin and self._launcher.stdout
-        with self._lock, suppress(BrokenPipeError):
-            asked = next(self._numbers)
-            self._launcher.stdin.write(json.dumps([asked, method, *arguments]).encode() + b"\n")
-            self._launcher.stdin.flush()
-            for number, result, error in map(json.loads, self._launcher.stdout):
-                if number != asked:
-                    continue  # the answer to a call that a test's timeout has interrupted
-                if error:
-                    raise ServerError("\n".join([f"{self.package}: {error}", *self.log.splitlines()[-10:]]))
-                return result
-        raise ServerError(f"the launcher of {self.package} has ended with exit code {self._launcher.wait()}")
+        try:
+            return self._launcher.ask(self.name, method, *arguments)
+        except OSError as error:
+            raise ServerError("\n".join([f"{self.name}: {error}", *self.log.splitlines()[-10:]])) from None

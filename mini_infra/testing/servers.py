@@ -1,23 +1,54 @@
-"""The six servers for tests, each with the settings that it gets unless the test gives others."""
+"""The six servers for tests: the settings that each gets unless the test gives others, and the URL that follows from them."""
+
+from urllib.parse import quote
 
 from mini_infra import PARTS
 from mini_infra.testing.server import Server, Settings
+
+
+def _quoted(part: object) -> str:
+    """Return a user, a password or a virtual host as it is written in a URL."""
+    return quote(str(part), safe="")
 
 
 class Redis(Server):
     """miniredis with an append-only file, so that acknowledged writes survive `kill` and `restart`."""
 
     package = "miniredis"
+    engine = "redis-server"
     url_format = "redis://{}/0"
+    booleans = ("no", "yes")
+
+    @property
+    def url(self) -> str:
+        """The URL for clients.  It logs in as the default user, or as the first other user if that one is off."""
+        users = {"default": ["on", *([f">{password}"] if (password := self.settings.get("requirepass")) else [])]}
+        lines = self.settings.get("user", [])
+        for line in lines if isinstance(lines, list | tuple) else [lines]:
+            name, _, rules = str(line).partition(" ")
+            users[name] = rules.split()
+        name = next((name for name, words in users.items() if "on" in words), "default")
+        password = next((_quoted(word[1:]) for word in users[name] if word.startswith(">")), "")
+        login = f"{_quoted(name)}:{password or 'any'}@" if name != "default" else f":{password}@" if password else ""
+        url = self.url_format.format(login + self.address)
+        return url.replace("redis", "rediss", 1) if self._port_setting() == "tls-port" else url
+
+    def _port_setting(self) -> str:
+        return "tls-port" if str(self.settings.get("port")) == "0" and "tls-port" in self.settings else "port"
+
+    def _given_address(self) -> str:
+        host = str(self.settings.get("bind", "")).partition(" ")[0].removeprefix("-")
+        return f"{host}:{self.settings.get(self._port_setting(), '')}"
 
     def _defaults(self) -> Settings:
-        return {"bind": self.host, "port": self.port, "dir": self.folder, "save": "", "appendonly": "yes"}
+        return {"bind": self.host, "port": self._port("clients"), "dir": self.folder, "save": "", "appendonly": "yes"}
 
 
 class Kafka(Server):
     """A minikafka cluster of one node.  Its `url` is the value for `bootstrap.servers`."""
 
     package = "minikafka"
+    engine = "Apache Kafka"
     url_format = "{}"
 
     def reset(self) -> None:
@@ -25,9 +56,19 @@ class Kafka(Server):
         self._release_ports()
         super().reset()
 
+    def _listeners(self) -> list[str]:
+        """Return the listeners for clients and brokers, each as `NAME://host:port`."""
+        controllers = str(self.settings.get("controller.listener.names", "CONTROLLER")).replace(" ", "").split(",")
+        listeners = str(self.settings.get("listeners", f"PLAINTEXT://{self.host}:{self._port('clients')}"))
+        return [each for each in listeners.replace(" ", "").split(",") if each.partition(":")[0] not in controllers]
+
+    def _given_address(self) -> str:
+        return next((listener.partition("://")[2] for listener in self._listeners()), "")
+
     def _defaults(self) -> Settings:
+        clients, controller = (f"{self.host}:{self._port(purpose)}" for purpose in ("clients", "controller"))
         return {
-            "listeners": f"PLAINTEXT://{self.address},CONTROLLER://{self.host}:{self._port('controller')}",
+            "listeners": f"PLAINTEXT://{clients},CONTROLLER://{controller}",
             "log.dirs": self.folder,
             "group.initial.rebalance.delay.ms": 0,  # Kafka's default makes each new group wait 3 seconds
             "offsets.topic.num.partitions": 1,
@@ -36,19 +77,33 @@ class Kafka(Server):
 
 
 class Rabbit(Server):
-    """minirabbit with its management API, for the user guest."""
+    """minirabbit with its management API.  The user is guest, unless the settings name another."""
 
     package = "minirabbit"
-    url_format = "amqp://guest:guest@{}/%2F"
+    engine = "RabbitMQ"
+    url_format = "amqp://guest:guest@{}/%2F"  # without settings
+
+    @property
+    def url(self) -> str:
+        """The URL for clients, with the user and the virtual host that the server creates at its first start."""
+        return f"amqp://{self._login()}@{self.address}/{_quoted(self.settings.get('default_vhost', '/'))}"
 
     @property
     def management_url(self) -> str:
         """The URL of the management site.  The API is below `/api`."""
-        return f"http://guest:guest@{self.host}:{self._port('management')}"
+        port = self.settings.get("management.tcp.port", self.settings.get("management-port", ""))
+        address = self._resolved(f"{self.settings.get('management.tcp.ip', '')}:{port}", "management")
+        return f"http://{self._login()}@{address}"
+
+    def _login(self) -> str:
+        return ":".join(_quoted(self.settings.get(name, "guest")) for name in ("default_user", "default_pass"))
+
+    def _given_address(self) -> str:
+        return str(self.settings.get("port", self.settings.get("listeners.tcp.default", "")))
 
     def _defaults(self) -> Settings:
         return {
-            "listeners.tcp.default": self.address,
+            "listeners.tcp.default": f"{self.host}:{self._port('clients')}",
             "management-port": self._port("management"),
             "prometheus.tcp.port": self._port("metrics"),
             "dir": self.folder,
@@ -64,10 +119,18 @@ class KeyValueStore(Server):
     @property
     def redis_url(self) -> str:
         """The URL for Redis clients."""
-        return f"redis://{self.host}:{self._port('resp')}"
+        return f"redis://{self._resolved(self.settings.get('resp', ''), 'resp')}"
+
+    def _given_address(self) -> str:
+        return str(self.settings.get("http", ""))
 
     def _defaults(self) -> Settings:
-        return {"http": self.port, "resp": self._port("resp"), "peer": self._port("peer"), "dir": self.folder}
+        return {
+            "http": self._port("clients"),
+            "resp": self._port("resp"),
+            "peer": self._port("peer"),
+            "dir": self.folder,
+        }
 
 
 class RateLimiter(Server):
@@ -76,12 +139,15 @@ class RateLimiter(Server):
     package = "ratelimit"
     preloaded = ("ratelimit.server",)
 
-    def __init__(self, settings: Settings | None = None, *, rules: str | None = None) -> None:
-        super().__init__(settings)
+    def __init__(self, settings: Settings | None = None, *, rules: str | None = None, **options: bool) -> None:
+        super().__init__(settings, **options)
         self.rules = rules
 
+    def _given_address(self) -> str:
+        return f"{self.settings.get('bind', '')}:{self.settings.get('port', '')}"
+
     def _defaults(self) -> Settings:
-        return {"port": self.port}
+        return {"port": self._port("clients")}
 
     def _arguments(self) -> list[str]:
         path, example = self.folder / "rules.toml", PARTS / "ratelimit" / "example.toml"
@@ -94,5 +160,8 @@ class LoadBalancer(Server):
 
     package = "lb"
 
+    def _given_address(self) -> str:
+        return str(self.settings.get("listen", ""))
+
     def _defaults(self) -> Settings:
-        return {"listen": self.address, "admin-port": 0}
+        return {"listen": f"{self.host}:{self._port('clients')}", "admin-port": 0}

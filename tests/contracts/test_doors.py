@@ -55,7 +55,7 @@ def with_every_port(row, folder):
 
 def ways_in(row, server, numbers):
     """Yield what a web page can do at these ports, and the rows of UNGUARDED that are not needed."""
-    purposes = {reserved.getsockname()[1]: purpose for purpose, reserved in server._reserved.items()}
+    purposes = {port: purpose for purpose, port in server._reserved.items()}
     ports = {purposes.get(number, number): Port(number, "tls" in purposes.get(number, "")) for number in numbers}
     http = {purpose: port for purpose, port in ports.items() if port.status("POST", "/", origin="http://other.example")}
     unguarded = {(purpose, path) for purpose, port in http.items() for path in PATHS if not port.is_guarded(path)}

@@ -109,6 +109,22 @@ def test_the_balancer_avoids_a_dead_backend(mini_lb, mini_kv, mini_ratelimit):
     assert [http(url, "GET", "/ping") for _ in range(3)] == [(200, b"OK")] * 3
 
 
+@pytest.fixture(scope="session")
+def filled_stores(redis_client_session, kafka_bootstrap_session, rabbit_url_session, kv_url_session):
+    """A project's own session fixture."""
+    adders = {kafka_bootstrap_session: add_to_kafka, rabbit_url_session: add_to_rabbit, kv_url_session: add_to_kv}
+    return [redis_client_session.incr("count"), *(add(url) for url, add in adders.items())]
+
+
+@pytest.mark.parametrize("attempt", range(2))
+def test_a_session_variant_keeps_its_data_beside_the_tests_own_server(
+    filled_stores, redis_client_session, redis_url, attempt
+):
+    assert filled_stores == [1, 1, 1, 1]
+    assert add_to_redis(redis_url) == 1
+    assert redis_client_session.get("count") == b"1"
+
+
 def in_process(server, use):
     async def run():
         async with server.in_process() as url:

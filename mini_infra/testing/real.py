@@ -1,0 +1,112 @@
+"""A launcher for the real engines: redis-server, Apache Kafka and RabbitMQ.
+
+    launcher ── fork ──▶ child: translates our arguments into the engine's files, and then becomes the engine (exec)
+                           └─▶ watcher: creates the ready file as soon as the engine answers
+
+So an engine starts, pauses and ends as one of our servers does (launcher.py).  It is always a new process with a
+temporary folder.  Nothing here connects to a server that somebody else has started.
+"""
+
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+from typing import NamedTuple, NoReturn
+from unittest import SkipTest
+
+from lab.processes import kafka, rabbit, redis
+from lab.processes.child import POLL_S
+from lab.processes.peer import PeerMissing
+from mini_infra.testing.launcher import launch
+
+Pairs = list[tuple[str, str]]
+"""The names and values of settings.  A name may occur several times."""
+
+
+def find_redis() -> str:
+    """Return the path of redis-server.  Debian's redis-check-rdb is the same program, and looks at the name it is given."""
+    return shutil.which("redis-server") or redis.tool(
+        "redis-check-rdb" if shutil.which("redis-check-rdb") else "redis-server"
+    )
+
+
+def become_redis(settings: Pairs) -> NoReturn:
+    words = [
+        word for name, value in settings for word in (f"--{name}", *(value.split() if name == "user" else [value]))
+    ]
+    os.execv(find_redis(), ["redis-server", *words])
+
+
+def become_kafka(settings: Pairs) -> NoReturn:
+    given = dict(settings)
+    data, node_id = Path(given["log.dirs"].partition(",")[0]), int(given.get("node.id", 1))
+    controller = given["listeners"].partition("CONTROLLER://")[2].partition(",")[0]
+    properties = kafka.server_properties(node_id, 0, 0, f"{node_id}@{controller}", data, size=1) | kafka.SMALL
+    del properties["advertised.listeners"]
+    with tempfile.NamedTemporaryFile("w", dir=data, suffix=".properties", delete=False) as file:
+        file.writelines(f"{name}={value}\n" for name, value in (properties | given).items())
+    if not (data / "meta.properties").exists():
+        kafka.tool("kafka.tools.StorageTool", "format", "--cluster-id", kafka.CLUSTER_ID, "--config", file.name)
+    os.execv(kafka.java(), kafka.java_command("kafka.Kafka", file.name, log_level="INFO"))
+
+
+def become_rabbit(settings: Pairs) -> NoReturn:
+    given = dict(settings)
+    data, address = given.pop("dir"), given.pop("listeners.tcp.default")
+    given["listeners.tcp.1"] = f"127.0.0.1:{given.pop('port')}" if "port" in given else address
+    given.setdefault("management.tcp.port", given.pop("management-port"))
+    lines = tuple(f"{name}={value}" for name, value in given.items())
+    plan = rabbit.planned(lines, management=True, folder=Path(tempfile.mkdtemp(dir=data), "files"))
+    # RabbitMQ finds its data again only under the same node name.  Its epmd is private, so the name cannot be taken.
+    environment = plan.environment | {"RABBITMQ_NODENAME": "rabbit@localhost", "RABBITMQ_MNESIA_BASE": data}
+    epmd = subprocess.Popen(plan.epmd.command, env=environment)  # it is in our process group, and is killed with it
+    while epmd.poll() is None and not rabbit.accepts(int(environment["ERL_EPMD_PORT"])):
+        time.sleep(POLL_S)
+    os.execve(plan.child.command[0], plan.child.command, environment)
+
+
+class Engine(NamedTuple):
+    find: Callable[[], object]  # raises PeerMissing, which says how to install the engine
+    become: Callable[[Pairs], NoReturn]
+    answers: Callable[[int, str], object]  # port, host -> whether it is ready for clients
+
+
+ENGINES = {
+    "miniredis": Engine(find_redis, become_redis, redis.redis_answers),
+    "minikafka": Engine(partial(kafka.java_command, ""), become_kafka, kafka.brokers_alive),
+    "minirabbit": Engine(rabbit.server_script, become_rabbit, rabbit.rabbit_answers),
+}
+"""The real counterpart of each of our packages."""
+
+
+def skip_if_missing(package: str) -> None:
+    """Raise SkipTest if the real counterpart of `package` is not installed."""
+    try:
+        ENGINES[package].find()
+    except PeerMissing as error:
+        raise SkipTest(str(error)) from None
+
+
+def run(engine: Engine, arguments: list[str]) -> NoReturn:
+    """Turn this process into `engine`.  `arguments` are its `host:port`, and then pairs of `--name` and value."""
+    address, *words, _, ready_file = arguments
+    host, _, port = address.rpartition(":")
+    settings = [(name[2:], value) for name, value in zip(words[::2], words[1::2], strict=True)]
+    # The watcher is a grandchild, because an engine would be surprised by a child that it has not started.
+    if child := os.fork():
+        os.waitpid(child, 0)
+        engine.become([(name, value) for name, value in settings if name != "drain-seconds"])
+    if not os.fork():
+        while not engine.answers(int(port), host.strip("[]")):
+            time.sleep(POLL_S)
+        Path(ready_file).touch()
+    os._exit(0)
+
+
+if __name__ == "__main__":
+    launch(partial(run, ENGINES[sys.argv[2]]), sys.argv[2], int(sys.argv[1]))

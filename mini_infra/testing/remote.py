@@ -1,0 +1,73 @@
+"""A program that works for the test process, and whose methods the test calls by name.
+
+    test process ── [number, node, method, arguments ...] ──▶ program
+                 ◀── [number, result, error] ──
+
+Each message is a line of JSON on a pipe.  Such a program runs in a process of its own for two reasons: it can clean up
+after a test run that was killed, and it can import our `lab` although the project has one too.
+"""
+
+import itertools
+import json
+import os
+import subprocess
+import sys
+import threading
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from mini_infra import PARTS, REAL_SERVERS_VARIABLES
+
+
+class Remote:
+    """The test's end of the pipes.  `program` is a file in this folder; it gets the test's pid and `arguments`."""
+
+    def __init__(self, program: str, *arguments: str) -> None:
+        self._program, self._arguments = Path(__file__).with_name(program), arguments
+        self._process: subprocess.Popen[bytes] | None = None
+        self._numbers, self._lock = itertools.count(), threading.Lock()
+
+    @property
+    def is_open(self) -> bool:
+        return self._process is not None
+
+    def open(self) -> None:
+        """Start the program, unless it runs already."""
+        if self._process and self._process.poll() is None:
+            return
+        # A developer's MINI_REDIS_REQUIREPASS is meant for another server.  Our packages must win over the project's.
+        foreign = ("MINI_", *REAL_SERVERS_VARIABLES)
+        environment = {name: value for name, value in os.environ.items() if not name.startswith(foreign)}
+        environment["PYTHONPATH"] = os.pathsep.join(filter(None, [str(PARTS), os.environ.get("PYTHONPATH")]))
+        self._process = subprocess.Popen(
+            [sys.executable, "-P", "-u", self._program, str(os.getpid()), *self._arguments],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            env=environment,
+            start_new_session=True,  # it must survive a signal to the tests' process group, to clean up
+        )
+
+    def close(self) -> None:
+        """End the program, and wait until it has cleaned up."""
+        if process := self._process:
+            self._process = None
+            process.terminate()
+            process.communicate()
+
+    def ask(self, node: str, method: str, *arguments: object) -> Any:
+        """Call a method of the program for one node, and return its result.  Raises OSError."""
+        if self._process is None:
+            raise OSError("it has no process: start it with `with`")
+        assert self._process.stdin and self._process.stdout
+        with self._lock, suppress(BrokenPipeError):
+            asked = next(self._numbers)
+            self._process.stdin.write(json.dumps([asked, node, method, *arguments]).encode() + b"\n")
+            self._process.stdin.flush()
+            for number, result, error in map(json.loads, self._process.stdout):
+                if number != asked:
+                    continue  # the answer to a call that a test's timeout has interrupted
+                if error:
+                    raise OSError(error)
+                return result
+        raise OSError(f"{self._program.name} has ended with exit code {self._process.wait()}")
