@@ -26,3 +26,14 @@ def start(argv: tuple[str, ...]) -> None:
     """Start the server in the foreground, with the directives of redis-server."""
     server = import_server("miniredis")  # only now: `mini --help` need not wait for it
     sys.exit(server.main(list(argv)))
+
+
+@redis.command(
+    context_settings=PASS_ALL,
+    add_help_option=False,
+    options_metavar="sentinel.conf [--directive value ...]",
+)
+@click.argument("argv", nargs=-1, type=click.UNPROCESSED, metavar="")
+def sentinel(argv: tuple[str, ...]) -> None:
+    """Start a sentinel, which promotes a replica if the master is down."""
+    sys.exit(import_server("miniredis.sentinel").main(list(argv)))

@@ -1,0 +1,75 @@
+"""Redis with automatic failover, as six processes on neighbouring ports.
+
+    node 1        the first master       nodes 2 and 3   its replicas       nodes 4 to 6   sentinels, with a quorum of 2
+
+Each node has a configuration file in its folder, and writes its role there.  So a node that is started again remembers
+who the master is.
+"""
+
+import re
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+from lab.processes.child import our_program
+from lab.processes.redis import mini_redis_command, redis_answers, redis_server_binary
+
+MASTER_NAME = "mymaster"
+SERVERS, SENTINELS = (1, 2, 3), (4, 5, 6)
+NODES = len(SERVERS) + len(SENTINELS)
+DOWN_AFTER_MS = 2000
+HOST = "127.0.0.1"
+
+redis_ha_answers = redis_answers
+
+
+def first_lines(port: int, number: int) -> list[str]:
+    """Return the file with which a node starts for the first time.  `port` is that of node 1."""
+    if number in SERVERS:
+        role = [f"replicaof {HOST} {port}"] if number > 1 else []
+        return ["appendonly yes", "repl-diskless-sync-delay 0", "repl-timeout 10", "repl-ping-replica-period 1", *role]
+    return [
+        f"sentinel monitor {MASTER_NAME} {HOST} {port} 2",
+        f"sentinel down-after-milliseconds {MASTER_NAME} {DOWN_AFTER_MS}",
+        f"sentinel failover-timeout {MASTER_NAME} 5000",
+        # A sentinel would find the replicas by itself, but only with its next INFO, ten seconds later.
+        *(f"sentinel known-replica {MASTER_NAME} {HOST} {port + other - 1}" for other in SERVERS[1:]),
+    ]
+
+
+def redis_ha_command(
+    port: int,
+    directory: Path,
+    number: int,
+    *,
+    nodes: int = NODES,
+    dial: Callable[[int, str], int] | None = None,
+    lines: Sequence[str] = (),
+    real: bool = False,
+) -> list[str]:
+    """Return the command of node `number`, and write its file if it has none.  `port` is that of node 1.
+
+    dial    returns the port through which this node reaches another one; it gets that node's number and "port"
+    lines   further lines for a new file
+    real    the node is redis-server, which cannot be told to `dial`
+    """
+    own_port, file = port + number - 1, directory / ("redis.conf" if number in SERVERS else "sentinel.conf")
+    directory.mkdir(parents=True, exist_ok=True)
+    if file.exists():
+        _move_ports(file, own_port)
+    else:
+        file.write_text("\n".join([f"port {own_port}", f"bind {HOST}", *first_lines(port, number), *lines, ""]))
+    words = [str(file.absolute()), "--dir", str(directory.absolute())]
+    if real:
+        return [redis_server_binary(), *words, *["--sentinel"] * (number in SENTINELS)]
+    for other in range(1, nodes + 1):
+        if dial is not None and other != number:
+            words += ["--dial", f"{HOST}:{port + other - 1}={HOST}:{dial(other, 'port')}"]
+    return mini_redis_command(*words) if number in SERVERS else our_program("cli.main", "redis", "sentinel", *words)
+
+
+def _move_ports(file: Path, own_port: int) -> None:
+    """Shift every port in a node's file, if the cluster had other ports in its last run."""
+    text = file.read_text()
+    if (old := re.search(r"^port (\d+)", text, re.MULTILINE)) and (shift := own_port - int(old[1])):
+        ports = re.compile(rf"(^port |{re.escape(HOST)} )(\d+)\b(?!\.)", re.MULTILINE)
+        file.write_text(ports.sub(lambda found: f"{found[1]}{int(found[2]) + shift}", text))

@@ -1,0 +1,291 @@
+"""The commands of a sentinel.  Clients ask it where the master is, and operators change what it watches.
+
+Source: Redis 7.2 `sentinel.c`, sentinelCommand, addReplySentinelRedisInstance.
+"""
+
+from dataclasses import asdict
+
+from miniredis import REDIS_VERSION
+from miniredis.errors import NotAnInteger, RedisError, SyntaxFault
+from miniredis.sentinel import election, failover, saved_state, watching
+from miniredis.sentinel.group import MASTER, REPLICA, SENTINEL, Group, Instance
+from miniredis.sentinel.link import NEVER
+from miniredis.sentinel.sentinel import Sentinel
+from miniredis.sentinel.session import COMMANDS, Session, command, fits
+from miniredis.wire.replies import NO_REPLY, NULL_ARRAY, OK, Encoded, Status, Verbatim
+from serving.config import SettingError, UnknownOption
+
+
+def _pairs(words: tuple[str, ...]) -> list[tuple[str, str]]:
+    if len(words) % 2:
+        raise SyntaxFault
+    return list(zip(words[::2], words[1::2], strict=True))
+
+
+# Where is the master?
+
+
+@command("SENTINEL GET-MASTER-ADDR-BY-NAME master")
+def master_address(session: Session, name: str) -> object:
+    group = session.sentinel.groups.get(name)
+    return [group.master.address.host, str(group.master.address.port)] if group else NULL_ARRAY
+
+
+@command("SENTINEL MASTER master")
+def master(session: Session, name: str) -> dict[str, str]:
+    return _describe(session.sentinel, session.group(name), session.group(name).master)
+
+
+@command("SENTINEL MASTERS")
+def masters(session: Session) -> list[dict[str, str]]:
+    return [master(session, name) for name in session.sentinel.groups]
+
+
+@command("SENTINEL SLAVES master")
+@command("SENTINEL REPLICAS master")
+def replicas(session: Session, name: str) -> list[dict[str, str]]:
+    group = session.group(name)
+    return [_describe(session.sentinel, group, replica) for replica in group.replicas.values() if replica.announced]
+
+
+@command("SENTINEL SENTINELS master")
+def sentinels(session: Session, name: str) -> list[dict[str, str]]:
+    group = session.group(name)
+    return [_describe(session.sentinel, group, other) for other in group.sentinels.values()]
+
+
+def _describe(sentinel: Sentinel, group: Group, instance: Instance) -> dict[str, str]:
+    """Return the fields of an instance.  Times are shown as milliseconds ago."""
+    settings, kind, under_way = group.settings, instance.kind, group.failover
+
+    def ago(time: int | None) -> int | None:
+        return None if time is None else 0 if time == NEVER else sentinel.now - time
+
+    flags = {
+        "s_down": instance.is_down,
+        "o_down": kind == MASTER and group.agreed_down_since is not None,
+        kind: True,
+        "disconnected": not instance.commands.is_open,
+        "master_down": instance.says_down and group.master.is_down,
+        "failover_in_progress": kind == MASTER and under_way,
+        "promoted": kind == REPLICA and under_way and under_way.chosen is instance,
+    }
+    # A field whose value is None is left out.
+    fields: dict[str, object] = {
+        "name": group.name if kind == MASTER else instance.name,
+        "ip": instance.address.host,
+        "port": instance.address.port,
+        "runid": instance.run_id,
+        "flags": ",".join(flag for flag, is_set in flags.items() if is_set),
+        "link-pending-commands": len(instance.commands.waiting),
+        "link-refcount": 1,
+        "failover-state": under_way.step if kind == MASTER and under_way else None,
+        "last-ping-sent": ago(instance.unanswered_since) or 0,
+        "last-ok-ping-reply": ago(instance.alive_at),
+        "last-ping-reply": ago(instance.replied_at),
+        "s-down-time": ago(instance.down_since),
+        "o-down-time": ago(group.agreed_down_since) if kind == MASTER else None,
+        "down-after-milliseconds": settings.down_after_milliseconds,
+    }
+    if kind == SENTINEL:
+        fields["last-hello-message"] = ago(instance.hello_heard_at)
+        fields |= {"voted-leader": instance.voted_for or "?", "voted-leader-epoch": instance.vote_epoch}
+    else:
+        fields["info-refresh"] = ago(instance.info_at)
+        fields |= {"role-reported": instance.role, "role-reported-time": ago(instance.role_since)}
+    if kind == MASTER:
+        fields |= {"config-epoch": group.config_epoch, "num-slaves": len(group.replicas)}
+        fields |= {"num-other-sentinels": len(group.sentinels), "quorum": settings.quorum}
+        fields |= {"failover-timeout": settings.failover_timeout, "parallel-syncs": settings.parallel_syncs}
+    elif kind == REPLICA:
+        follows = instance.follows
+        fields["master-link-down-time"] = instance.link_down_ms
+        fields["master-link-status"] = "ok" if instance.link_is_up else "err"
+        fields |= {"master-host": follows.host if follows else "?", "master-port": follows.port if follows else 0}
+        fields |= {"slave-priority": instance.priority, "slave-repl-offset": instance.offset, "replica-announced": 1}
+    return {name: str(value) for name, value in fields.items() if value is not None}
+
+
+# From other sentinels
+
+
+@command("SENTINEL IS-MASTER-DOWN-BY-ADDR ip port epoch candidate")
+def is_master_down(session: Session, host: str, port: str, epoch: str, candidate: str) -> list[object]:
+    """Say whether this sentinel suspects the master.  Unless `candidate` is "*", vote, and say for whom."""
+    sentinel = session.sentinel
+    if not (epoch.isdecimal() and len(epoch) <= 18):
+        raise NotAnInteger
+    address = sentinel.address(host, port)
+    group = next((group for group in sentinel.groups.values() if group.master.address == address), None)
+    down = int(group is not None and group.master.is_down and sentinel.tilt_since is None)
+    if group is None or not (candidate.isalnum() and len(candidate) <= 40):
+        return [down, "*", 0]
+    election.vote(sentinel, group, int(epoch), candidate)
+    return [down, group.voted_for or "*", group.vote_epoch]
+
+
+@command("PUBLISH channel message")
+def publish(session: Session, channel: str, message: str) -> int:
+    if channel != watching.HELLO_CHANNEL:
+        raise RedisError("ERR Only HELLO messages are accepted by Sentinel instances.")
+    watching.take_hello(session.sentinel, message)
+    return 1
+
+
+# For operators
+
+
+@command("SENTINEL MYID")
+def own_id(session: Session) -> str:
+    return session.sentinel.id
+
+
+@command("SENTINEL CKQUORUM master")
+def check_quorum(session: Session, name: str) -> Status:
+    group = session.group(name)
+    usable = 1 + sum(not other.is_down for other in group.sentinels.values())
+    needs = {
+        "the specified quorum for this master": group.settings.quorum,
+        "the majority and authorize a failover": group.majority,
+    }
+    if lacks := [f"Not enough available Sentinels to reach {what}" for what, count in needs.items() if usable < count]:
+        raise RedisError(f"NOQUORUM {usable} usable Sentinels. {'. '.join(lacks)}")
+    return Status(f"OK {usable} usable Sentinels. Quorum and failover authorization can be reached")
+
+
+@command("SENTINEL FAILOVER master")
+def force_failover(session: Session, name: str) -> Status:
+    """Promote a replica now, without asking the other sentinels."""
+    group = session.group(name)
+    if group.failover is not None:
+        raise RedisError("INPROG Failover already in progress")
+    if failover.best_replica(session.sentinel, group) is None:
+        raise RedisError("NOGOODSLAVE No suitable replica to promote")
+    failover.begin(session.sentinel, group, forced=True)
+    return OK
+
+
+@command("SENTINEL MONITOR master ip port quorum")
+def monitor(session: Session, name: str, host: str, port: str, quorum: str) -> Status:
+    try:
+        group = saved_state.monitor(session.sentinel, name, host, port, quorum)
+    except ValueError as error:
+        raise RedisError(f"ERR {error}") from None
+    session.sentinel.publish_about("+monitor", group, group.master, f" quorum {quorum}")
+    return session.save()
+
+
+@command("SENTINEL REMOVE master")
+def remove(session: Session, name: str) -> Status:
+    group = session.group(name)
+    session.sentinel.publish_about("-monitor", group, group.master)
+    for instance in session.sentinel.groups.pop(name).instances:
+        instance.disconnect()
+    return session.save()
+
+
+@command("SENTINEL RESET pattern")
+def reset(session: Session, pattern: str) -> int:
+    """Forget the replicas and sentinels of the matching groups.  Those that still exist are found again."""
+    groups = [group for group in session.sentinel.groups.values() if fits(pattern, group.name)]
+    for group in groups:
+        for instance in group.instances:
+            instance.disconnect()
+        group.master = Instance(MASTER, group.master.address, session.sentinel.now)
+        group.replicas, group.sentinels, group.failover, group.attempt_at = {}, {}, None, NEVER
+        session.sentinel.publish_about("+reset-master", group, group.master)
+    session.save()
+    return len(groups)
+
+
+@command("SENTINEL SET master option value [option value ...]")
+def set_options(session: Session, name: str, option: str, value: str, *more: str) -> Status:
+    group, changes = session.group(name), _pairs((option, value, *more))
+    try:
+        group.settings.set(changes)
+    except UnknownOption as error:
+        raise RedisError(f"ERR Unknown option or number of arguments for SENTINEL SET '{error.name}'") from None
+    except SettingError as error:
+        lacking = group.settings.table.named[error.name.lower()].lacking
+        raise RedisError(
+            f"ERR {lacking or f'Invalid argument {error.value!r} for SENTINEL SET {error.name!r}'}"
+        ) from None
+    for option, value in changes:
+        is_login = option.lower().startswith("auth-")
+        for instance in group.instances if is_login else ():
+            instance.disconnect()  # to log in again
+        session.sentinel.publish_about("+set", group, group.master, f" {option} {'******' if is_login else value}")
+    return session.save()
+
+
+@command("SENTINEL CONFIG GET pattern [pattern ...] | SET option value [option value ...]")
+def config(session: Session, verb: str, first: str, *more: str) -> object:
+    sentinel = session.sentinel
+    if verb.lower() == "get":
+        return dict(sentinel.own_settings.get(first, *more))
+    if verb.lower() != "set":
+        raise RedisError(
+            "ERR Only SENTINEL CONFIG GET <param> [<param> ...] / SET <param> <value> [...] are supported."
+        )
+    try:
+        sentinel.own_settings.set(_pairs((first, *more)))
+    except UnknownOption as error:
+        raise RedisError(f"ERR Invalid argument '{error.name}' to SENTINEL CONFIG SET") from None
+    except SettingError as error:
+        raise RedisError(f"ERR Invalid value '{error.value}' to SENTINEL CONFIG SET '{error.name}'") from None
+    for group in sentinel.groups.values():
+        for other in group.sentinels.values():
+            other.disconnect()  # to log in again
+    return session.save()
+
+
+@command("SENTINEL FLUSHCONFIG")
+def flush_config(session: Session) -> Status:
+    return session.save()
+
+
+@command("SENTINEL DEBUG [period milliseconds ...]")
+def debug(session: Session, *words: str) -> object:
+    periods = asdict(session.sentinel.periods)
+    for name, value in _pairs(words):
+        if name.lower().replace("-", "_") not in periods:
+            raise RedisError(f"ERR Unknown option or number of arguments for SENTINEL DEBUG '{name}'")
+        if not (value.isdecimal() and len(value) <= 18 and int(value)):
+            raise RedisError(f"ERR Invalid argument '{value}' for SENTINEL DEBUG '{name}'")
+        setattr(session.sentinel.periods, name.lower().replace("-", "_"), int(value))
+    return OK if words else {name.upper().replace("_", "-"): str(value) for name, value in periods.items()}
+
+
+@command("SENTINEL HELP")
+def help_lines(session: Session) -> list[Status]:
+    return [Status(usage) for name, (usage, *_) in sorted(COMMANDS.items()) if name.startswith("sentinel|")]
+
+
+@command("INFO [section ...]")
+def info(session: Session, *wanted: str) -> Verbatim:
+    sentinel = session.sentinel
+    tilt_s = -1 if sentinel.tilt_since is None else (sentinel.now - sentinel.tilt_since) // 1000
+    lines = [f"sentinel_masters:{len(sentinel.groups)}", f"sentinel_tilt:{int(tilt_s >= 0)}"]
+    lines += [f"sentinel_tilt_since_seconds:{tilt_s}", "sentinel_running_scripts:0", "sentinel_scripts_queue_length:0"]
+    lines += ["sentinel_simulate_failure_flags:0"]
+    for number, group in enumerate(sentinel.groups.values()):
+        status = "odown" if group.agreed_down_since is not None else "sdown" if group.master.is_down else "ok"
+        counts = f"slaves={len(group.replicas)},sentinels={len(group.sentinels) + 1}"
+        lines.append(f"master{number}:name={group.name},status={status},address={group.master.address},{counts}")
+    server = [f"redis_version:{REDIS_VERSION}", "redis_mode:sentinel", f"tcp_port:{sentinel.settings.port}"]
+    names = {name.lower() for name in wanted} or {"all"}
+    sections = {"Server": server, "Sentinel": lines}
+    shown = [title for title in sections if names & {title.lower(), "all", "default", "everything"}]
+    return Verbatim("\r\n".join("\r\n".join([f"# {title}", *sections[title], ""]) for title in shown))
+
+
+@command("ROLE")
+def role(session: Session) -> list[object]:
+    return ["sentinel", list(session.sentinel.groups)]
+
+
+@command("SHUTDOWN [NOSAVE | SAVE]")
+def shutdown(session: Session, *ignored: str) -> Encoded:
+    session.closing = True
+    session.shut_down()
+    return NO_REPLY

@@ -1,0 +1,96 @@
+"""Two agreements come before a failover, and one request serves both: SENTINEL IS-MASTER-DOWN-BY-ADDR.
+
+    1  `quorum` sentinels suspect the master       then it is objectively down (ODOWN)
+    2  a majority of all sentinels votes for one   then that one is the leader of this epoch, and may promote a replica
+
+The election is Raft's, and an epoch is Raft's term.  A sentinel votes once in an epoch, for the first that asks.  Two
+majorities share a sentinel, so an epoch has one leader at most, and names one master at most.  A quorum below the majority
+makes sentinels suspicious sooner, but it never lets a minority promote a replica.
+
+Next: failover.py.  Source: Redis 7.2 `sentinel.c`, sentinelVoteLeader, sentinelGetLeader.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from miniredis.sentinel.group import Group, Instance
+
+if TYPE_CHECKING:
+    from miniredis.sentinel.sentinel import Sentinel
+
+DESYNC_MS = 1000
+"""The most that is added at random to the wait for the next attempt, so that a split vote does not repeat itself."""
+
+
+def ask_others(sentinel: Sentinel, group: Group, at_once: bool = False) -> None:
+    """Ask the other sentinels whether they suspect the master too.  A candidate asks for their votes as well."""
+    if not group.master.is_down:
+        return
+    address = group.master.address
+    epoch, candidate = (group.failover.epoch, sentinel.id) if group.failover else (sentinel.current_epoch, "*")
+    for other in group.sentinels.values():
+        due = sentinel.now - other.answered_at >= sentinel.periods.ask_period and other.commands.is_free_for("SENTINEL")
+        if at_once or due:
+            take = partial(_take_answer, sentinel, group, group.master, other)
+            other.commands.send(
+                "SENTINEL", "is-master-down-by-addr", address.host, address.port, epoch, candidate, then=take
+            )
+
+
+def _take_answer(sentinel: Sentinel, group: Group, about: Instance, other: Instance, reply: Any) -> None:
+    other.answered_at, other.says_down = sentinel.now, False
+    match reply:
+        case [int(down), str(voted_for), int(epoch)] if about is group.master:
+            other.says_down = down == 1
+            if voted_for.isalnum():  # "*" is no vote
+                other.voted_for, other.vote_epoch = voted_for, epoch
+
+
+def check_objectively_down(sentinel: Sentinel, group: Group) -> None:
+    """Begin or end the state in which a quorum suspects the master.  An old answer does not count."""
+    oldest, quorum = sentinel.now - 5 * sentinel.periods.ask_period, group.settings.quorum
+    agreeing = 1 + sum(other.says_down and other.answered_at >= oldest for other in group.sentinels.values())
+    agreed = group.master.is_down and agreeing >= quorum
+    if agreed and group.agreed_down_since is None:
+        group.agreed_down_since = sentinel.now
+        sentinel.publish_about("+odown", group, group.master, f" #quorum {agreeing}/{quorum}")
+        count = f"{agreeing} of {len(group.sentinels) + 1} sentinels"
+        sentinel.tell("agreed", f"finds that {count} agree: the master {group.master.address} is down")
+    elif not agreed and group.agreed_down_since is not None:
+        group.agreed_down_since = None
+        sentinel.publish_about("-odown", group, group.master)
+
+
+def enter_epoch(sentinel: Sentinel, epoch: int) -> bool:
+    """Make `epoch` the current one if it is higher, and return whether it was."""
+    if epoch <= sentinel.current_epoch:
+        return False
+    sentinel.current_epoch = epoch
+    sentinel.publish("+new-epoch", str(epoch))
+    return True
+
+
+def vote(sentinel: Sentinel, group: Group, epoch: int, candidate: str) -> None:
+    """Vote for `candidate`, unless the epoch is over or this sentinel has voted in it."""
+    enter_epoch(sentinel, epoch)
+    if epoch < sentinel.current_epoch or epoch <= group.vote_epoch:
+        return
+    # The vote counts only when its epoch is durable.  Otherwise the sentinel could vote again after a restart.
+    group.vote_epoch, group.voted_for = epoch, ""
+    if not sentinel.save():
+        return
+    group.voted_for = candidate
+    group.attempt_at = sentinel.now + sentinel.random.randrange(DESYNC_MS)  # leave the candidate time for its failover
+    sentinel.publish("+vote-for-leader", f"{candidate} {epoch}")
+    other = group.sentinels.get(candidate)
+    whom = "itself" if candidate == sentinel.id else f"sentinel {other.address.port if other else candidate[:8]}"
+    sentinel.tell("voted", f"votes for {whom} in epoch {epoch}")
+
+
+def count_votes(group: Group, epoch: int) -> Counter[str]:
+    """Return the votes of an epoch that this sentinel knows of, for each candidate."""
+    voters: list[Group | Instance] = [group, *group.sentinels.values()]
+    return Counter(voter.voted_for for voter in voters if voter.voted_for and voter.vote_epoch == epoch)

@@ -1,0 +1,211 @@
+"""A failover, as the sentinel that leads it carries it out.  Each step is a function, and STEPS names them.
+
+    wait_start        collect votes
+    select_slave      choose the best replica, and send it REPLICAOF NO ONE
+    wait_promotion    when its INFO says "master", it is the master of this epoch, and hellos spread the news
+    reconf_slaves     tell the other replicas to follow it, `parallel-syncs` at a time
+
+The leader may die at any step.  Before the news is out, another sentinel tries again in a later epoch.  Afterwards every
+sentinel corrects the servers that have the wrong role (`correct_role`).  That also demotes the old master when it returns.
+
+Source: Redis 7.2 `sentinel.c`, sentinelFailoverStateMachine, sentinelSelectSlave.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from miniredis.sentinel import election
+from miniredis.sentinel.group import MASTER, REPLICA, Address, Failover, Group, Instance
+from miniredis.sentinel.link import NEVER
+
+if TYPE_CHECKING:
+    from miniredis.sentinel.sentinel import Sentinel
+
+
+def advance(sentinel: Sentinel, group: Group) -> None:
+    """Begin a failover if the master is objectively down, or go on with the one that is under way."""
+    if group.failover is not None:
+        STEPS[group.failover.step](sentinel, group, group.failover)
+    elif group.agreed_down_since is not None and sentinel.now - group.attempt_at >= 2 * group.settings.failover_timeout:
+        begin(sentinel, group)
+
+
+def begin(sentinel: Sentinel, group: Group, forced: bool = False) -> None:
+    """Become a candidate in a new epoch."""
+    election.enter_epoch(sentinel, sentinel.current_epoch + 1)
+    group.failover = Failover(sentinel.current_epoch, "wait_start", sentinel.now, forced)
+    group.attempt_at = sentinel.now + sentinel.random.randrange(election.DESYNC_MS)
+    sentinel.publish_about("+try-failover", group, group.master)
+    election.ask_others(sentinel, group, at_once=True)
+
+
+def _wait_for_votes(sentinel: Sentinel, group: Group, failover: Failover) -> None:
+    # A candidate gives its own vote to whoever leads, which makes a split vote less likely.
+    leading = election.count_votes(group, failover.epoch).most_common(1)
+    election.vote(sentinel, group, failover.epoch, leading[0][0] if leading else sentinel.id)
+    votes = election.count_votes(group, failover.epoch)[sentinel.id]
+    if failover.forced or votes >= max(group.majority, group.settings.quorum):
+        sentinel.publish_about("+elected-leader", group, group.master)
+        how = "by SENTINEL FAILOVER" if failover.forced else f"with {votes} of {len(group.sentinels) + 1} votes"
+        sentinel.tell("elected", f"leads the failover of epoch {failover.epoch}, {how}")
+        _enter(sentinel, group, failover, "select_slave", group.master)
+    elif sentinel.now - failover.step_since > min(sentinel.periods.election_timeout, group.settings.failover_timeout):
+        _give_up(sentinel, group, "not-elected", f"it has only {votes} of {len(group.sentinels) + 1} votes")
+
+
+def _promote(sentinel: Sentinel, group: Group, failover: Failover) -> None:
+    failover.chosen = best_replica(sentinel, group)
+    if failover.chosen is None:
+        _give_up(sentinel, group, "no-good-slave", "no replica is fit to be the master")
+        return
+    sentinel.publish_about("+selected-slave", group, failover.chosen)
+    sentinel.publish_about("+failover-state-send-slaveof-noone", group, failover.chosen)
+    _set_master(group, failover.chosen, "NO", "ONE")
+    _enter(sentinel, group, failover, "wait_promotion", failover.chosen)
+
+
+def best_replica(sentinel: Sentinel, group: Group) -> Instance | None:
+    """Return the replica with the lowest priority number, and among equals the one that has received the most."""
+    now, periods, down_since = sentinel.now, sentinel.periods, group.master.down_since
+    info_age_max = 3 * periods.info_period if down_since is None else 5 * periods.ping_period
+    # A replica that has lost its master long before we did has old data.
+    link_down_max = 10 * group.settings.down_after_milliseconds + (0 if down_since is None else now - down_since)
+    fit = [
+        replica
+        for replica in group.replicas.values()
+        if replica.priority != 0
+        and replica.is_reachable
+        and now - replica.alive_at <= 5 * periods.ping_period
+        and now - replica.info_at <= info_age_max
+        and replica.link_down_ms <= link_down_max
+    ]
+    return min(fit, key=lambda replica: (replica.priority, -replica.offset, replica.run_id), default=None)
+
+
+def _wait_for_promotion(sentinel: Sentinel, group: Group, failover: Failover) -> None:
+    chosen = failover.chosen
+    assert chosen is not None
+    if chosen.role == MASTER and chosen.info_at >= failover.step_since:
+        sentinel.publish_about("+promoted-slave", group, chosen)
+        sentinel.tell("promoted", f"has promoted {chosen.address} to master of {group.name}, at offset {chosen.offset}")
+        _enter(sentinel, group, failover, "reconf_slaves", group.master)
+        switch_master(sentinel, group, chosen.address, failover.epoch)
+    elif sentinel.now - failover.step_since > group.settings.failover_timeout:
+        _give_up(sentinel, group, "slave-timeout", f"{chosen.address} has not become a master")
+
+
+def _reconfigure_replicas(sentinel: Sentinel, group: Group, failover: Failover) -> None:
+    now, master = sentinel.now, group.master
+    # Note which replicas have arrived.  One that does not react must not hold up the others.
+    busy = 0
+    for replica, told_at in failover.told_at.items():
+        follows = replica.follows == master.address
+        if replica in failover.done or replica.is_down:
+            continue
+        if (follows and replica.link_is_up) or (not follows and now - told_at > sentinel.periods.slave_reconf_timeout):
+            failover.done.add(replica)
+            sentinel.publish_about("+slave-reconf-done" if follows else "-slave-reconf-sent-timeout", group, replica)
+        else:
+            busy += 1
+    # Tell the next ones.  A replica may serve nothing while it loads a full copy, so they take turns.
+    late = now - failover.step_since > group.settings.failover_timeout
+    untold = [
+        replica for replica in group.replicas.values() if replica.is_reachable and replica not in failover.told_at
+    ]
+    for replica in untold if late else untold[: max(0, group.settings.parallel_syncs - busy)]:
+        failover.told_at[replica] = now
+        _make_replica(sentinel, group, replica, "+slave-reconf-sent")
+    if late or master.is_down or not (busy or untold):
+        if late:
+            sentinel.publish_about("+failover-end-for-timeout", group, master)
+        sentinel.publish_about("+failover-end", group, master)
+        group.failover = None
+
+
+STEPS = {
+    "wait_start": _wait_for_votes,
+    "select_slave": _promote,
+    "wait_promotion": _wait_for_promotion,
+    "reconf_slaves": _reconfigure_replicas,
+}
+
+
+def _enter(sentinel: Sentinel, group: Group, failover: Failover, step: str, about: Instance) -> None:
+    failover.step, failover.step_since = step, sentinel.now
+    sentinel.publish_about(f"+failover-state-{step.replace('_', '-')}", group, about)
+
+
+def _give_up(sentinel: Sentinel, group: Group, event: str, reason: str) -> None:
+    group.failover = None
+    sentinel.publish_about(f"-failover-abort-{event}", group, group.master)
+    sentinel.tell("gave-up", f"gives up its failover: {reason}")
+
+
+def switch_master(sentinel: Sentinel, group: Group, address: Address, epoch: int) -> None:
+    """Believe from now on that the master is at `address`.  The old master should be a replica."""
+    old, now = group.master, sentinel.now
+    group.config_epoch = epoch
+    if address != old.address:
+        new = group.replicas.pop(address, None) or Instance(MASTER, address, now)
+        group.master, group.replicas[old.address] = new, old
+        new.kind, new.role, old.kind = MASTER, MASTER, REPLICA
+        group.agreed_down_since, group.attempt_at = None, NEVER
+        for instance in group.instances:  # what was said about the old master is outdated
+            instance.role_since = instance.follows_since = now
+            instance.info_at = instance.hello_sent_at = NEVER
+            instance.says_down = False
+    sentinel.save()
+    if address != old.address:
+        sentinel.publish(
+            "+switch-master", f"{group.name} {old.address.host} {old.address.port} {address.host} {address.port}"
+        )
+
+
+def correct_role(sentinel: Sentinel, group: Group, replica: Instance) -> None:
+    """Tell a server that should be a replica to follow the master, if its INFO shows that it does not.
+
+    This sentinel may be the one that is out of date.  So it first waits long enough for the hellos of a later failover.
+    """
+    now, master = sentinel.now, group.master
+    if replica.role == MASTER:
+        event, wrong_since, patience = "+convert-to-slave", replica.role_since, 4 * sentinel.periods.publish_period
+    else:
+        event, wrong_since, patience = "+fix-slave-config", replica.follows_since, group.settings.failover_timeout
+    master_is_well = (
+        master.role == MASTER and not master.is_down and now - master.info_at < 2 * sentinel.periods.info_period
+    )
+    waited = now - max(wrong_since, replica.was_down_at) > patience
+    if replica.follows != master.address and group.failover is None and master_is_well and waited:
+        replica.role_since = replica.follows_since = now
+        _make_replica(sentinel, group, replica, event)
+
+
+def _make_replica(sentinel: Sentinel, group: Group, replica: Instance, event: str) -> None:
+    master = group.master.address
+    _set_master(group, replica, master.host, str(master.port))
+    sentinel.publish_about(event, group, replica)
+    if replica.role == MASTER:
+        sentinel.tell(
+            "demoted", f"demotes {replica.address} to a replica of {master}; writes that only it has are lost"
+        )
+    else:
+        sentinel.tell("reconfigured", f"tells the replica {replica.address} to follow {master}")
+
+
+def _set_master(group: Group, server: Instance, host: str, port: str) -> None:
+    """Send REPLICAOF under its old name, which every version knows.  The next INFO shows whether it has worked.
+
+    The server also saves its new role, and closes the connections of its clients, so that they ask a sentinel again.
+    """
+    requests = (
+        "MULTI",
+        f"SLAVEOF {host} {port}",
+        "CONFIG REWRITE",
+        "CLIENT KILL TYPE normal",
+        "CLIENT KILL TYPE pubsub",
+        "EXEC",
+    )
+    for name, *arguments in map(str.split, requests):
+        server.commands.send(group.command(name), *arguments)
+    server.info_at = NEVER

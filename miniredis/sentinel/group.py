@@ -1,0 +1,125 @@
+"""What a sentinel knows: groups, and the instances in them.
+
+    Group "shop"    master      one Instance
+                    replicas    an Instance for each address that the master's INFO has ever named
+                    sentinels   an Instance for each other sentinel that has sent a hello
+
+All times are milliseconds of the sentinel's monotonic clock.  Next: watching.py keeps this knowledge up to date.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from miniredis.sentinel.link import NEVER, Link
+from serving.config import Settings
+
+MASTER, REPLICA, SENTINEL = "master", "slave", "sentinel"  # the words of INFO, and of the events
+
+
+@dataclass(frozen=True)
+class Address:
+    """Where an instance listens.  `host` is what others are told: the IP address, or a name for it."""
+
+    ip: str
+    port: int
+    host: str = field(compare=False)
+
+    def __str__(self) -> str:
+        return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
+
+
+class Instance:
+    """A master, a replica or another sentinel, as this sentinel sees it.
+
+    `kind` is what the instance should be.  `role` is what it says that it is.
+    """
+
+    def __init__(self, kind: str, address: Address, now: int, run_id: str = "") -> None:
+        self.kind, self.address, self.run_id = kind, address, run_id
+        self.commands, self.subscription = Link(), Link()
+        # PING
+        self.pinged_at = NEVER
+        self.unanswered_since: int | None = now  # the oldest PING without a valid reply
+        self.replied_at = self.alive_at = now  # the last reply, and the last valid one
+        self.down_since: int | None = None  # set while it is subjectively down
+        self.was_down_at = NEVER
+        self.rebooted_at: int | None = None
+        # INFO, from a master or a replica
+        self.info_at = NEVER
+        self.role, self.role_since = kind, now
+        self.follows: Address | None = None
+        self.follows_since = now
+        self.link_is_up, self.link_down_ms = False, 0  # a replica's link to its master
+        self.priority, self.offset, self.announced = 100, 0, True
+        # Hello
+        self.hello_sent_at, self.hello_heard_at = NEVER, now
+        # What another sentinel has answered about the master
+        self.answered_at = NEVER
+        self.says_down = False
+        self.voted_for, self.vote_epoch = "", 0
+
+    @property
+    def name(self) -> str:
+        return self.run_id if self.kind == SENTINEL else str(self.address)
+
+    @property
+    def is_down(self) -> bool:
+        return self.down_since is not None
+
+    @property
+    def is_reachable(self) -> bool:
+        return self.commands.is_open and not self.is_down
+
+    def disconnect(self) -> None:
+        self.commands.close()
+        self.subscription.close()
+
+
+@dataclass
+class Failover:
+    """A failover that this sentinel has begun.  `step` is a key of `failover.STEPS`."""
+
+    epoch: int
+    step: str
+    step_since: int
+    forced: bool  # by SENTINEL FAILOVER, without an election
+    chosen: Instance | None = None
+    told_at: dict[Instance, int] = field(default_factory=dict)  # the replicas that were told to follow the new master
+    done: set[Instance] = field(default_factory=set)
+
+
+@dataclass
+class Group:
+    """One master under a name, with its replicas and the other sentinels that watch it.
+
+    config_epoch   the epoch of the failover that chose this master; of two opinions, the higher epoch wins
+    vote_epoch     the last epoch in which this sentinel has voted
+    attempt_at     when this sentinel has last begun a failover, or has voted for another to do so
+    """
+
+    name: str
+    settings: Settings
+    master: Instance
+    replicas: dict[Address, Instance] = field(default_factory=dict)
+    sentinels: dict[str, Instance] = field(default_factory=dict)  # by their ids
+    renamed: dict[str, str] = field(default_factory=dict)  # the servers' own names for commands
+    config_epoch: int = 0
+    agreed_down_since: int | None = None  # set while the master is objectively down
+    voted_for: str = ""
+    vote_epoch: int = 0
+    attempt_at: int = NEVER
+    failover: Failover | None = None
+
+    @property
+    def instances(self) -> list[Instance]:
+        return [self.master, *self.replicas.values(), *self.sentinels.values()]
+
+    @property
+    def majority(self) -> int:
+        """More than half of all known sentinels, living or not."""
+        return (len(self.sentinels) + 1) // 2 + 1
+
+    def command(self, name: str) -> str:
+        """Return the name under which the servers know a command."""
+        return self.renamed.get(name, name)

@@ -1,0 +1,97 @@
+"""The program `mini redis sentinel`.  Only this file chooses the real clock, random generator, disk and resolver."""
+
+import os
+import socket
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from random import Random
+
+from durable.real_disk import RealDisk, RealFile
+from miniredis import main as redis
+from miniredis.sentinel.options import OPTIONS
+from miniredis.sentinel.server import Server
+from serving.clock import SystemClock
+from serving.config import Given, SettingError
+from serving.program import Process, StartError
+from serving.program import main as run
+from serving.readers import Include, read_redis_conf
+
+USAGE = """Usage: mini redis sentinel sentinel.conf [--directive value ...]
+
+A Redis Sentinel.  It rewrites its file whenever it learns something, so each
+sentinel needs a file of its own.  These lines are enough, in the file or as
+arguments (--sentinel monitor ...):
+
+  port 26379
+  sentinel monitor mymaster 127.0.0.1 6379 2
+  sentinel down-after-milliseconds mymaster 5000"""
+
+
+class PrivateDisk(RealDisk):
+    """A disk whose new files only their owner can read, since sentinel.conf may hold passwords."""
+
+    def open(self, path: str, mode: str = "r") -> RealFile:
+        umask = os.umask(0o077)
+        try:
+            return super().open(path, mode)
+        finally:
+            os.umask(umask)
+
+
+def read_file(text: str, file: str, include: Include) -> Iterator[Given]:
+    """Yield the settings of a sentinel.conf.  Raises SettingError if two masters have the same name."""
+    names = set()
+    for given in read_redis_conf(text, file, include):
+        if given.name == "sentinel" and len(given.words) > 1 and given.words[0].lower() == "monitor":
+            if given.words[1] in names:
+                raise SettingError("sentinel monitor", given.words[1], given.where, "Duplicate master name.")
+            names.add(given.words[1])
+        yield given
+
+
+def resolve(host: str) -> str | None:
+    """Return the IP address of a host name.  This blocks, as it does in the real sentinel."""
+    try:
+        return str(min(socket.getaddrinfo(host, None, type=socket.SOCK_STREAM))[4][0])  # IPv4 comes first
+    except (OSError, ValueError):
+        return None
+
+
+def build(process: Process) -> Server:
+    """Create the sentinel of this process.  Raises StartError."""
+    settings = process.settings
+    if not process.config_file:
+        raise StartError(
+            "a sentinel keeps its state in its file, which may be empty: mini redis sentinel sentinel.conf"
+        )
+    path = os.path.realpath(process.config_file)
+    try:
+        os.chdir(settings.dir)
+    except OSError as error:
+        raise StartError(f"cannot enter the folder {settings.dir!r}: {error.strerror}") from None
+    return Server(
+        settings,
+        path,
+        clock=SystemClock(),
+        random=Random(),
+        disk=PrivateDisk(),
+        resolve=resolve,
+        background=process.background,
+        request_stop=process.request_stop,
+    )
+
+
+def main(arguments: Sequence[str]) -> int:
+    """Run a sentinel as `arguments` say, until it ends."""
+    return run(PROGRAM, arguments)
+
+
+PROGRAM = replace(
+    redis.PROGRAM,
+    name="sentinel",
+    usage=USAGE,
+    table=OPTIONS,
+    read_file=read_file,
+    environment="MINI_SENTINEL_",
+    build=build,
+)

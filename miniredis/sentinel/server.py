@@ -1,0 +1,188 @@
+"""The sockets, the timer and the file around a sentinel."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import Callable, Sequence
+from random import Random
+from typing import cast
+
+import miniredis.sentinel.commands  # noqa: F401  fills the table of commands
+from durable.disk import Disk
+from durable.replace_file import replace_file
+from miniredis.client import DENIED, LOOPBACK
+from miniredis.sentinel import saved_state
+from miniredis.sentinel.group import Address
+from miniredis.sentinel.link import Link
+from miniredis.sentinel.options import passwords_of
+from miniredis.sentinel.sentinel import Sentinel
+from miniredis.sentinel.session import Session
+from miniredis.settings.listening import endpoints_of
+from miniredis.wire.replies import encode_error
+from miniredis.wire.requests import Request, RequestReader
+from serving.background import Background
+from serving.clock import Clock
+from serving.config import SettingError, Settings
+from serving.connection import Connection, Limits
+from serving.encodings import decode_bytes
+from serving.listener import Listener
+from serving.open_connections import OpenConnections
+from serving.program import StartError
+
+MEGABYTE = 1024 * 1024
+LIMITS = Limits(output_hard_bytes=8 * MEGABYTE, slow_reader_bytes=MEGABYTE, query_buffer_bytes=MEGABYTE)
+
+
+class Server:
+    """A sentinel on the running event loop.  It implements `sentinel.Outside`.  Raises StartError.
+
+    path      the configuration file, which also holds the state
+    resolve   returns the IP address of a host name, if it has one
+    """
+
+    tick_s = (0.05, 0.1)
+    """The time between two ticks is random, so that sentinels seldom ask for votes at the same moment."""
+
+    def __init__(
+        self,
+        settings: Settings,
+        path: str,
+        *,
+        clock: Clock,
+        random: Random,
+        disk: Disk,
+        resolve: Callable[[str], str | None],
+        background: Background,
+        request_stop: Callable[[], None],
+    ) -> None:
+        self.settings, self.path, self.disk, self.resolve = settings, path, disk, resolve
+        self.background, self.request_stop = background, request_stop
+        self.relays = dict(pair.split("=") for pair in settings.dial)
+        self.connections = OpenConnections(
+            settings.maxclients, b"-ERR max number of clients reached\r\n", settings.timeout, LIMITS
+        )
+        self.listener = Listener(lambda: Client(self), backlog=settings.tcp_backlog)
+        try:
+            self.users = passwords_of(settings)
+            self.sentinel = Sentinel(settings, self, clock, random)
+        except SettingError as error:
+            raise StartError(str(error)) from None
+
+    def addresses(self) -> Sequence[tuple[str, int] | str]:
+        return self.listener.addresses
+
+    async def start(self) -> None:
+        sentinel = self.sentinel
+        self.listener.use_keepalive(self.settings.tcp_keepalive)
+        await self.listener.start(endpoints_of(self.settings))
+        try:
+            self.store(saved_state.lines_of(sentinel))  # the id must be durable before anybody hears it
+        except OSError as error:
+            raise StartError(f"a sentinel keeps its state in {self.path}, but cannot replace it: {error}") from None
+        for group in sentinel.groups.values():
+            sentinel.publish_about("+monitor", group, group.master, f" quorum {group.settings.quorum}")
+        self.background.every(lambda: sentinel.random.uniform(*self.tick_s), sentinel.tick, "tick")
+
+    async def stop(self) -> None:
+        self.listener.stop_accepting()
+        await self.background.stop()
+        for group in self.sentinel.groups.values():
+            for instance in group.instances:
+                instance.disconnect()
+        await self.connections.stop(self.settings.drain_seconds)
+
+    def dial(self, address: Address, link: Link) -> Outgoing:
+        host, _, port = self.relays.get(str(address), str(address)).rpartition(":")
+        return Outgoing(link, host.strip("[]"), int(port), self.background)
+
+    def store(self, lines: list[str]) -> None:
+        try:
+            text = decode_bytes(self.disk.read(self.path)) if self.disk.exists(self.path) else ""
+        except ValueError as error:
+            raise OSError(str(error)) from None
+        replace_file(self.disk, self.path, saved_state.rewritten(text, lines).encode(errors="surrogateescape"))
+
+    def publish(self, channel: str, message: str) -> None:
+        for client in self.connections:
+            if pushes := cast(Client, client).session.pushes(channel, message):
+                client.write(pushes)
+
+
+class Client(Connection):
+    """The connection of an application, an operator or another sentinel."""
+
+    def __init__(self, server: Server) -> None:
+        super().__init__(server.connections)
+        self.server, self.reader = server, RequestReader(MEGABYTE)
+        self.session = Session(server.sentinel, server.connections.accepted + 1, server.users, server.request_stop)
+        self.requests: deque[Request] = deque()
+
+    def made(self) -> None:
+        peer = self.transport.get_extra_info("peername")
+        is_local = not isinstance(peer, tuple) or peer[0].startswith(LOOPBACK)
+        if self.server.settings.protected_mode and self.session.authenticated and not is_local:
+            self.write(encode_error(DENIED))
+            self.close("protected mode")
+
+    def data_received(self, data: bytes) -> None:
+        if self.held or len(data) > self.unsliced_bytes:
+            self.receive_in_slices(data)
+            return
+        self.requests += self.reader.receive(data)
+        self.check_query_buffer(self.reader.buffered)
+        self.resumed()
+
+    def resumed(self) -> None:
+        """Run requests.  A client that sends many must give way, or the sentinel would miss its ticks."""
+        session, began = self.session, self.loop.time()
+        while self.requests and not self.held:
+            self.heard = True
+            self.write(session.execute(self.requests.popleft()))
+            if session.closing:
+                self.close()
+            began = self.count_work(began)
+        self.idle_allowed = bool(session.channels or session.patterns)
+        if self.reader.error is not None and not self.requests:
+            self.write(self.reader.error.reply())
+            self.close("protocol error")
+
+
+class Outgoing(asyncio.Protocol):
+    """The socket of a link.  It implements `link.Wire`."""
+
+    def __init__(self, link: Link, host: str, port: int, background: Background) -> None:
+        self.link = link
+        self.transport: asyncio.Transport | None = None
+        self.connecting = background.start(self._connect(host, port), "connect")
+
+    async def _connect(self, host: str, port: int) -> None:
+        try:
+            await asyncio.get_running_loop().create_connection(lambda: self, host, port)
+        except (OSError, OverflowError):
+            self.connection_lost(None)
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self.transport = cast(asyncio.Transport, transport)
+        if self.link.wire is self and (own_end := transport.get_extra_info("sockname")):
+            self.link.opened(own_end[0])
+        else:
+            self.transport.abort()
+
+    def data_received(self, data: bytes) -> None:
+        if self.link.wire is self:
+            self.link.receive(data)
+
+    def connection_lost(self, error: Exception | None) -> None:
+        if self.link.wire is self:
+            self.link.close()
+
+    def write(self, data: bytes) -> None:
+        if self.transport is not None and not self.transport.is_closing():
+            self.transport.write(data)
+
+    def hang_up(self) -> None:
+        if self.transport is None:
+            self.connecting.cancel()
+        else:
+            self.transport.abort()

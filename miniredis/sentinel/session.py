@@ -1,0 +1,213 @@
+"""One client of a sentinel: how its requests are run, how it logs in, and what it has subscribed to.
+
+A usage line gives the name of a command, and its function's parameters give the number of arguments.  Next: commands.py.
+"""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+from miniredis import REDIS_VERSION
+from miniredis.errors import RedisError, unknown_command, unknown_subcommand, wrong_arity
+from miniredis.keyspace.glob import matches
+from miniredis.sentinel import saved_state
+from miniredis.sentinel.group import Group
+from miniredis.sentinel.options import digest
+from miniredis.sentinel.sentinel import Sentinel
+from miniredis.wire.replies import OK, Encoded, Push, Status, encode2, encode3
+from miniredis.wire.requests import Request
+
+Handler = TypeVar("Handler", bound=Callable[..., Any])
+COMMANDS: dict[str, tuple[str, Callable[..., Any], inspect.Signature]] = {}
+"""The usage line, function and signature of each command.  A subcommand has a name such as `sentinel|masters`."""
+CONTAINERS = (b"sentinel", b"client")
+BEFORE_LOGIN = ("auth", "hello", "quit")
+WHILE_SUBSCRIBED = ("subscribe", "unsubscribe", "psubscribe", "punsubscribe", "ping", "quit")
+SUBSCRIPTIONS_MAX, NAME_MAX = 200, 200
+
+
+def command(usage: str) -> Callable[[Handler], Handler]:
+    """Declare a command.  Its function gets the session, and the arguments as texts."""
+
+    def declare(function: Handler) -> Handler:
+        words = usage.lower().split()
+        name = "|".join(words[:2]) if words[0].encode() in CONTAINERS else words[0]
+        COMMANDS[name] = usage, function, inspect.signature(function)
+        return function
+
+    return declare
+
+
+class Session:
+    """What a sentinel knows of one client.
+
+    users       the result of `options.passwords_of`
+    shut_down   ends the process
+    """
+
+    def __init__(
+        self, sentinel: Sentinel, number: int, users: dict[str, set[str] | None], shut_down: Callable[[], None]
+    ) -> None:
+        self.sentinel, self.number, self.users, self.shut_down = sentinel, number, users, shut_down
+        self.authenticated, self.closing = users["default"] is None, False
+        self.protocol, self.name = 2, ""
+        self.channels: dict[str, None] = {}
+        self.patterns: dict[str, None] = {}
+
+    def execute(self, request: Request) -> bytes:
+        """Run one request, and return its reply."""
+        size = 2 if request[0].lower() in CONTAINERS and len(request) > 1 else 1
+        name = b"|".join(request[:size]).lower().decode(errors="replace")
+        arguments = [word.decode(errors="surrogateescape") for word in request[size:]]
+        try:
+            if request[0].lower() in CONTAINERS and size == 1:
+                raise wrong_arity(name)
+            if name not in COMMANDS:
+                raise unknown_subcommand(request) if size == 2 else unknown_command(request)
+            _, function, signature = COMMANDS[name]
+            try:
+                signature.bind(self, *arguments)
+            except TypeError:
+                raise wrong_arity(name) from None
+            if not self.authenticated and name not in BEFORE_LOGIN:
+                raise RedisError("NOAUTH Authentication required.")
+            if self.only_listens and name not in WHILE_SUBSCRIBED:
+                allowed = "only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"
+                raise RedisError(f"ERR Can't execute '{name}': {allowed}")
+            reply = function(self, *arguments)
+        except RedisError as error:
+            reply = error
+        return self.encode(reply)
+
+    @property
+    def only_listens(self) -> bool:
+        return self.protocol == 2 and bool(self.channels or self.patterns)
+
+    def encode(self, reply: object) -> bytes:
+        return encode2(reply) if self.protocol == 2 else encode3(reply)
+
+    def pushes(self, channel: str, message: str) -> bytes:
+        """Return what this client gets of a published message."""
+        pushes = [["message", channel, message]] if channel in self.channels else []
+        pushes += [["pmessage", pattern, channel, message] for pattern in self.patterns if fits(pattern, channel)]
+        return b"".join(self.encode(Push(push)) for push in pushes)
+
+    def group(self, name: str) -> Group:
+        if name not in self.sentinel.groups:
+            raise RedisError(f"ERR {saved_state.NO_SUCH_MASTER}")
+        return self.sentinel.groups[name]
+
+    def save(self) -> Status:
+        if not self.sentinel.save():
+            raise RedisError("ERR Failed to save config file. Check server logs.")
+        return OK
+
+
+def fits(pattern: str, text: str) -> bool:
+    return matches(pattern.encode(errors="surrogateescape"), text.encode())
+
+
+@command("PING [message]")
+def ping(session: Session, message: str | None = None) -> object:
+    if session.only_listens:
+        return ["pong", message or ""]
+    return Status("PONG") if message is None else message
+
+
+@command("AUTH [user] password")
+def auth(session: Session, first: str, second: str | None = None) -> Status:
+    if second is None and session.users["default"] is None:
+        raise RedisError(
+            "ERR AUTH <password> called without any password configured for the default user. "
+            "Are you sure your configuration is correct?"
+        )
+    user, password = ("default", first) if second is None else (first, second)
+    passwords = session.users.get(user, set())
+    if passwords is not None and digest(password) not in passwords:
+        raise RedisError("WRONGPASS invalid username-password pair or user is disabled.")
+    session.authenticated = True
+    return OK
+
+
+@command("HELLO [protocol [AUTH user password] [SETNAME name]]")
+def hello(session: Session, protocol: str = "", *options: str) -> dict[str, object]:
+    if protocol not in ("", "2", "3"):
+        raise RedisError("NOPROTO unsupported protocol version")
+    while options:
+        if options[0].lower() == "auth" and len(options) >= 3:
+            auth(session, *options[1:3])
+            options = options[3:]
+        elif options[0].lower() == "setname" and len(options) >= 2:
+            session.name, options = options[1], options[2:]
+        else:
+            raise RedisError(f"ERR Syntax error in HELLO option '{options[0]}'")
+    if not session.authenticated:
+        raise RedisError("NOAUTH HELLO must be called with the client already authenticated, or with its option AUTH")
+    session.protocol = int(protocol or session.protocol)
+    facts = {"server": "redis", "version": REDIS_VERSION, "proto": session.protocol, "id": session.number}
+    return facts | {"mode": "sentinel", "modules": []}
+
+
+@command("QUIT")
+def quit_session(session: Session) -> Status:
+    session.closing = True
+    return OK
+
+
+@command("CLIENT SETNAME name")
+def set_name(session: Session, name: str) -> Status:
+    session.name = name
+    return OK
+
+
+@command("CLIENT GETNAME")
+def get_name(session: Session) -> str | None:
+    return session.name or None
+
+
+@command("CLIENT SETINFO attribute value")
+def set_info(session: Session, attribute: str, value: str) -> Status:
+    """Accept the name or version of the client's library.  Nothing here shows them."""
+    return OK
+
+
+@command("CLIENT ID")
+def client_id(session: Session) -> int:
+    return session.number
+
+
+@command("SUBSCRIBE channel [channel ...]")
+def subscribe(session: Session, first: str, *more: str) -> Encoded:
+    return _change_subscriptions(session, "subscribe", session.channels, [first, *more])
+
+
+@command("PSUBSCRIBE pattern [pattern ...]")
+def psubscribe(session: Session, first: str, *more: str) -> Encoded:
+    return _change_subscriptions(session, "psubscribe", session.patterns, [first, *more])
+
+
+@command("UNSUBSCRIBE [channel ...]")
+def unsubscribe(session: Session, *names: str) -> Encoded:
+    return _change_subscriptions(session, "unsubscribe", session.channels, list(names or session.channels))
+
+
+@command("PUNSUBSCRIBE [pattern ...]")
+def punsubscribe(session: Session, *names: str) -> Encoded:
+    return _change_subscriptions(session, "punsubscribe", session.patterns, list(names or session.patterns))
+
+
+def _change_subscriptions(session: Session, verb: str, subscribed: dict[str, None], names: list[str]) -> Encoded:
+    """Add or remove names, and return a confirmation for each."""
+    adding, replies = "un" not in verb, []
+    if adding and (len(subscribed.keys() | names) > SUBSCRIPTIONS_MAX or max(map(len, names)) > NAME_MAX):
+        raise RedisError(f"ERR a client may have {SUBSCRIPTIONS_MAX} subscriptions of up to {NAME_MAX} characters")
+    for name in names:
+        if adding:
+            subscribed[name] = None
+        else:
+            subscribed.pop(name, None)
+        replies.append([verb, name, len(session.channels) + len(session.patterns)])
+    nothing: list[object] = [verb, None, len(session.channels) + len(session.patterns)]
+    return Encoded(b"".join(session.encode(Push(reply)) for reply in replies or [nothing]))

@@ -1,0 +1,227 @@
+"""How a sentinel learns what happens.  It is given only the address of a master, and finds all the rest.
+
+    PING    each second, to everybody       who is silent for `down-after-milliseconds` is subjectively down (SDOWN)
+    INFO    each ten seconds, to servers    a master names its replicas; a replica names its master and its offset
+    hello   each two seconds, published     "I am a sentinel at this address, and this is the master since epoch N"
+
+Hellos are published on the watched servers, where all sentinels subscribe, and are also sent straight to known sentinels.
+
+Next: election.py.  Source: Redis 7.2 `sentinel.c`, sentinelSendPeriodicCommands, sentinelRefreshInstanceInfo.
+"""
+
+from __future__ import annotations
+
+import re
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from miniredis.sentinel import election, failover
+from miniredis.sentinel.group import MASTER, REPLICA, SENTINEL, Group, Instance
+from miniredis.sentinel.link import NEVER, Link
+
+if TYPE_CHECKING:
+    from miniredis.sentinel.sentinel import Sentinel
+
+HELLO_CHANNEL = "__sentinel__:hello"
+HELLO = re.compile(r"([^,]+),(\d+),(\w{40}),(\d{1,18}),([^,]+),([^,]+),(\d+),(\d{1,18})", re.ASCII)
+"""The sender's host, port, id and current epoch; the group's name; the master's host and port; the config epoch."""
+INFO_LINE = re.compile(r"^(\w+):([ -~]*)", re.MULTILINE)
+REPLICA_IN_INFO = re.compile(r"^slave\d+:ip=([^,]+),port=(\d+)", re.MULTILINE)
+SIGNS_OF_LIFE = ("PONG", "LOADING", "MASTERDOWN")
+KNOWN_MAX = 256  # replicas of one group, and sentinels
+NOUNS = {MASTER: "master", REPLICA: "replica", SENTINEL: "sentinel"}
+
+
+def keep_in_touch(sentinel: Sentinel, group: Group, instance: Instance) -> None:
+    """Open the links to an instance, and send the requests that are due."""
+    now, periods, link = sentinel.now, sentinel.periods, instance.commands
+    down_after = group.settings.down_after_milliseconds
+    waits_since = max(instance.replied_at, now if instance.unanswered_since is None else instance.unanswered_since)
+    _keep_open(sentinel, group, instance, link, silent=now - waits_since > down_after / 2)
+    if now - instance.pinged_at >= min(periods.ping_period, down_after) or not link.is_open:
+        _ping(sentinel, group, instance)
+    if now - instance.hello_sent_at >= periods.publish_period:
+        _send_hello(sentinel, group, instance)
+    if instance.kind == SENTINEL:
+        return
+    no_hellos = now - instance.hello_heard_at > 3 * periods.publish_period  # not even our own
+    _keep_open(sentinel, group, instance, instance.subscription, silent=no_hellos)
+    # A failover needs fresh offsets, and must see soon what its commands have done.
+    urgent = instance.kind == REPLICA and (group.master.is_down or group.failover or instance.link_down_ms)
+    if now - instance.info_at >= (1000 if urgent else periods.info_period) and link.is_free_for(group.command("INFO")):
+        link.send(group.command("INFO"), then=partial(_take_info, sentinel, group, instance))
+
+
+def _keep_open(sentinel: Sentinel, group: Group, instance: Instance, link: Link, silent: bool) -> None:
+    """Dial if the link is closed.  A silent link is replaced, because TCP does not notice that a peer has lost power."""
+    age = sentinel.now - link.dialed_at
+    if silent and age > sentinel.periods.min_link_reconnect_period:
+        link.close()
+    if link.wire is None and age >= min(sentinel.periods.ping_period, group.settings.down_after_milliseconds / 2):
+        link.dialed_at, link.on_open = sentinel.now, partial(_introduce, sentinel, group, instance, link)
+        link.wire = sentinel.outside.dial(instance.address, link)
+
+
+def _introduce(sentinel: Sentinel, group: Group, instance: Instance, link: Link) -> None:
+    """Send the first requests on a new connection."""
+    user, password = group.settings.auth_user, group.settings.auth_pass
+    if instance.kind == SENTINEL:
+        own = sentinel.own_settings
+        user, password = own.sentinel_user, own.sentinel_pass or sentinel.settings.requirepass
+    if password:
+        link.send(group.command("AUTH"), *([user] if user else []), password)
+    purpose = "cmd" if link is instance.commands else "pubsub"
+    link.send(group.command("CLIENT"), "SETNAME", f"sentinel-{sentinel.id[:8]}-{purpose}")
+    if link is instance.commands:
+        instance.info_at = NEVER  # it may have restarted
+        _ping(sentinel, group, instance)
+    else:
+        link.on_message = partial(_take_message, sentinel, instance)
+        link.send(group.command("SUBSCRIBE"), HELLO_CHANNEL)
+
+
+# PING
+
+
+def _ping(sentinel: Sentinel, group: Group, instance: Instance) -> None:
+    """Send a PING.  If the link is closed, the PING still counts as unanswered."""
+    instance.pinged_at = sentinel.now
+    if instance.unanswered_since is None:
+        instance.unanswered_since = sentinel.now
+    if instance.commands.is_free_for(group.command("PING")):
+        instance.commands.send(group.command("PING"), then=partial(_take_pong, sentinel, group, instance))
+
+
+def _take_pong(sentinel: Sentinel, group: Group, instance: Instance, reply: Any) -> None:
+    instance.replied_at = sentinel.now
+    if str(reply).startswith(SIGNS_OF_LIFE):
+        instance.alive_at, instance.unanswered_since = sentinel.now, None
+        if reply == "PONG":
+            instance.rebooted_at = None
+    elif str(reply).startswith("BUSY") and instance.is_down:  # ending a script costs less than a failover
+        instance.commands.send(group.command("SCRIPT"), "KILL")
+
+
+def check_subjectively_down(sentinel: Sentinel, group: Group, instance: Instance) -> None:
+    """Begin or end the suspicion that an instance is down.  This is the opinion of one sentinel alone."""
+    now, reason = sentinel.now, _reason_to_suspect(sentinel, group, instance)
+    if reason:
+        instance.was_down_at = now
+    if reason and not instance.is_down:
+        instance.down_since = now
+        sentinel.publish_about("+sdown", group, instance)
+        sentinel.tell("suspected", f"suspects that the {NOUNS[instance.kind]} {instance.address} is down: {reason}")
+    elif not reason and instance.is_down:
+        instance.down_since = None
+        sentinel.publish_about("-sdown", group, instance)
+        sentinel.tell("returned", f"hears from the {NOUNS[instance.kind]} {instance.address} again")
+
+
+def _reason_to_suspect(sentinel: Sentinel, group: Group, instance: Instance) -> str:
+    now, down_after = sentinel.now, group.settings.down_after_milliseconds
+    if instance.unanswered_since is not None and now - instance.unanswered_since > down_after:
+        return f"no valid reply to PING for {down_after / 1000:g} s"
+    if instance.kind != MASTER:
+        return ""
+    if instance.role == REPLICA and now - instance.role_since > down_after + 2 * sentinel.periods.info_period:
+        return "it says that it is a replica"
+    if (
+        instance.rebooted_at is not None
+        and 0 < group.settings.master_reboot_down_after_period < now - instance.rebooted_at
+    ):
+        return "it is still loading after a restart"
+    return ""
+
+
+# INFO
+
+
+def _take_info(sentinel: Sentinel, group: Group, instance: Instance, reply: Any) -> None:
+    now = instance.info_at = sentinel.now
+    if not isinstance(reply, str):
+        return
+    fields = dict(INFO_LINE.findall(reply))
+
+    def number(name: str, default: int) -> int:
+        return int(fields[name]) if re.fullmatch(r"-?\d{1,18}", fields.get(name, "")) else default
+
+    # Who is the server?
+    if instance.run_id not in ("", fields.get("run_id", "")):
+        instance.rebooted_at = now
+        sentinel.publish_about("+reboot", group, instance)
+    instance.run_id = fields.get("run_id", "")
+    role = REPLICA if fields.get("role") == REPLICA else MASTER
+    if role != instance.role:
+        instance.role, instance.role_since, instance.follows_since = role, now, now
+        sign = "+" if role == instance.kind else "-"
+        sentinel.publish_about(f"{sign}role-change", group, instance, f" new reported role is {role}")
+    # Whom does it follow, and how far has it come?
+    follows = sentinel.address(fields.get("master_host", ""), fields.get("master_port", ""))
+    if follows != instance.follows:
+        instance.follows, instance.follows_since = follows, now
+    instance.link_is_up = fields.get("master_link_status") == "up"
+    instance.link_down_ms = 1000 * number("master_link_down_since_seconds", 0)
+    instance.priority = number("slave_priority", instance.priority)
+    instance.offset = number("slave_repl_offset", instance.offset)
+    instance.announced = fields.get("replica_announced") != "0"
+    if instance.kind == MASTER:
+        _add_replicas(sentinel, group, reply)
+    elif sentinel.tilt_since is None:
+        failover.correct_role(sentinel, group, instance)
+
+
+def _add_replicas(sentinel: Sentinel, group: Group, info: str) -> None:
+    """Add the new replicas in a master's INFO.  A replica is never forgotten, since it may come back."""
+    for host, port in REPLICA_IN_INFO.findall(info):
+        address = sentinel.address(host, port)
+        if address and address not in (group.master.address, *group.replicas) and len(group.replicas) < KNOWN_MAX:
+            group.replicas[address] = Instance(REPLICA, address, sentinel.now)
+            sentinel.publish_about("+slave", group, group.replicas[address])
+            sentinel.save()
+
+
+# Hello
+
+
+def _send_hello(sentinel: Sentinel, group: Group, instance: Instance) -> None:
+    link, own, master = instance.commands, sentinel.own_settings, group.master.address
+    if link.is_free_for(group.command("PUBLISH")):
+        instance.hello_sent_at = sentinel.now
+        sender = own.announce_ip or link.local_ip, own.announce_port or sentinel.settings.port, sentinel.id
+        hello = *sender, sentinel.current_epoch, group.name, master.host, master.port, group.config_epoch
+        link.send(group.command("PUBLISH"), HELLO_CHANNEL, ",".join(map(str, hello)))
+
+
+def _take_message(sentinel: Sentinel, instance: Instance, message: Any) -> None:
+    instance.hello_heard_at = sentinel.now
+    match message:
+        case ["message", _, str(hello)]:
+            take_hello(sentinel, hello)
+
+
+def take_hello(sentinel: Sentinel, text: str) -> None:
+    """Learn of another sentinel, and adopt its master if that is from a later epoch than ours."""
+    hello = HELLO.fullmatch(text)
+    if hello is None or hello[3] == sentinel.id or (group := sentinel.groups.get(hello[5])) is None:
+        return
+    host, port, sender_id, current_epoch, _, master_host, master_port, config_epoch = hello.groups()
+    address, master = sentinel.address(host, port), sentinel.address(master_host, master_port)
+    sender = group.sentinels.get(sender_id)
+    if address is None or master is None or (sender is None and len(group.sentinels) >= KNOWN_MAX):
+        return
+    if sender is None or sender.address != address:
+        # One sentinel must not count twice, if it has moved or has come back with a new id.
+        for old in [each for each in group.sentinels.values() if each.run_id == sender_id or each.address == address]:
+            group.sentinels.pop(old.run_id).disconnect()
+        sender = group.sentinels[sender_id] = Instance(SENTINEL, address, sentinel.now, sender_id)
+        sentinel.publish_about("+sentinel", group, sender)
+        sentinel.save()
+    sender.hello_heard_at = sentinel.now
+    if election.enter_epoch(sentinel, int(current_epoch)):
+        sentinel.save()
+    if int(config_epoch) > group.config_epoch:
+        group.failover = None  # another sentinel was faster
+        if master != group.master.address:
+            sentinel.publish_about("+config-update-from", group, sender)
+            sentinel.tell("switched", f"learns that {master} is the master of {group.name} since epoch {config_epoch}")
+        failover.switch_master(sentinel, group, master, int(config_epoch))
