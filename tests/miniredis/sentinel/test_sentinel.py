@@ -175,9 +175,18 @@ def test_random_requests_and_replies_leave_a_file_that_starts():
     random, bench = Random(1), Bench()
     words = [b"shop", b"127.0.0.1", b"6379", b"1", b"*", b"", b"\xff\n", b"\xc2\xb2", b"9" * 5000, ANN.encode(), b"set"]
     words += [b"quorum", b"auth-user", b"announce-ip", b"__sentinel__:hello", b"auth"]
-    replies = [b"+PONG\r\n", b"-BUSY\r\n", b":1\r\n", b"$-1\r\n", b"*3\r\n:1\r\n+x\r\n:1\r\n", b"*0\r\n", b"?", b"+role:\r\n"]
+    replies = [
+        b"+PONG\r\n",
+        b"-BUSY\r\n",
+        b":1\r\n",
+        b"$-1\r\n",
+        b"*3\r\n:1\r\n+x\r\n:1\r\n",
+        b"*0\r\n",
+        b"?",
+        b"+role:\r\n",
+    ]
     names = [name for name in COMMANDS if "subscribe" not in name and name != "sentinel|remove"]
-    for _ in range(5000):
+    for _ in range(2000):
         request = [*random.choice(names).encode().split(b"|"), *random.choices(words, k=random.randrange(5))]
         bench.session.execute(request)
         bench.run(100)

@@ -21,7 +21,7 @@ SENTINEL IS-MASTER-DOWN-BY-ADDR 127.0.0.1 1 0 *; SENTINEL IS-MASTER-DOWN-BY-ADDR
 SENTINEL MONITOR mymaster 127.0.0.1 1 2; SENTINEL MONITOR other 127.0.0.1 1 0; SENTINEL REMOVE nobody; SENTINEL RESET no*
 SENTINEL SET mymaster colour red; SENTINEL SET mymaster quorum 0; SENTINEL SET mymaster parallel-syncs x
 SENTINEL SET mymaster parallel-syncs 2; SENTINEL CONFIG GET announce-port; SENTINEL CONFIG SET announce-port x
-SENTINEL FLUSHCONFIG; SENTINEL DEBUG nonsense 1; SENTINEL FAILOVER nobody; INFO sentinel; AUTH wrong; HELLO 4
+SENTINEL FLUSHCONFIG; SENTINEL DEBUG nonsense 1; SENTINEL FAILOVER nobody; HELLO 4
 CLIENT GETNAME; CLIENT SETNAME me; CLIENT GETNAME; UNSUBSCRIBE; SUBSCRIBE a b; PSUBSCRIBE x*; PING; UNSUBSCRIBE a b
 PUNSUBSCRIBE
 """
@@ -36,11 +36,20 @@ def cluster(tmp_path_factory):
 
 def replies(port, protocol):
     """Return the lines that answer REQUESTS."""
-    lines = ["PING", f"HELLO {protocol} AUTH default {PASSWORD}", "PING begin", *REQUESTS, "PING end"]
+    info = ["INFO sentinel"] if protocol == 2 else []  # in RESP3, Redis 7.0 gives it another type than 7.2
+    lines = [
+        "AUTH wrong",
+        "PING",
+        f"HELLO {protocol} AUTH default {PASSWORD}",
+        "PING begin",
+        *info,
+        *REQUESTS,
+        "PING end",
+    ]
     with socket.create_connection(("127.0.0.1", port), PATIENCE_S) as connection, connection.makefile("rb") as file:
         connection.sendall("".join(f"{line}\r\n" for line in lines).encode())
         received = list(iter(file.readline, b"end\r\n"))
-    return received[:1] + received[received.index(b"begin\r\n") :]
+    return received[:2] + received[received.index(b"begin\r\n") :]
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
@@ -66,7 +75,9 @@ def test_instances_are_described_as_by_the_real_sentinel(cluster, asked):
 
 def test_ours_and_the_real_one_elect_each_other_and_start_on_each_others_file(cluster):
     addresses = [("127.0.0.1", cluster.port(number)) for number in SENTINELS]
-    sentinels = Sentinel(addresses, sentinel_kwargs={"password": PASSWORD, "retry": None}, password=PASSWORD, retry=None)
+    sentinels = Sentinel(
+        addresses, sentinel_kwargs={"password": PASSWORD, "retry": None}, password=PASSWORD, retry=None
+    )
     application = sentinels.master_for(MASTER_NAME)
 
     def writes(key):
