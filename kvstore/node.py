@@ -42,6 +42,7 @@ from .requests.coordinator import Coordinator
 from .requests.listing import Listing
 from .storage import merge
 from .storage.bitcask import Bitcask, Damaged
+from .summaries import Summaries
 
 logger = logging.getLogger("kvstore")
 
@@ -79,8 +80,9 @@ class Node:
         self._open_store(disk)
         self._live_bytes_when_full = -1
         self._n_values, process = view.n_values, 1 + random.getrandbits(63)
+        n_of, summaries = n_finder(view.n_values), Summaries(view.name)
         self.replica = replica = Replica(
-            self.store, n_finder(view.n_values), process, settings.max_siblings, self._on_loss, self._last_write_wins
+            self.store, n_of, process, settings.max_siblings, self._on_loss, self._last_write_wins, summaries
         )
         view.listeners.append(self._on_news)
 
@@ -205,6 +207,7 @@ class Node:
     def _tick(self) -> None:
         self.peers.tick()
         self.coordinator.tick()
+        self.replica.summaries.tick(self.peers.now())
 
     def _make_durable(self) -> None:
         self.store.sync()

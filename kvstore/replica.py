@@ -22,6 +22,7 @@ from .keys import PARTITION_SHIFT, PARTITIONS, position_of
 from .repair.merkle import Range, Tree
 from .storage.bitcask import SLICE_KEYS, Bitcask, Damaged
 from .storage.record import DROPPED, TOMBSTONE, VALUE, unpack_entry
+from .summaries import Summaries
 from .versions import Headers, Vector
 
 logger = logging.getLogger("kvstore")
@@ -59,6 +60,7 @@ class Replica:
     first_actor        a random number, drawn at each start
     on_loss            called when a record turns out to be damaged
     last_write_wins    returns whether no client can see the older siblings of a key
+    summaries          counts what happens to the copies, for the log
     """
 
     def __init__(
@@ -69,8 +71,9 @@ class Replica:
         siblings_max: int,
         on_loss: Callable[[], None],
         last_write_wins: Callable[[bytes], bool] = lambda key: False,
+        summaries: Summaries | None = None,
     ) -> None:
-        self._last_write_wins = last_write_wins
+        self._last_write_wins, self.summaries = last_write_wins, summaries or Summaries()
         self.store, self._n_of, self._siblings_max, self._on_loss = store, n_of, siblings_max, on_loss
         self._n_in = [n_of] * PARTITIONS  # during `regroup`, some partitions still use a former function
         self._regrouped_prefixes: tuple[bytes, ...] = ()
@@ -121,6 +124,10 @@ class Replica:
             if len(new.siblings) > self._siblings_max:
                 raise Conflict(f"too many siblings ({len(new.siblings)}): read the key, and write with its context")
             copy = versions.encode(new)
+            if len(new.siblings) > 1:
+                self.summaries.note(
+                    "siblings", "{node} made siblings of {count} write{s} that had not seen all values", key
+                )
         if len(copy) > COPY_BYTES_MAX:
             raise TooLarge(f"the siblings would pass {COPY_BYTES_MAX} bytes: read the key, and write with its context")
         before = self._put(key, copy)
@@ -133,8 +140,11 @@ class Replica:
         made_from    the digest of a copy that `copy` is known to include; if that is ours, nothing needs to be read
         """
         if self.digest(key) != made_from:
-            held = self.read(key)
-            copy = versions.merge_encoded(held, copy)
+            held, received = self.read(key), copy
+            copy = versions.merge_encoded(held, received)
+            if copy not in (held, received):  # neither copy had seen all writes of the other
+                fate = "the last write wins" if self._last_write_wins(key) else "they stay as siblings"
+                self.summaries.note("siblings", "{node} found concurrent writes in {count} merge{s}, and " + fate, key)
             if versions.NIL in copy and self._last_write_wins(key):  # or the hidden value would stay forever
                 copy = versions.without_deleted_values(copy)
             if copy == held:

@@ -11,6 +11,7 @@ changes wait; reads and writes do not.  Sources: Dynamo §4.9; Riak's riak_core_
 """
 
 import asyncio
+import logging
 from contextlib import suppress
 from typing import Any
 
@@ -19,9 +20,12 @@ from ..keys import PARTITIONS
 from ..network.peers import Peers
 from ..repair.anti_entropy import AntiEntropy
 from ..repair.hints import Hints
+from ..summaries import listed
 from ..wire.peer import CHANGE, PROGRESS, REFILLING
 from .gossip import Gossip
 from .ring import REMOVAL_STEP, Names, Ring, without
+
+logger = logging.getLogger("kvstore")
 
 PAUSE_MIN_S, PAUSE_MAX_S = 0.02, 0.5
 VERDICT_S = 15.0
@@ -172,6 +176,7 @@ class Changes:
             if view.ring.without(names).claimant != view.name:
                 raise Conflict("the ring has changed: try again")
             view.change(view.ring.without(names, REMOVAL_STEP))
+            logger.info("%s has removed %s from the ring", view.name, listed(names), extra={"event": "removed"})
             self._peers.background.start(self._gossip.spread(), "tell the ring")
         elif (ring := view.ring).is_stable and ring.claimant == view.name:
             if wish == "join" and name not in ring.members:
@@ -198,4 +203,8 @@ class Changes:
         if view.ring == ring and confirmed >= needed:
             view.membership.hear(rumours, following.members)
             view.change(following)
+            for name in without(following.before, ring.before):
+                logger.info("%s has joined the ring, and has received its keys", name, extra={"event": "joined"})
+            for name in without(ring.members, following.members):
+                logger.info("%s has left the ring, and has handed over its keys", name, extra={"event": "left"})
             self._peers.background.start(self._gossip.spread(), "tell the ring")

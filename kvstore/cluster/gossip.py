@@ -7,13 +7,17 @@ Sources: SWIM §3.1 and §4.1; Dynamo §4.8.  SWIM sends only recent rumours.  T
 """
 
 import asyncio
+import logging
 from collections.abc import Sequence
 from typing import Any
 
 from ..errors import KvError
 from ..network.peers import PATIENCE_S, Peers
+from ..summaries import listed
 from ..wire.peer import PING, PING_REQ
 from .view import News
+
+logger = logging.getLogger("kvstore")
 
 
 class Gossip:
@@ -54,16 +58,22 @@ class Gossip:
 
     async def _probe(self, target: str, incarnation: int) -> None:
         """Ping a member, then through others, and suspect it if nobody gets a reply."""
-        if (
-            not await self.ping(target)
-            and self._membership.is_up(target)
-            and not await self.ping_through_others(target)
-        ):
-            self._membership.suspect(target, incarnation)
+        me, has_answered = self._view.name, await self.ping(target)
+        logger.debug("%s pings %s, and gets %s reply", me, target, "a" if has_answered else "no")
+        if has_answered or not self._membership.is_up(target):
+            return
+        helpers = self._membership.helpers_for(target)
+        through = f", not even through {listed(helpers)}" if helpers else ""
+        if await self.ping_through_others(target, helpers):
+            logger.debug("%s gets no reply from %s, but another member does", me, target)
+        elif self._membership.suspect(target, incarnation):
+            logger.info("%s suspects %s: no reply to a ping%s", me, target, through, extra={"event": "suspected"})
 
-    async def ping_through_others(self, target: str) -> bool:
-        """Ask some members to ping `target`, and return whether it has answered any of them."""
-        helpers, replies = self._membership.helpers_for(target), asyncio.Queue[Any]()
+    async def ping_through_others(self, target: str, helpers: Sequence[str] | None = None) -> bool:
+        """Ask `helpers`, or else some members, to ping `target`.  Return whether it has answered any of them."""
+        if helpers is None:
+            helpers = self._membership.helpers_for(target)
+        replies = asyncio.Queue[Any]()
         for helper in helpers:
             self._peers.call(helper, PING_REQ, 0, (target,), lambda _, result: replies.put_nowait(result))
         try:

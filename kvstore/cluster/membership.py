@@ -9,9 +9,12 @@ state wins.  Time is counted in rounds of gossip, so a node that was frozen does
 Source: Das, Gupta and Motivala, "SWIM" (2002), §4.2 and §4.3.  Next: gossip.py sends the pings.
 """
 
+import logging
 from collections.abc import Callable, Mapping, Sequence
 from random import Random
 from typing import NamedTuple
+
+logger = logging.getLogger("kvstore")
 
 ALIVE, SUSPECT, DEAD = 0, 1, 2
 STATUS_NAMES = ("alive", "suspect", "dead")
@@ -57,7 +60,14 @@ class Membership:
                 continue
             if name == self._name:
                 self.table[name] = self.table[name]._replace(incarnation=rumour[0] + 1)
+                if rumour[1] != ALIVE:
+                    sentence = "%s hears that it is called %s, and refutes that with incarnation %d"
+                    incarnation = self.table[name].incarnation
+                    logger.info(sentence, name, STATUS_NAMES[rumour[1]], incarnation, extra={"event": "refuted"})
             else:
+                logger.debug(
+                    "%s hears that %s is %s in incarnation %d", self._name, name, STATUS_NAMES[rumour[1]], rumour[0]
+                )
                 self._believe(name, Rumour(*rumour))
 
     def keep_only(self, members: Sequence[str]) -> None:
@@ -72,6 +82,8 @@ class Membership:
         self._round += 1
         for name, since in list(self._suspected_in.items()):
             if self._round - since > self._suspicion_rounds:
+                sentence = "%s declares %s dead, since it has not refuted the suspicion"
+                logger.info(sentence, self._name, name, extra={"event": "down"})
                 self._believe(name, self.table[name]._replace(status=DEAD))
         if not self._to_probe:
             self._to_probe = [name for name in self.table if name != self._name]
@@ -83,10 +95,11 @@ class Membership:
         others = [name for name in self.table if name not in (self._name, target) and self.is_up(name)]
         return self._random.sample(others, min(HELPERS, len(others)))
 
-    def suspect(self, name: str, incarnation: int) -> None:
-        """Suspect a member that has not answered, unless it has shown a newer incarnation meanwhile."""
-        if name in self.table and self.table[name][:2] == (incarnation, ALIVE):
+    def suspect(self, name: str, incarnation: int) -> bool:
+        """Suspect a member that has not answered, unless there is newer news of it.  Return whether that was done."""
+        if is_new := name in self.table and self.table[name][:2] == (incarnation, ALIVE):
             self._believe(name, self.table[name]._replace(status=SUSPECT))
+        return is_new
 
     def _believe(self, name: str, rumour: Rumour) -> None:
         before, self.table[name] = self.table.get(name), rumour

@@ -212,6 +212,8 @@ class View:
             self.unsaved = True
         if old is not None and (old.status == DEAD) != (new.status == DEAD):
             logger.info("%s is %s", name, "down" if new.status == DEAD else "up")
+            if len(self.up) == len(self.ring.members):
+                logger.info("%s sees all members up again", self.name, extra={"event": "up"})
 
     # The file
 

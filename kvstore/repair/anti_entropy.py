@@ -70,6 +70,8 @@ class AntiEntropy:
             if ours.get(branch) != theirs.get(branch):
                 all_differ = depth >= PARTITION_DEPTH and (branch not in ours or branch not in theirs)
                 (to_list if all_differ or depth == LEAF_DEPTH else to_descend).append(branch)
+        compared, unequal = len(ours.keys() | theirs.keys()), len(to_list) + len(to_descend)
+        logger.debug("%s and %s differ in %d of %d hashes at depth %d", self._view.name, name, unequal, compared, depth)
         differed = 0
         for branches in self._by_partitions(depth, to_list):
             differed += await self._exchange_keys(name, version, depth, branches)
@@ -93,12 +95,16 @@ class AntiEntropy:
         theirs = await self._peers.ask(name, DIGESTS, self._view.name, depth, branches, version=version)
         ours = self._digests(name, depth, branches)
         differing = [key for key in ours | theirs if ours.get(key) != theirs.get(key)]
+        logger.debug("%s and %s differ in %d of %d keys", self._view.name, name, len(differing), len(ours | theirs))
         await self._transfer.pull(name, [key for key in differing if key in theirs], version)
         await self._transfer.push(
             name, [key for key in differing if self._replica.digest(key) != theirs.get(key)], version
         )
         counts = self._peers.counts
         counts["keys_repaired"] += len(differing)
+        if differing:
+            sentence = "{node} compared Merkle trees with {others}, and repaired {count} key{s}"
+            self._replica.summaries.note("repaired", sentence, differing[0], len(differing), others=[name])
         if counts["keys_repaired"] % PROGRESS_KEYS < len(differing):
             logger.info("Exchanging keys with %s; this node holds %d now", name, len(self._replica.store))
         return len(differing)

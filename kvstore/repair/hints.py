@@ -52,6 +52,10 @@ class Hints:
                         return
                     if up == owners and failed.isdisjoint(owners):
                         self._drop(digests)
+                        sentence = "{node} handed {count} hint{s} over to {owners}"
+                        self._replica.summaries.note(
+                            "hint delivered", sentence, min(digests), len(digests), owners=owners
+                        )
                     elif failed.issuperset(up):  # nobody is left to wait for, so the rest would run in one turn
                         break
                 if failed.isdisjoint(up):

@@ -92,6 +92,8 @@ class Read(Operation):
         for name, copy in self._copies.items():
             if copy != self._merged and name in self.tally.holders and self.peers.now() < self.deadline:
                 self.coordinator.counts["read_repairs_total"] += 1
+                sentence = "{node} repaired {count} stale replica{s} on {owners} after reading"
+                self.coordinator.replica.summaries.note("read repair", sentence, self.key, owners=[name])
                 self.peers.call(name, PUT, self.version, (self.key, self._merged, 0), ignore)
 
     def shortfall(self) -> str:

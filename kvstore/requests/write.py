@@ -38,6 +38,13 @@ class Write(Operation):
         if self.is_met(self.tally.votes(self.agreed)):
             self.answer(self._arguments[1])
 
+    def conclude(self) -> None:
+        """Count the write for the log if fallbacks have taken it."""
+        if self.tally.given_up and (fallbacks := self.agreed.difference(self.tally.holders)):
+            sentence = "{node} left hints of {count} write{s} on {fallbacks}, since it cannot reach {owners}"
+            owners = self.tally.given_up.intersection(self.tally.holders)
+            self.coordinator.replica.summaries.note("hint kept", sentence, self.key, fallbacks=fallbacks, owners=owners)
+
     def shortfall(self) -> str:
         missing = self.unsatisfied("W", self.tally.votes(self.agreed))
         return f"{missing}; the write may still appear"

@@ -1,0 +1,85 @@
+"""Events that can happen with every request, such as a read repair.  They are counted, so that a flood gives a few lines.
+
+    kv-1 left hints of 1 write on kv-2, since it cannot reach kv-4 (carts/ann)                      at once
+    kv-1 left hints of 870 more writes on kv-2, since it cannot reach kv-4 (such as carts/bob)      after a pause
+
+The pauses grow while the events go on.  After a pause without any, the next event is logged at once again.
+"""
+
+import logging
+from collections import defaultdict
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+
+from .cluster.buckets import UNTYPED
+
+logger = logging.getLogger("kvstore")
+
+PAUSES_S = (3.0, 10.0, 30.0)
+KEY_BYTES_SHOWN = 60
+
+
+@dataclass(slots=True)
+class Series:
+    """Events of one kind that follow each other closely.  `count`, `key` and `names` are of those not logged yet."""
+
+    kind: str
+    source: tuple[str, int]
+    lines: int = 0
+    due: float = 0.0
+    count: int = 0
+    key: bytes = b""
+    names: defaultdict[str, set[str]] = field(default_factory=lambda: defaultdict(set))
+
+
+class Summaries:
+    """The counted events of one node."""
+
+    def __init__(self, node: str = "This node") -> None:
+        self._node, self._now = node, 0.0
+        self._series: dict[str, Series] = {}
+
+    def note(self, kind: str, sentence: str, key: bytes, count: int = 1, **names: Iterable[str]) -> None:
+        """Count an event that concerns `key`.  Its line in the log names the caller as its source.
+
+        sentence    has the fields {node}, {count}, {s} for the plural, and one for each list of nodes in `names`
+        """
+        if (series := self._series.get(sentence)) is None:
+            series = self._series[sentence] = Series(kind, logger.findCaller(stacklevel=2)[:2])
+        series.count, series.key = series.count + count, key
+        for role, nodes in names.items():
+            series.names[role].update(nodes)
+        if not series.lines:
+            self._log(sentence, series)
+
+    def tick(self, now: float) -> None:
+        """Log what was counted during each pause that is over."""
+        self._now = now
+        for sentence, series in list(self._series.items()):
+            if now >= series.due and series.count:
+                self._log(sentence, series)
+            elif now >= series.due:
+                del self._series[sentence]
+
+    def _log(self, sentence: str, series: Series) -> None:
+        names = {role: listed(nodes) for role, nodes in series.names.items()}
+        count, is_one = f"{series.count:,}{' more' if series.lines else ''}", series.count == 1
+        text = sentence.format(node=self._node, count=count, s="" if is_one else "s", **names)
+        text += f" ({'' if is_one else 'such as '}{key_text(series.key)})"
+        if logger.isEnabledFor(logging.INFO):
+            extra = {"event": series.kind}
+            logger.handle(logger.makeRecord(logger.name, logging.INFO, *series.source, text, (), None, extra=extra))
+        series.due = self._now + PAUSES_S[min(series.lines, len(PAUSES_S) - 1)]
+        series.lines, series.count = series.lines + 1, 0
+        series.names.clear()
+
+
+def key_text(key: bytes) -> str:
+    """Return the beginning of a key as in `carts/ann`.  Bytes that are not printable ASCII are escaped."""
+    return repr(key.removeprefix(UNTYPED).replace(b"\0", b"/")[:KEY_BYTES_SHOWN])[2:-1]
+
+
+def listed(names: Iterable[str]) -> str:
+    """Return names for a sentence, as in "a, b and c"."""
+    *others, last = sorted(names)
+    return f"{', '.join(others)} and {last}" if others else last
