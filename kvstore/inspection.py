@@ -44,6 +44,7 @@ def status_of(node: Node) -> dict[str, Any]:
         "refilling": view.refilling,
         "keys": len(node.store),
         "tombstones": len(node.replica.tombstones),
+        "disk_bytes": node.store.total_bytes,
         "hints": hints.total(),
         "hints_for": dict(sorted(hints_for.items())),
         "counts": {name: node.counts[name] for name in COUNTERS},

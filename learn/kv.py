@@ -4,7 +4,7 @@ Every figure and every version in these lines is read from the nodes.  kvstore/R
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Sequence
 from itertools import permutations, product
 
 from kvstore.keys import DEFAULT_TYPE, partition_of, prefix_of
@@ -21,12 +21,12 @@ TRIALS = 200
 BUCKET = prefix_of(DEFAULT_TYPE, b"redis")
 
 
-def perform(play: Callable[[SimulatedCluster], AsyncIterator[str]]) -> list[str]:
-    """Return the lines of a lesson, played on a fresh cluster."""
+def perform(play: Callable[[SimulatedCluster], AsyncIterator[str]], nodes: int = 5, options: Sequence[str] = ()) -> list[str]:
+    """Return the lines of a lesson, played on a fresh cluster whose nodes get `options`."""
 
     async def scenario(world: World) -> list[str]:
-        cluster = SimulatedCluster(world, NODES)
-        await cluster.formed(len(NODES))
+        cluster = SimulatedCluster(world, NODES[:nodes], options)
+        await cluster.formed(nodes)
         return [line async for line in play(cluster)]
 
     return World(1, network=NetworkOptions(split=0.0)).run(scenario) or []
@@ -89,6 +89,9 @@ async def siblings(cluster: SimulatedCluster) -> AsyncIterator[str]:
         return "\n".join(lines)
 
     # The four steps: write, split, heal, merge.  After each, every copy is shown.
+    yield "a:2 is a dot, the name of one write: the actor a made it, with the counter 2."
+    yield "A node has seen each actor's writes up to the dot shown.  Siblings are writes"
+    yield "that no other has replaced.  (n1) is a fallback, and its copy is a hint.\n"
     yield f"A phone puts milk into a cart.  Its owners are {' '.join(owners)}."
     context, _ = await cluster.call(left[0], "KV.PUT", "cart", "milk")
     yield await copies()

@@ -1,4 +1,4 @@
-"""`mini kv ...`: the Dynamo-style store.  This file starts nodes; client.py has the commands for running ones."""
+"""`mini kv ...`: the Dynamo-style store.  This file starts nodes; client.py and state.py talk to running ones."""
 
 import asyncio
 import sys
@@ -11,14 +11,8 @@ from cli.words import PASS_ALL, Word, Words
 
 EPILOG = """
 \b
-Try it:
-  mini kv cluster &
-      # five nodes: HTTP from port 8098, Redis clients from 7001
-  mini kv put carts ann milk
-  mini kv get carts ann  # or: curl localhost:8100/buckets/carts/keys/ann
-  mini kv ring carts ann  # who owns the key
-  mini kill kv-2 --data data/kv-cluster
-  mini kv members
+Try it beside `mini up` or `mini kv cluster`:
+  mini kv put carts ann milk; mini kv inspect carts ann
 """
 
 WORDS = {
@@ -27,6 +21,11 @@ WORDS = {
     "get": Word("cli.kv.client", "get", "print the value of a key, or its siblings"),
     "put": Word("cli.kv.client", "put", "write a value"),
     "del": Word("cli.kv.client", "delete", "delete a key"),
+    "keys": Word("cli.kv.client", "keys", "list the keys of a bucket, or the buckets"),
+    "props": Word("cli.kv.client", "props", "show or change the properties of a bucket"),
+    "status": Word("cli.kv.state", "status", "show all nodes: hints, suspicions, trees that differ"),
+    "inspect": Word("cli.kv.state", "inspect", "show a key's vector, siblings and hints on every node"),
+    "stats": Word("cli.kv.state", "stats", "show the counters of all nodes"),
     "ring": Word("cli.kv.client", "ring", "show each member's share, or the owners of a key"),
     "members": Word("cli.kv.client", "members", "show who is alive, suspected or dead"),
     "repair": Word("cli.kv.client", "repair", "deliver hints and compare all Merkle trees now"),

@@ -1,39 +1,63 @@
-"""`mini kv get|put|del|ring|members|repair|leave|remove`: each is a request or two to the HTTP port of one node."""
+"""The commands of `mini kv` that send a request or two to the HTTP port of one node.  state.py has those that ask all."""
 
 import json
 import os
+import re
 import sys
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import suppress
 from typing import Any
 from urllib.parse import quote, urlencode
 
 import click
+from click.core import ParameterSource
 
+from cli.addresses import address_option, in_the_lab, json_option
+from kvstore.cluster.buckets import COUNTS, SWITCHES
 from kvstore.keys import PARTITIONS
 from kvstore.options import address_of
 from lab.processes.kv import Response, http
+from lab.status.kv import key_path
+from lab.terminal import live, printable, table
+from lab.up.finding import running_lab
 
 Address = tuple[str, int]
 Command = Callable[..., None]
 ANSWER_S = 30.0
+WATCH_S = 0.5
+PROPERTIES = ("n_val", *SWITCHES, *COUNTS)
 
 
 def _address(text: str) -> Address:
+    if re.fullmatch(r"kv-\d+", text):
+        text = in_the_lab("kv", name=text)[0]
     return address_of(text.removeprefix("http://").rstrip("/"))
 
 
-node_option = click.option(
-    "--node",
-    "--http",
-    "--url",
-    type=_address,
+def _addresses(text: str) -> list[str]:
+    return ["{}:{}".format(*_address(part)) for part in text.split(",")]
+
+
+node_option = address_option(
+    "kv",
+    *("--node", "--http", "--url"),
+    parse=_address,
     default="8098",
-    show_default=True,
-    metavar="[HOST:]PORT",
-    help="The HTTP port of the node to ask.",
+    metavar="NODE",
+    help="The node to ask: its name in the lab, or [HOST:]PORT of its HTTP port.",
 )
+all_nodes_option = address_option(
+    "kv",
+    *("--node", "addresses"),
+    parse=_addresses,
+    nodes="all",
+    default="8098",
+    metavar="NODE,...",
+    help="The nodes to ask, if not all those of the lab: names, or [HOST:]PORT of their HTTP ports.",
+)
+watch_option = click.option("--watch", is_flag=True, help="Show each change, until Ctrl-C.")
 type_option = click.option("--type", "bucket_type", default="default", help="The bucket type.")
 context_option = click.option(
     "--context", help="The context from `get`: exactly the siblings of that read are replaced."
@@ -52,10 +76,17 @@ def key_options(*counts: str) -> Callable[[Command], Command]:
 
 
 def _path(bucket_type: str, bucket: str, key: str, below: str = "", **query: object) -> str:
-    if not (bucket_type and bucket and key):
-        raise click.UsageError("name a bucket and a key")
-    path = "/types/{}/buckets/{}/keys/{}".format(*(quote(os.fsencode(name), "") for name in (bucket_type, bucket, key)))
+    try:
+        path = key_path(bucket_type, bucket, key)
+    except ValueError as error:
+        raise click.UsageError(str(error)) from None
     return f"{path}{below}?{urlencode({name: value for name, value in query.items() if value})}"
+
+
+def _bucket_path(bucket_type: str, bucket: str) -> str:
+    """Return the path of a bucket, or of its type if `bucket` is empty."""
+    quoted_type, quoted_bucket = (quote(os.fsencode(name), "") for name in (bucket_type, bucket))
+    return f"/types/{quoted_type}" + (f"/buckets/{quoted_bucket}" if bucket else "")
 
 
 def _ask(
@@ -74,7 +105,7 @@ def _ask(
     except ValueError as error:
         raise click.ClickException(str(error)) from None
     if response.status >= 400:
-        raise click.ClickException(response.body[:500].decode(errors="replace").strip())
+        raise click.ClickException(printable(response.body[:500].decode(errors="replace").strip()))
     return response
 
 
@@ -89,16 +120,26 @@ def _document(response: Response, field: str) -> dict[str, Any]:
     return document
 
 
-def _print_table(rows: Sequence[Sequence[object]]) -> None:
-    widths = [max(len(str(cell)) for cell in column) for column in zip(*rows, strict=True)]
-    for row in rows:
-        click.echo("  ".join(str(cell).ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip())
+def show(text: Callable[[], str], watch: bool) -> None:
+    """Print what `text` returns.  With `watch`, do that again and again, and show an error without ending."""
+    if not watch:
+        click.echo(text())
+        return
+    with suppress(KeyboardInterrupt), live() as update:
+        while True:
+            try:
+                update(text())
+            except click.UsageError:
+                raise
+            except click.ClickException as error:
+                update(error.message)
+            time.sleep(WATCH_S)
 
 
 def _tell_siblings(response: Response) -> None:
     if response.status == 300:
         context = response.headers["X-Riak-Vclock"]
-        click.echo(f"The key has siblings.  To replace them, put their merge with --context {context}", err=True)
+        click.echo(f"The key has siblings.  To replace them, put their merge with\n--context {context}", err=True)
 
 
 @click.command()
@@ -150,38 +191,102 @@ def delete(bucket: str, key: str, bucket_type: str, node: Address, context: str 
 
 @click.command()
 @click.argument("bucket", default="")
+@type_option
+@node_option
+@click.option("--local", is_flag=True, help="List only this node's own copies, with its hints.")
+@json_option
+def keys(bucket: str, bucket_type: str, node: Address, local: bool, as_json: bool) -> None:
+    """List the keys of BUCKET, or the buckets if none is named.  Every node looks through all its keys for that."""
+    field = "keys" if bucket else "buckets"
+    path = f"{_bucket_path(bucket_type, bucket)}/{field}?{field}=true&local={local}"
+    names = sorted(_document(_ask(node, "GET", path), field)[field])
+    for line in [json.dumps({field: names})] if as_json else map(printable, names):
+        click.echo(line)
+
+
+@click.command()
+@click.argument("bucket")
+@click.argument("changes", nargs=-1, metavar="[NAME=VALUE]...")
+@type_option
+@node_option
+@json_option
+def props(bucket: str, changes: tuple[str, ...], bucket_type: str, node: Address, as_json: bool) -> None:
+    """Show the properties of BUCKET, or change some, as in `mini kv props carts allow_mult=true`.
+
+    NAME= resets a property.  If BUCKET is "", the command is for the bucket type, and a change creates that type.
+    """
+    path, wanted = f"{_bucket_path(bucket_type, bucket)}/props", {}
+    for name, sign, value in (change.partition("=") for change in changes):
+        if not sign or name not in PROPERTIES:
+            raise click.UsageError(f"expected NAME=VALUE, where NAME is one of {', '.join(PROPERTIES)}")
+        wanted[name] = value or None
+    if wanted:
+        _ask(node, "PUT", path, json.dumps({"props": wanted}).encode())
+    found = _document(_ask(node, "GET", path), "props")
+    if as_json:
+        click.echo(json.dumps(found))
+        return
+    for name in wanted or PROPERTIES:
+        if name in found["props"]:
+            click.echo(printable(f"{name}={found['props'][name]}".lower()))
+
+
+@click.command()
+@click.argument("bucket", default="")
 @click.argument("key", default="")
 @type_option
 @node_option
-def ring(bucket: str, key: str, bucket_type: str, node: Address) -> None:
-    """Show each member's share of the replicas.  With BUCKET and KEY, show the nodes that serve that key."""
+@json_option
+def ring(bucket: str, key: str, bucket_type: str, node: Address, as_json: bool = False) -> None:
+    """Show each member's share of the replicas.  With BUCKET and KEY, show that key's owners and who stands in for them."""
     if bucket:
-        nodes = _document(_ask(node, "GET", _path(bucket_type, bucket, key, "/preflist")), "preflist")["preflist"]
-        for each in nodes:
-            click.echo(
-                f"{each['node']}  {'owner of' if each['primary'] else 'fallback for'} partition {each['partition']}"
-            )
-        return
-    state = _document(_ask(node, "GET", "/admin/ring"), "members")
+        place = _document(_ask(node, "GET", _path(bucket_type, bucket, key, "/copy")), "owners")
+        fields = ("name", "position", "partition", "owners", "fallbacks", "unreachable", "stand_ins")
+        click.echo(json.dumps({field: place[field] for field in fields}) if as_json else _servers_of_key(place))
+    else:
+        state = _document(_ask(node, "GET", "/admin/ring"), "members")
+        click.echo(json.dumps(state) if as_json else _shares(state))
+
+
+def _servers_of_key(place: dict[str, Any]) -> str:
+    partition, lines = place["partition"], []
+    for name in place["owners"]:
+        trouble = f", but {place['name']} cannot reach it" if name in place["unreachable"] else ""
+        lines.append(f"{name}  owner of partition {partition}{trouble}")
+    for name, owner in place["stand_ins"].items():
+        lines.append(f"{name}  fallback for partition {partition}, in place of {owner}")
+    return "\n".join(lines)
+
+
+def _shares(state: dict[str, Any]) -> str:
     total = sum(member["partitions"] for member in state["members"]) or 1
     change = "stable" if state["stable"] else "changing"
-    click.echo(
+    head = (
         f"Ring {state['version']}, {change}: {PARTITIONS} partitions, N={state['n_val']}, claimant {state['claimant']}"
     )
     rows = [
         (each["name"], each["state"], each["partitions"], f"{each['partitions'] / total:.1%}")
         for each in state["members"]
     ]
-    _print_table([("name", "state", "partitions", "share"), *rows])
+    return f"{head}\n{table(('name', 'state', 'partitions', 'share'), rows)}"
 
 
 @click.command()
 @node_option
-def members(node: Address) -> None:
-    """Show what one node believes about all members."""
+@json_option
+@watch_option
+def members(node: Address, as_json: bool = False, watch: bool = False) -> None:
+    """Show what one node believes about all members.  A member raises its incarnation to refute a suspicion."""
     columns = ("name", "status", "incarnation", "state", "address")
-    listed = _document(_ask(node, "GET", "/admin/ring"), "members")["members"]
-    _print_table([columns, *([member[column] for column in columns] for member in listed)])
+
+    def text() -> str:
+        listed = _document(_ask(node, "GET", "/admin/ring", patience_s=2.0 if watch else ANSWER_S), "members")[
+            "members"
+        ]
+        rows = ([member[column] for column in columns] for member in listed)
+        return json.dumps({"members": listed}) if as_json else table(columns, rows)
+
+    show(text, watch)
 
 
 @click.command()
@@ -207,6 +312,10 @@ def repair(node: Address) -> None:
 @click.option("--no-wait", is_flag=True, help="Return at once; the node leaves all the same.")
 def leave(node: Address, no_wait: bool) -> None:
     """Make the node at --node hand over its keys, leave the ring, and stop.  That needs all members up."""
+    context = click.get_current_context()
+    is_named = context.meta["address"] or context.get_parameter_source("node") is not ParameterSource.DEFAULT
+    if not is_named and running_lab("kv"):  # the first node leaves, and not just any that lives
+        node = _address("kv-1")
     name, said = _document(_ask(node, "POST", "/admin/leave"), "leaving")["leaving"], ""
     click.echo(f"{name} is leaving")
     while not no_wait:

@@ -2,9 +2,12 @@
 
 GET, SET and DEL have no room for a context, so the last write wins.  KV.GET, KV.PUT and KV.DEL give and take contexts, and
 keep concurrent writes as siblings.  What needs an atomic step (SET NX, INCR, MULTI) is refused, since Dynamo has none.
+A command with several keys works on each by itself.
 """
 
 import asyncio
+import fnmatch
+import re
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
@@ -12,11 +15,12 @@ from typing import Any
 
 from ..cluster.buckets import Quorum, quorum_of
 from ..errors import BadRequest, KvError, TooLarge
-from ..keys import DEFAULT_TYPE, key_of, prefix_of
+from ..keys import DEFAULT_TYPE, PARTITIONS, key_of, prefix_of
 from ..network.peers import Reply, result_of
 from ..node import Node
 from ..repair.transfer import batches
 from ..replica import VALUE_BYTES_MAX, Change, as_change
+from ..requests.listing import PAGE_PARTITIONS
 from ..stats import figures_of
 from ..versions import Versions, decode
 from ..wire.context import decode_context, encode_context
@@ -24,8 +28,17 @@ from ..wire.resp import ARGUMENTS_MAX, OK, Value, array_of, encode
 
 REDIS_VERSION = "7.2.0"
 KEYS_AT_ONCE = 16
+PATTERN_BYTES_MAX = 256
 REPLY_BYTES_MAX = 256 * 1024 * 1024
 PARAMETERS = {b"N": "n_val", b"R": "r", b"W": "w", b"PR": "pr", b"PW": "pw", b"DW": "dw"}
+NO_EXPIRY = "this store has no expiry: keep the deadline in the value, or use miniredis"
+NOT_ATOMIC = "this store has no atomic step: read with KV.GET, and write with KV.PUT and that context"
+INSTEAD = {
+    **dict.fromkeys(b"EX PX EXAT PXAT SETEX PSETEX GETEX EXPIRE PEXPIRE EXPIREAT TTL PTTL PERSIST".split(), NO_EXPIRY),
+    **dict.fromkeys(b"NX XX GET SETNX MSETNX GETSET GETDEL INCR INCRBY DECR DECRBY APPEND WATCH".split(), NOT_ATOMIC),
+    b"FLUSHALL": "FLUSHDB deletes the keys of Redis clients",
+}
+"""What to do instead of some commands and options of Redis."""
 
 
 class NoProtocol(BadRequest):
@@ -70,10 +83,12 @@ class Session:
         try:
             if self.in_multi or name == b"MULTI":  # the commands after a refused MULTI must not run one by one
                 self.in_multi = name not in (b"EXEC", b"DISCARD")
+                advice = "use a pipeline without MULTI, such as redis-py's pipeline(transaction=False)"
                 way_out = "; all commands are refused until DISCARD" if self.in_multi else ""
-                raise BadRequest(f"this store has no transactions: use a pipeline without MULTI{way_out}")
+                raise BadRequest(f"this store has no transactions: {advice}{way_out}")
             if (declared := COMMANDS.get(name)) is None:
-                raise BadRequest(f"unknown command '{request[0][:128].decode(errors='replace')}'")
+                unknown = f"unknown command '{request[0][:128].decode(errors='replace')}'"
+                raise BadRequest(f"{unknown}; {INSTEAD[name]}" if name in INSTEAD else unknown)
             if not declared.least <= len(request) <= declared.most:
                 raise BadRequest(f"wrong number of arguments for '{name.decode().lower()}' command")
             declared.function(self, *request[1:])
@@ -89,23 +104,39 @@ class Session:
         versions: Versions = await result_of(partial(self.node.coordinator.get, key, self.quorum()))
         return versions
 
+    async def write(self, key: bytes, change: Change) -> None:
+        """Write a key.  Raises KvError."""
+        await result_of(partial(self.node.coordinator.put, key, change, self.quorum(), False))
+
     def for_each(
         self, names: Sequence[bytes], work: Callable[[bytes], Awaitable[Any]], combine: Callable[[list[Any]], Value]
     ) -> None:
-        """Run `work` for the key of each name, some at a time, and answer with the combined results."""
+        """Run `work` for the key of each name, and answer with the combined results."""
         key_of(self.prefix, max(names, key=len))  # a name that is too long refuses the whole command
-        keys = map(partial(key_of, self.prefix), names)
+        self.reply_later(self.results_of(work, names), combine)
+
+    async def results_of(self, work: Callable[[bytes], Awaitable[Any]], names: Sequence[bytes]) -> list[Any]:
+        """Run `work` for the key of each name, some at a time, and return the results.  Raises KvError."""
+        results, size = [], 0
+        for batch in batches(map(partial(key_of, self.prefix), names), KEYS_AT_ONCE):
+            for result in await asyncio.gather(*map(work, batch), return_exceptions=True):
+                if isinstance(result, KvError):
+                    raise result
+                if isinstance(result, bytes) and (size := size + len(result)) > REPLY_BYTES_MAX:
+                    raise TooLarge(f"the reply would pass {REPLY_BYTES_MAX} bytes")
+                results.append(result)
+        return results
+
+    def reply_later(self, work: Awaitable[Any], convert: Callable[[Any], Value]) -> None:
+        """Answer with the converted result of `work`, or with the KvError that it raises."""
 
         async def run() -> None:
-            results, size = [], 0
-            for batch in batches(keys, KEYS_AT_ONCE):
-                for result in await asyncio.gather(*map(work, batch), return_exceptions=True):
-                    if isinstance(result, KvError):
-                        return self.reply(result)
-                    if isinstance(result, bytes) and (size := size + len(result)) > REPLY_BYTES_MAX:
-                        return self.reply(TooLarge(f"the reply would pass {REPLY_BYTES_MAX} bytes"))
-                    results.append(result)
-            return self.reply(combine(results))
+            try:
+                result = convert(await work)
+            except KvError as error:
+                self.reply(error)
+            else:
+                self.reply(result)
 
         self.node.background.start(run(), "a command with several keys")
 
@@ -159,7 +190,7 @@ def get(session: Session, name: bytes) -> None:
 def set_(session: Session, name: bytes, value: bytes, *options: bytes) -> None:
     """Replace all that the writing owner holds of the key."""
     if options:
-        raise BadRequest("SET takes no options here: this store has no expiry and no atomic conditions")
+        raise BadRequest(f"SET takes no options here; {INSTEAD.get(options[0].upper(), NO_EXPIRY)}")
     key, change = key_of(session.prefix, name), as_change((_checked(value), {}, True, ()))
     session.node.coordinator.put(key, change, session.quorum(), False, session.reply_ok)
 
@@ -184,17 +215,76 @@ def exists(session: Session, *names: bytes) -> None:
     session.for_each(names, is_found, sum)
 
 
+@command("MSET key value [key value ...]")
+def mset(session: Session, *pairs: bytes) -> None:
+    """Do a SET for each key.  Unlike in Redis, a reader may see only some of them, and an error may leave some written."""
+    if len(pairs) % 2:
+        raise BadRequest("wrong number of arguments for 'mset' command")
+    values, start = dict(zip(pairs[::2], pairs[1::2], strict=True)), len(session.prefix)
+    _checked(max(values.values(), key=len))
+    session.for_each(list(values), lambda key: session.write(key, Change(values[key[start:]], {}, True)), lambda _: OK)
+
+
 @command("DEL key [key ...]")
+@command("UNLINK key [key ...]")
 def delete(session: Session, *names: bytes) -> None:
-    """Read each key and replace its siblings by a tombstone.  Answer with the number of keys that had a value."""
+    """Delete the keys, and answer with the number of those that had a value."""
+    session.for_each(list(dict.fromkeys(names)), partial(_delete, session), sum)
 
-    async def delete_one(key: bytes) -> bool:
-        if (read := await session.read(key)).exists:
-            tombstone = Change(None, read.context(), True)
-            await result_of(partial(session.node.coordinator.put, key, tombstone, session.quorum(), False))
-        return _newest(read) is not None
 
-    session.for_each(list(dict.fromkeys(names)), delete_one, sum)
+async def _delete(session: Session, key: bytes) -> bool:
+    """Read a key and replace its siblings by a tombstone.  Return whether it had a value."""
+    if (read := await session.read(key)).exists:
+        await session.write(key, Change(None, read.context(), True))
+    return _newest(read) is not None
+
+
+# All keys.  Each node looks through all that it holds, as for a listing over HTTP.
+
+
+@command("KEYS pattern")
+def keys(session: Session, pattern: bytes) -> None:
+    """Answer with the names that match."""
+    session.reply_later(_matching(session, pattern, range(PARTITIONS)), array_of)
+
+
+@command("SCAN cursor [MATCH pattern] [COUNT count]")
+def scan(session: Session, cursor: bytes, *options: bytes) -> None:
+    """Answer with the next cursor and the names in some partitions.  The cursor is a partition, so any node can go on."""
+    given = {name.upper(): value for name, value in zip(options[::2], options[1::2], strict=False)}
+    if len(options) % 2 or given.keys() - {b"MATCH", b"COUNT"}:
+        raise BadRequest("syntax error")
+    if not (cursor.isdigit() and len(cursor) < 5 and int(cursor) < PARTITIONS):
+        raise BadRequest("invalid cursor")
+    end = min(int(cursor) + PAGE_PARTITIONS, PARTITIONS)
+    found = _matching(session, given.get(b"MATCH", b"*"), range(int(cursor), end))
+    session.reply_later(found, lambda names: [b"%d" % (end % PARTITIONS), array_of(names)])
+
+
+async def _matching(session: Session, pattern: bytes, partitions: range) -> list[bytes]:
+    """Return the names in `partitions` that match `pattern`, each encoded for the reply.  Raises KvError."""
+    if b"[" in pattern or b"\\" in pattern or len(pattern) > PATTERN_BYTES_MAX:
+        raise BadRequest(f"a pattern may have the wildcards * and ?, no [ and no \\, and {PATTERN_BYTES_MAX} bytes")
+    matches = re.compile(fnmatch.translate(pattern.decode("latin-1")).encode("latin-1")).match
+    names, size = [], 0
+    async for page in session.node.listing.pages(session.prefix, False, partitions):
+        names += [encode(name, session.protocol) for name in page if matches(name)]
+        if (size := size + sum(map(len, page))) > REPLY_BYTES_MAX:
+            raise TooLarge(f"the names pass {REPLY_BYTES_MAX} bytes: use SCAN")
+    return names
+
+
+@command("FLUSHDB [ASYNC|SYNC]")
+def flushdb(session: Session, mode: bytes = b"SYNC") -> None:
+    """List the keys, and delete each.  A key that is written meanwhile may stay."""
+    if mode.upper() not in (b"ASYNC", b"SYNC"):
+        raise BadRequest("syntax error")
+
+    async def delete_all() -> None:
+        async for page in session.node.listing.pages(session.prefix, False):
+            await session.results_of(partial(_delete, session), page)
+
+    session.reply_later(delete_all(), lambda _: OK)
 
 
 # Contexts and siblings

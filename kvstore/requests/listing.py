@@ -32,8 +32,10 @@ class Listing:
         self._replica = replica
         self._peers.serve(LIST, self._on_list)
 
-    async def pages(self, prefix: bytes, local: bool) -> AsyncIterator[list[bytes]]:
+    async def pages(self, prefix: bytes, local: bool, within: range = range(PARTITIONS)) -> AsyncIterator[list[bytes]]:
         """Yield the names below the prefix of a bucket or type, each once.  `local` asks this node alone.
+
+        within    the partitions to look through
 
         Raises NoQuorum if the list could silently lack keys, because their owners are down or have lost data.
         """
@@ -43,7 +45,7 @@ class Listing:
         refilling = {} if local else await self._peers.ask_all(self._view.up, REFILLING)
         complete = {name for name, is_refilling in refilling.items() if not is_refilling}
         # Other nodes have about as many keys in a partition as this one.
-        for partitions in batches(range(PARTITIONS), min(PAGE_PARTITIONS, self._replica.store.partitions_per_turn())):
+        for partitions in batches(within, min(PAGE_PARTITIONS, self._replica.store.partitions_per_turn())):
             asked = [self._view.name] if local else [name for name in self._view.up if name not in failed]
             replies = await self._peers.ask_all(asked, LIST, prefix, partitions)
             failed.update(asked - replies.keys())

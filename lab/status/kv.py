@@ -24,7 +24,7 @@ def read(addresses: Sequence[str], patience_s: float = 1.0, limit: int = 64) -> 
 
     ring         version, stable, n_val, r, w, claimant, and the `first_owners` of the partitions; None if no node answers
     nodes        name, state, partitions and answers; a node that answers also has address, keys, tombstones, hints,
-                 hints_for, refilling, counts, and in `sees` its belief about each member: alive, suspect or dead
+                 hints_for, disk_bytes, refilling, counts, and in `sees` its belief about each member: alive, suspect or dead
     differing    the two `nodes`, the `count` of partitions in which they differ, and the first `limit` of these `partitions`
     """
     responses, _ = _ask_all(addresses, "/admin/status", "trees", patience_s)

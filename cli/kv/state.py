@@ -1,0 +1,159 @@
+"""`mini kv status|inspect|stats`: each asks all nodes at once, and shows what no single node knows."""
+
+import json
+import textwrap
+from collections.abc import Iterator
+from typing import Any
+
+import click
+
+from cli.addresses import json_option
+from cli.kv.client import all_nodes_option, show, type_option, watch_option
+from lab.status.kv import Document, locate, read
+from lab.terminal import WIDTH, printable, table
+
+PATIENCE_S = 2.0
+PAIRS_SHOWN, SIBLINGS_SHOWN = 10, 4
+NOTATION = (
+    "a:2 is a dot: the write with counter 2 by the actor a.  A node has seen each actor's writes up to the dot shown.  "
+    "Siblings are the writes that no other has replaced."
+)
+
+
+def _no_answer(addresses: list[str]) -> click.ClickException:
+    return click.ClickException(f"no node of a kv cluster answers at {', '.join(addresses)}")
+
+
+def _read(addresses: list[str]) -> Document:
+    if not (state := read(addresses, PATIENCE_S))["ring"]:
+        raise _no_answer(addresses)
+    return state
+
+
+def _unasked(addresses: list[str], nodes: list[Document]) -> Iterator[str]:
+    """Yield a remark if the cluster has more members than there are addresses."""
+    if len(addresses) < len(nodes):
+        yield f"Only {len(addresses)} of {len(nodes)} nodes were asked.  --node takes several ports, with commas."
+
+
+@click.command()
+@all_nodes_option
+@json_option
+@watch_option
+def status(addresses: list[str], as_json: bool, watch: bool) -> None:
+    """Show each node's keys and hints, whom it suspects or believes dead, and which Merkle trees differ."""
+
+    def text() -> str:
+        state = _read(addresses)
+        return json.dumps(state) if as_json else "\n".join([*_status(state), *_unasked(addresses, state["nodes"])])
+
+    show(text, watch)
+
+
+def _status(state: Document) -> Iterator[str]:
+    ring, differing = state["ring"], state["differing"]
+    change = "stable" if ring["stable"] else "changing"
+    yield f"Ring {ring['version']}, {change}: N={ring['n_val']} R={ring['r']} W={ring['w']}"
+    yield table(("node", "state", "keys", "hints", "suspects", "believes dead"), map(_node_row, state["nodes"]))
+    if not differing:
+        yield "The Merkle trees of the nodes that answer are equal."
+    for pair in differing[:PAIRS_SHOWN]:
+        where = f"partition {pair['partitions'][0]}" if pair["count"] == 1 else f"{pair['count']:,} partitions"
+        yield f"The Merkle trees of {' and '.join(pair['nodes'])} differ in {where}."
+    if len(differing) > PAIRS_SHOWN:
+        yield f"So do those of {len(differing) - PAIRS_SHOWN} more pairs; --json lists them."
+
+
+def _node_row(node: Document) -> tuple[Any, ...]:
+    if not node["answers"]:
+        return node["name"], "no answer", None, None, None, None
+
+    def believed(status: str) -> str | None:
+        return " ".join(name for name, seen in node["sees"].items() if seen == status) or None
+
+    state = "refilling" if node["refilling"] else "up" if node["state"] == "valid" else node["state"]
+    hints = f"{node['hints']:,} for {' '.join(node['hints_for'])}" if node["hints"] else None
+    return node["name"], state, f"{node['keys']:,}", hints, believed("suspect"), believed("dead")
+
+
+@click.command()
+@click.argument("bucket")
+@click.argument("key")
+@type_option
+@all_nodes_option
+@json_option
+@watch_option
+def inspect(bucket: str, key: str, bucket_type: str, addresses: list[str], as_json: bool, watch: bool) -> None:
+    """Show the version vector and the siblings that each node holds of KEY.  Unlike a read, this repairs nothing."""
+
+    def text() -> str:
+        try:
+            place = locate(addresses, bucket, key, bucket_type, PATIENCE_S)
+        except ValueError as error:
+            raise click.ClickException(printable(str(error))) from None
+        if place is None:
+            raise _no_answer(addresses)
+        if as_json:
+            return json.dumps(place)
+        head = f"The key is in partition {place['partition']}.  Its owners are {' '.join(place['owners'])}."
+        copies = table(("nodes", "seen", "siblings"), _copies(place["nodes"]))
+        remarks = [*_remarks(place), *_unasked(addresses, place["nodes"])]
+        return "\n".join([textwrap.fill(head, WIDTH), copies, *(textwrap.fill(each, WIDTH) for each in remarks)])
+
+    show(text, watch)
+
+
+def _copies(nodes: list[Document]) -> Iterator[tuple[str, str, str]]:
+    """Yield the rows of a table in which nodes with equal copies share a place.  Fallbacks are in brackets."""
+    holders: dict[tuple[str, ...], list[str]] = {}
+    for node in nodes:
+        copy: tuple[str, ...] = ("-", "no answer")
+        if node["answers"]:
+            lines = [_sibling(each) for each in node["siblings"][:SIBLINGS_SHOWN]] or ["no copy"]
+            more = node["sibling_count"] - SIBLINGS_SHOWN
+            copy = (" ".join(node["seen"]) or "-", *lines, *([f"and {more} more"] if more > 0 else []))
+        holders.setdefault(copy, []).append(node["name"] if node["owner"] else f"({node['name']})")
+    for (seen, first, *others), names in holders.items():
+        yield " ".join(names), seen, first
+        yield from (("", "", line) for line in others)
+
+
+def _sibling(sibling: Document) -> str:
+    if (value := sibling["value"]) is None:
+        return f"{sibling['dot']} deleted"
+    is_whole = len(value) <= 30 and len(value.encode()) >= sibling["bytes"]
+    return f"{sibling['dot']} {value[:30]!r}" + ("" if is_whole else f"... of {sibling['bytes']:,} bytes")
+
+
+def _remarks(place: Document) -> Iterator[str]:
+    """Yield what the table of `inspect` means."""
+    if place["fallbacks"]:
+        yield "A node in brackets is a fallback, and its copy is a hint."
+    for node in place["nodes"]:
+        if node.get("stands_in_for"):
+            yield f"{node['name']} stands in for {node['stands_in_for']}, which it cannot reach."
+    if not place["keeps_siblings"] and any(node.get("sibling_count", 0) > 1 for node in place["nodes"]):
+        yield "This bucket lacks allow_mult, so a read shows only the last write."
+    if place["actors"]:
+        actors = (f"{letter} is {node or 'an earlier process'}" for letter, node in place["actors"].items())
+        yield f"{NOTATION}  Here {', '.join(actors)}."
+
+
+@click.command()
+@all_nodes_option
+@json_option
+@watch_option
+def stats(addresses: list[str], as_json: bool, watch: bool) -> None:
+    """Show the figures of each node that answers.  The counters begin at 0 when a node starts."""
+
+    def text() -> str:
+        figures = {
+            node["name"]: {name: node[name] for name in ("keys", "hints", "tombstones", "disk_bytes")} | node["counts"]
+            for node in _read(addresses)["nodes"]
+            if node["answers"]
+        }
+        names = next(iter(figures.values()), ())
+        rows = ([name, *(each.get(name) for each in figures.values())] for name in names)
+        return json.dumps(figures) if as_json else table(("", *figures), rows)
+
+    show(text, watch)
