@@ -117,6 +117,28 @@ def siblings() -> None:
     click.echo("\n".join(lesson.perform(lesson.siblings)))
 
 
+@learn.command()
+def gossip() -> None:
+    """How five nodes of kvstore tell a broken link from a frozen node and a dead one."""
+    if TYPE_CHECKING:
+        from learn import kv, kv_background
+    else:
+        from mini_infra.learn import kv, kv_background
+
+    click.echo("\n".join(kv.perform(kv_background.gossip)))
+
+
+@learn.command()
+def merkle() -> None:
+    """How two nodes of kvstore find the one key of 2,000 in which they differ."""
+    if TYPE_CHECKING:
+        from learn import kv, kv_background
+    else:
+        from mini_infra.learn import kv, kv_background
+
+    click.echo("\n".join(kv.perform(kv_background.merkle, 3, kv_background.MERKLE_OPTIONS)))
+
+
 def __getattr__(name: str) -> Any:
     """Return a name of the Raft scenes, which programs may import from this module too."""
     return getattr(raft_scenes, name)

@@ -21,7 +21,9 @@ TRIALS = 200
 BUCKET = prefix_of(DEFAULT_TYPE, b"redis")
 
 
-def perform(play: Callable[[SimulatedCluster], AsyncIterator[str]], nodes: int = 5, options: Sequence[str] = ()) -> list[str]:
+def perform(
+    play: Callable[[SimulatedCluster], AsyncIterator[str]], nodes: int = 5, options: Sequence[str] = ()
+) -> list[str]:
     """Return the lines of a lesson, played on a fresh cluster whose nodes get `options`."""
 
     async def scenario(world: World) -> list[str]:

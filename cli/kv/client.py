@@ -40,14 +40,15 @@ def _addresses(text: str) -> list[str]:
     return ["{}:{}".format(*_address(part)) for part in text.split(",")]
 
 
-node_option = address_option(
-    "kv",
-    *("--node", "--http", "--url"),
-    parse=_address,
-    default="8098",
-    metavar="NODE",
-    help="The node to ask: its name in the lab, or [HOST:]PORT of its HTTP port.",
-)
+def node_option(f: Command) -> Command:
+    """Add --node and --address to a command that asks one node."""
+    flags, text = (
+        ("--node", "--http", "--url"),
+        "The node to ask: its name in the lab, or [HOST:]PORT of its HTTP port.",
+    )
+    return address_option("kv", *flags, parse=_address, default="8098", metavar="NODE", help=text)(f)
+
+
 all_nodes_option = address_option(
     "kv",
     *("--node", "addresses"),
@@ -314,7 +315,7 @@ def leave(node: Address, no_wait: bool) -> None:
     """Make the node at --node hand over its keys, leave the ring, and stop.  That needs all members up."""
     context = click.get_current_context()
     is_named = context.meta["address"] or context.get_parameter_source("node") is not ParameterSource.DEFAULT
-    if not is_named and running_lab("kv"):  # the first node leaves, and not just any that lives
+    if not is_named and running_lab():  # the first node leaves, and not just any that lives
         node = _address("kv-1")
     name, said = _document(_ask(node, "POST", "/admin/leave"), "leaving")["leaving"], ""
     click.echo(f"{name} is leaving")

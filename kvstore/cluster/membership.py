@@ -61,7 +61,7 @@ class Membership:
             if name == self._name:
                 self.table[name] = self.table[name]._replace(incarnation=rumour[0] + 1)
                 if rumour[1] != ALIVE:
-                    sentence = "%s hears that it is called %s, and refutes that with incarnation %d"
+                    sentence = "%s hears that it is called %s, and refutes it with incarnation %d"
                     incarnation = self.table[name].incarnation
                     logger.info(sentence, name, STATUS_NAMES[rumour[1]], incarnation, extra={"event": "refuted"})
             else:
@@ -82,7 +82,7 @@ class Membership:
         self._round += 1
         for name, since in list(self._suspected_in.items()):
             if self._round - since > self._suspicion_rounds:
-                sentence = "%s declares %s dead, since it has not refuted the suspicion"
+                sentence = "%s declares %s dead: the suspicion was not refuted"
                 logger.info(sentence, self._name, name, extra={"event": "down"})
                 self._believe(name, self.table[name]._replace(status=DEAD))
         if not self._to_probe:

@@ -13,15 +13,11 @@ DATA = "data"
 PATIENCE_S = 3.0
 
 
-def running_lab(server: str = "") -> Path | None:
-    """Return the data folder of the nearest running lab, or None.  If MINI_DATA is set, only that folder counts.
-
-    With `server`, the lab of `mini SERVER cluster` is found too.
-    """
-    folders = [DATA, f"{DATA}/{server}-cluster"] if server else [DATA]
+def running_lab() -> Path | None:
+    """Return the data folder of the nearest running lab, or None.  If MINI_DATA is set, only that folder counts."""
     here = Path.cwd()
     named = os.environ.get("MINI_DATA")
-    candidates = [here / named] if named else [above / data for above in (here, *here.parents) for data in folders]
+    candidates = [here / named] if named else [folder / DATA for folder in (here, *here.parents)]
     return next((data for data in candidates if control.is_held(data)), None)
 
 

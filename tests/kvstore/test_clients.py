@@ -253,6 +253,38 @@ def test_redis_py(cluster, protocol):
         assert client.execute_command("KV.DEL", key, first)[1] == [b"tea"]
 
 
+def test_redis_clients_write_list_and_delete_many_keys(cluster):
+    one, other = (redis.Redis("127.0.0.1", cluster.ports[name].resp) for name in ("n1", "n2"))
+    with one, other:
+        values = {b"many:%d" % number: b"%d" % number for number in range(50)} | {b"many:\xff\n": b"", b"few": b"1"}
+        assert one.flushdb() and one.mset(values)
+        assert other.mget(list(values)) == list(values.values())
+        assert sorted(other.keys()) == sorted(other.scan_iter(count=5)) == sorted(values)
+        assert sorted(one.scan_iter("many:?")) == sorted(one.keys("m*:?")) == [b"many:%d" % each for each in range(10)]
+        assert (one.unlink("few", "none"), other.keys("f*")) == (1, [])
+        assert (one.flushdb(), other.keys(), other.get("many:1")) == (True, [], None)
+
+
+@pytest.mark.parametrize(
+    ("command", "told"),
+    [
+        (b"SET k v EX 5", b"keep the deadline in the value"),
+        (b"expire k 5", b"keep the deadline in the value"),
+        (b"SET k v nx", b"KV.PUT"),
+        (b"MULTI", b"pipeline(transaction=False)"),
+        (b"FLUSHALL", b"FLUSHDB"),
+        (b"FLUSHDB now", b"syntax error"),
+        (b"MSET k v l", b"wrong number"),
+        (b"KEYS [ab]", b"wildcards * and ?"),
+        (b"SCAN 1024", b"invalid cursor"),
+        (b"SCAN 0 TYPE hash", b"syntax error"),
+    ],
+)
+def test_a_refused_redis_command_says_why(cluster, command, told):
+    refusal, found = raw(cluster.ports["n1"].resp, command + b"\r\nGET k\r\n").splitlines()
+    assert (refusal[:4], told in refusal, found[:1]) == (b"-ERR", True, b"-" if command == b"MULTI" else b"$")
+
+
 def test_after_a_refused_multi_each_error_names_the_way_out(cluster):
     replies = raw(cluster.ports["n1"].resp, b"MULTI\r\nPING\r\nDISCARD\r\nPING\r\n").splitlines()
     assert ([b"until DISCARD" in reply for reply in replies[:2]], replies[3]) == ([True, True], b"+PONG")
@@ -283,3 +315,15 @@ def test_the_commands_of_mini_kv(cluster, nodes):
     assert [mini("ring").count("%"), mini("members").count("valid"), mini("repair").count("keys differed")] == [5, 5, 5]
     assert mini("ring", "many", "k").count("owner of") == 3
     assert mini("remove", "n9", code=1) == "Error: n9 is not a member\n"
+
+    assert mini("props", "typed by hand", "allow_mult=true", "n_val=2") == "allow_mult=true\nn_val=2\n"
+    assert mini("props", "typed by hand", "n_val=") == "n_val=3\n"
+    assert {"allow_mult=true", "r=quorum"} < set(mini("props", "typed by hand").split())
+    assert "NAME is one of n_val, allow_mult" in mini("props", "b", "allow_mul=true", code=2)
+    assert "must be true or false" in mini("props", "b", "allow_mult=yes", code=1)
+    assert mini("props", "", "--type", "made", "w=1") == "w=1\n"
+    mini("put", "b", "\x1b[2J", "v", "--type", "made")
+    assert [mini("keys", "--type", "made"), mini("keys", "b", "--type", "made")] == ["b\n", "\\x1b[2J\n"]
+    assert mini("keys", "b", "--type", "made", "--json") == '{"keys": ["\\u001b[2J"]}\n'
+    assert mini("inspect", "b", "k", "--type", "none", code=1) == "Error: Unknown bucket type: none\n"
+    assert "Only 1 of 5 nodes were asked" in mini("status")

@@ -1,0 +1,61 @@
+"""`mini kv status`, `inspect`, `ring` and `stats` on real nodes, of which one is frozen and one is dead."""
+
+import json
+
+from click.testing import CliRunner
+
+from cli.main import main
+from lab.processes.kv import Cluster
+from lab.status.kv import locate, read
+from tests.lab.waiting import until
+
+
+def test_hints_siblings_and_trees_that_differ_can_be_seen(tmp_path):
+    def mini(*words, on):
+        ports = ",".join(str(cluster.ports[name].http) for name in on)
+        result = CliRunner().invoke(main, ["kv", *words, "--node", ports], catch_exceptions=False)
+        assert result.exit_code == 0, result.output
+        assert "--json" in words or max(map(len, result.stdout.splitlines()), default=0) <= 80
+        return result.stdout
+
+    options = ["--hint-interval=0", "--anti-entropy-interval=0", "--allow-mult", "--failure-timeout=1"]
+    with Cluster(tmp_path, 4, options) as cluster:
+        addresses = [f"127.0.0.1:{ports.http}" for ports in cluster.ports.values()]
+        place = locate(addresses, "carts", "ann", patience_s=30)
+        (a, b, c), (d,), everyone = place["owners"], place["fallbacks"], list(cluster.ports)
+        assert (a, b, c, d, int(place["position"] * 1024)) == (*[n["name"] for n in place["nodes"]], place["partition"])
+
+        # An owner misses two writes, and a fallback takes them.
+        cluster.children[c].kill()
+        until(lambda: all(c not in cluster.stats(name)["up"] for name in (a, b, d)), 60)
+        mini("put", "carts", "ann", "milk", "--w=3", on=[a])
+        mini("put", "carts", "ann", "\x1b" + "x" * 99, "--w=3", on=[b])
+        assert mini("ring", "carts", "ann", on=[a]).splitlines()[2:] == [
+            f"{c}  owner of partition {place['partition']}, but {a} cannot reach it",
+            f"{d}  fallback for partition {place['partition']}, in place of {c}",
+        ]
+        one, two = ("abcd"[everyone.index(name)] for name in (a, b))
+        shown = " ".join(mini("inspect", "carts", "ann", on=everyone).split())
+        assert f"{a} {b} ({d}) {' '.join(sorted([f'{one}:1', f'{two}:2']))}" in shown
+        for told in (f"{one}:1 'milk'", f"{two}:2 '\\x1bxx", "of 100 bytes", f"{c} - no answer", f"{one} is {a}"):
+            assert told in shown
+        assert f"{d} stands in for {c}" in shown
+        assert f"{d} up 1 1 for {c} - {c}" in " ".join(mini("status", on=everyone).split())
+
+        # The owner is back, and nothing has repaired it.
+        cluster.children[c].start()
+        cluster.wait_formed()
+        differing = json.loads(mini("status", "--json", on=everyone))["differing"]
+        assert {(*pair["nodes"], *pair["partitions"]) for pair in differing} == {
+            (*sorted([name, c]), place["partition"]) for name in (a, b)
+        }
+        mini("repair", on=[a])
+        assert "trees of the nodes that answer are equal" in mini("status", on=everyone)
+        assert json.loads(mini("stats", "--json", on=everyone))[d]["hints_delivered"] == 1
+        assert len(mini("stats", on=everyone).splitlines()) < 23
+
+        # A frozen node is given up, and so is a port of another kind.
+        cluster.children[a].pause()
+        nodes = read([*addresses, f"127.0.0.1:{cluster.ports[b].resp}"], patience_s=1)["nodes"]
+        assert [node["name"] for node in nodes if not node["answers"]] == [a]
+    assert (read(addresses)["ring"], locate(addresses, "carts", "ann")) == (None, None)
