@@ -67,7 +67,7 @@ def build(process: Process) -> Server:
 
 def main(arguments: Sequence[str]) -> int:
     """Run a server as `arguments` say, until it ends."""
-    collect_seldom()
+    collect_seldom(shorter=4)  # each message that waits in a queue is two objects
     return run(PROGRAM, arguments)
 
 

@@ -14,6 +14,9 @@ MIDDLE_LOOKS = 1000
 """All objects are checked after this many of those second checks."""
 
 
-def collect_seldom() -> None:
-    """Set the thresholds of this process."""
-    gc.set_threshold(YOUNG_OBJECTS, YOUNG_LOOKS, MIDDLE_LOOKS)
+def collect_seldom(shorter: int = 1) -> None:
+    """Set the thresholds of this process.
+
+    shorter   a server that keeps objects for each request looks at new objects this many times as often, and so more briefly
+    """
+    gc.set_threshold(YOUNG_OBJECTS // shorter, YOUNG_LOOKS, MIDDLE_LOOKS * shorter)

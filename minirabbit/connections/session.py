@@ -96,6 +96,14 @@ class Session:
     state              "starting", "tuning", "opening", "running", "blocked" or "closing"
     """
 
+    # Every message reads some of these.  Without slots, Python is slower for an object with more than 30 attributes.
+    __slots__ = (
+        "__dict__", "blocked", "broker", "capabilities", "channel_max", "channels", "client_properties",
+        "closed_channels", "closing", "connected_at_ms", "destinations", "end_at_ms", "ended", "exclusive_queues",
+        "frame_max", "handshake", "heartbeat", "held", "is_local", "mechanism", "name", "out", "reader", "share",
+        "throttled", "tls", "to_confirm", "to_wake", "unread", "unsent_bytes", "user", "vhost",
+    )  # fmt: skip
+
     def __init__(self, broker: Broker, name: str = "", *, is_local: bool = True, tls: bool = False) -> None:
         """`name` shows both ends, as "127.0.0.1:5000 -> 127.0.0.1:5672"; `is_local`: the client is on this machine."""
         self.broker = broker

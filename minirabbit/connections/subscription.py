@@ -70,11 +70,12 @@ class Subscription(Consumer):
             session.broker.to_flush[session] = None
         out.append(frames)
         session.unsent_bytes = unsent_bytes = session.unsent_bytes + len(frames)
-        if unsent_bytes > BACKLOG_BYTES or len(out) > BACKLOG_MESSAGES:
-            queue = self.queue
-            if (queue is not None and queue.ready) or unsent_bytes > TURN_BYTES:
-                self.paused = True
-                session.throttle()
+        queue = self.queue
+        if unsent_bytes > TURN_BYTES or (
+            queue is not None and queue.ready and (unsent_bytes > BACKLOG_BYTES or len(out) > BACKLOG_MESSAGES)
+        ):
+            self.paused = True
+            session.throttle()
 
     def cancelled(self) -> None:
         """End this consumer because its queue was deleted.  Send Basic.Cancel if the client supports that."""

@@ -142,11 +142,13 @@ class Reader:
         while length - position >= OVERHEAD:
             # First path.  The last body came after these same bytes, so only the body differs.
             if data.startswith(before_body, position) and not contents:
-                start = position + len(before_body)
-                end = start + last_size
-                if end < length and data[end] == END:
+                body_at, first = len(before_body), position
+                start = position + body_at
+                while (end := start + last_size) < length and data[end] == END and data[position:start] == before_body:
                     items.append((last_channel, last_payload, last_header, data[start:end]))
                     position = end + 1
+                    start = position + body_at
+                if position > first:
                     continue
 
             # One frame.
