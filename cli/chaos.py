@@ -10,6 +10,7 @@ from lab.faults import real
 from lab.faults.frame import report_lines
 from lab.processes.child import ChildError
 from lab.processes.peer import PeerMissing
+from lab.terminal import table
 
 ALL_DRILLS = real.all_drills()
 
@@ -36,8 +37,9 @@ def chaos() -> None:
 @chaos.command("list")
 def list_drills() -> None:
     """List the drills."""
-    for name, drill in ALL_DRILLS.items():
-        click.echo(f"{name:26} {drill.doc}")
+    click.echo(
+        table(("drill", "what happens: what must hold"), ((name, each.doc) for name, each in ALL_DRILLS.items()))
+    )
 
 
 @chaos.command()

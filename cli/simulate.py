@@ -20,6 +20,7 @@ from lab.faults.rabbit import simulated as simulated_rabbit
 from lab.faults.raft import simulated as simulated_raft
 from lab.faults.ratelimit import simulated as simulated_ratelimit
 from lab.faults.redis import simulated as simulated_redis
+from lab.terminal import table
 
 F = TypeVar("F", bound=Callable[..., Any])
 Judge = Callable[..., Coroutine[Any, Any, object]]
@@ -38,6 +39,7 @@ def seed_options(default: int) -> Callable[[F], F]:
         ),
         click.option("--first-seed", default=1, show_default=True, help="The first seed."),
         click.option("--replay", type=int, metavar="SEED", help="Run one seed here, and print its trace."),
+        click.option("--story", is_flag=True, help="With --replay or --bug: tell the seed in sentences."),
         click.option(
             "--workers", type=click.IntRange(min=1), help="The number of processes.  [default: one for each core]"
         ),
@@ -81,6 +83,8 @@ def command(server: str, judge: Judge, until: float, *own: click.Option, help: s
         chosen = {option.name: options.pop(option.name) for option in own if option.name}
         if list_bugs:
             return print_bugs(server)
+        if options["story"] and options["replay"] is None and bug is None:
+            raise click.UsageError("--story tells one seed: add --replay SEED, or --bug NAME.")
         if bug is not None:
             if mixed := [name for name in chosen if is_given(name)]:
                 raise click.UsageError(f"--{mixed[0]} cannot be used with --bug, since a bug has its own settings.")
@@ -100,10 +104,7 @@ def is_given(option: str) -> bool:
 
 def print_bugs(server: str) -> None:
     """Print the name and the mistake of each bug of a server."""
-    bugs = bugs_of(server)
-    width = max(map(len, bugs))
-    for name, bug in bugs.items():
-        click.echo(f"{name:{width}}  {bug.mistake}")
+    click.echo(table(("bug", "mistake"), ((name, bug.mistake) for name, bug in bugs_of(server).items())))
 
 
 def run_bug(server: str, name: str, until: float, options: dict[str, Any]) -> int:

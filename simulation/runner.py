@@ -27,7 +27,7 @@ from simulation.world import Met, Scenario, World
 UNTIL_S = 600.0
 PROGRESS_S = 0.5
 QUEUED_PER_WORKER = 2
-WIDTH = 120
+WIDTH = 80
 TRACE_HEADING = "the last lines of the trace (time, callbacks, event):"
 
 
@@ -77,7 +77,7 @@ class Summary:
             counts = ", ".join(f"{value} ({count})".replace(" ", "\xa0") for value, count in seeds.items())
             text = fill(counts, WIDTH, initial_indent=f"  {what:{width}}", subsequent_indent=" " * (width + 2))
             lines.append(text.replace("\xa0", " "))
-        return [*lines, f"Never met: {', '.join(self.never_met()) or 'none'}"]
+        return [*lines, fill(f"Never met: {', '.join(self.never_met()) or 'none'}", WIDTH, subsequent_indent="  ")]
 
     def __str__(self) -> str:
         return (
@@ -97,7 +97,16 @@ def run_seed(
         failure = _failure(again, scenario, until)
         if again.trace.hash() != world.trace.hash():
             failure = _how_they_part(scenario, seed, until)
-    return SeedResult(seed, failure, world.loop.events, world.loop.time(), world.trace.hash(), world.met)
+    return _result(world, failure)
+
+
+def run_world(world: World, scenario: Scenario[object], until: float) -> SeedResult:
+    """Run a scenario in a world that the caller has made, and whose trace it can read afterwards."""
+    return _result(world, _failure(world, scenario, until))
+
+
+def _result(world: World, failure: str | None) -> SeedResult:
+    return SeedResult(world.seed, failure, world.loop.events, world.loop.time(), world.trace.hash(), world.met)
 
 
 def _failure(world: World, scenario: Scenario[object], until: float) -> str | None:
@@ -128,11 +137,11 @@ def replay(
     """Run one seed and print its whole trace, then how it ended."""
     output = output or sys.stdout
     world = World(seed, trace_lines=None)
-    failure = _failure(world, scenario, until)
+    result = run_world(world, scenario, until)
     for line in world.trace.lines:
         print(line, file=output)
-    print(failure or f"seed {seed} is fine; trace hash {world.trace.hash()}", file=output)
-    return SeedResult(seed, failure, world.loop.events, world.loop.time(), world.trace.hash(), world.met)
+    print(result.failure or f"seed {seed} is fine; trace hash {result.trace_hash}", file=output)
+    return result
 
 
 def run_seeds(

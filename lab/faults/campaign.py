@@ -17,9 +17,12 @@ from collections.abc import Iterable
 from functools import partial
 from importlib.metadata import version
 from pathlib import Path
-from textwrap import indent, shorten
+from textwrap import fill, indent, shorten
 
 from lab.faults.planted import Bug, error_of, judge_planted, search_from
+from lab.faults.promises import PROMISES
+from lab.faults.story import tell
+from lab.terminal import WIDTH
 from simulation import runner
 from simulation.runner import SeedResult
 from simulation.world import Scenario
@@ -39,8 +42,15 @@ def run(
     workers: int | None,
     twice: bool,
     resume: Path | None,
+    story: bool = False,
 ) -> int:
     """Run the seeds of one command, and return its exit code.  `name` is what to type behind `mini simulate`."""
+    if replay is not None and story:
+        if failure := tell(judge, replay, until).failure:
+            print("\nThe checker says:", *_error_lines(failure), sep="\n")
+        else:
+            _say_what_held(name)
+        return 1 if failure else 0
     if replay is not None:
         return 1 if runner.replay(judge, replay, until=until).failure else 0
     wanted: Iterable[int] = range(first_seed, first_seed + seeds)
@@ -57,7 +67,24 @@ def run(
         twice=twice,
         on_result=campaign.record if campaign else None,
     )
-    return 1 if summary.failures or summary.interrupted else 0
+    if summary.failures or summary.interrupted:
+        return 1
+    if summary.seeds:
+        _say_what_held(name)
+        print(f"To read one seed: mini simulate {name} --replay {first_seed} --story", file=sys.stderr)
+    return 0
+
+
+def _say_what_held(name: str) -> None:
+    promises = PROMISES.get(name.split()[0], ())
+    sys.stdout.flush()
+    print("\nWhat held:", *(f"  {promise}" for promise in promises), sep="\n", file=sys.stderr)
+
+
+def _error_lines(failure: str) -> list[str]:
+    """Return the beginning of the error that has ended a seed, as indented lines."""
+    lines = error_of(failure).splitlines()[:ERROR_LINES]
+    return [indent(fill(shorten(line, ERROR_WIDTH), WIDTH - 4), "    ") for line in lines]
 
 
 def run_bug(
@@ -71,18 +98,20 @@ def run_bug(
     workers: int | None,
     twice: bool,
     resume: Path | None,
+    story: bool = False,
 ) -> int:
     """Show a planted bug, run seeds with it, and say how it was caught.  Return 0 if it was caught, and otherwise 1.
 
     seeds       how many seeds to run; if None, further seeds are run only until one has caught the bug
     first_seed  if None, it is the seed that is known to catch the bug
+    story       tell the replayed seed, or the first one that has caught the bug, in sentences
     """
     name = f"{server} --bug {bug.name}"
-    print(f"The bug: {bug.mistake}\n")
+    print(fill(f"The bug: {bug.mistake}", WIDTH), end="\n\n")
     for change in bug.changes:
         print(indent("\n".join(change.shown()), "    ") + "\n", flush=True)
     if replay is not None:
-        return _conclude(name, bug, [runner.replay(bug.judge, replay, until=until)])
+        return _conclude(name, bug, [(tell if story else runner.replay)(bug.judge, replay, until=until)])
     campaign = Campaign(resume, name, commit()) if resume else None
     results: list[SeedResult] = []
 
@@ -109,6 +138,8 @@ def run_bug(
         )
         if summary.interrupted or any(bug.caught_in(result.failure) for result in results):
             break
+    if story and (caught := [result.seed for result in results if bug.caught_in(result.failure)]):
+        tell(bug.judge, min(caught), until)
     return _conclude(name, bug, results)
 
 
@@ -120,13 +151,12 @@ def _conclude(name: str, bug: Bug, results: list[SeedResult]) -> int:
         print(f"\nCaught by {len(caught)} of {len(results)} seeds.  The checker says about seed {caught[0].seed}:")
     else:
         print(
-            f"\nNot caught by any of {len(results)} seeds.  A bug does harm only if the faults come at the right time."
+            f"\nNot caught by any of {len(results)} seeds.\nA bug does harm only if the faults come at the right time."
         )
         if failed:
             print(f"Seed {failed[0].seed} has failed, but not with the error that this bug is known for:")
     for result in (caught or failed)[:1]:
-        lines = error_of(result.failure or "").splitlines()
-        print("", *(f"    {shorten(line, ERROR_WIDTH)}" for line in lines[:ERROR_LINES]), "", sep="\n")
+        print("", *_error_lines(result.failure or ""), "", sep="\n")
         print(f"replay it: mini simulate {name} --replay {result.seed}")
     return 0 if caught else 1
 

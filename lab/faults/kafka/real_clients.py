@@ -32,7 +32,7 @@ from typing import Any
 from lab.faults.frame import Violated
 from lab.faults.kafka.checker import History, Sent
 from lab.faults.kafka.wire import Stored
-from lab.processes.peer import PeerMissing
+from lab.processes.peer import PeerMissing, how_to_get
 
 CLIENT: dict[str, Any] = {
     "log_level": 0,  # lost connections are expected here
@@ -60,7 +60,8 @@ def confluent() -> Any:
     try:
         import confluent_kafka
     except ImportError:
-        raise PeerMissing("the Python package confluent-kafka is missing: pip install confluent-kafka") from None
+        advice = how_to_get("setup", f"{sys.executable} -m pip install confluent-kafka")
+        raise PeerMissing(f"this drill needs the Python package confluent-kafka; {advice}") from None
     return confluent_kafka
 
 

@@ -1,0 +1,48 @@
+"""What each simulation checks, in the words that `mini simulate` prints when every seed has passed.
+
+These are summaries.  The checker in each server's folder states the promises exactly, with their conditions.
+"""
+
+PROMISES = {
+    "redis": (
+        "No acknowledged write was lost, beyond what appendfsync allows.",
+        "Transactions and scripts survived whole or not at all.",
+        "Keys expired at their deadlines, also across restarts.",
+    ),
+    "raft": (
+        "No term had two leaders, and no committed entry changed.",
+        "The history of the clients was linearizable.",
+        "Clients were served while a majority was up.",
+    ),
+    "kafka": (
+        "Every acknowledged record was at its offset, in every replica.",
+        "Idempotent producers' records were stored once, and in order.",
+        "Groups kept their committed offsets, and skipped no record.",
+        "Transactional workers put each input into the output exactly once.",
+    ),
+    "rabbit": (
+        "Every confirmed message was delivered, or dead-lettered.",
+        "A message that came again was marked as redelivered.",
+        "Order, priorities, expiry and length limits were kept.",
+    ),
+    "kv": (
+        "No acknowledged write was lost, and no deleted value came back.",
+        "A read with PR=quorum saw every write with PW=quorum.",
+        "All replicas became equal after the faults.",
+    ),
+    "lb": (
+        "No request that must not be repeated reached two backends.",
+        "A request failed only where the settings allowed no successful retry.",
+        "Every message that looked complete was complete.",
+    ),
+    "ratelimit": (
+        "No key was admitted more often than its algorithm allows.",
+        "Without their store, limiters decided in time, as their rules say.",
+        "No crash locked a key out.",
+    ),
+    "idempotency": (
+        "No key was executed twice, except by a takeover in a shop without fences.",
+        "All replays of a key were the same.",
+        "Every shopper got a response after the last fault.",
+    ),
+}

@@ -1,0 +1,128 @@
+"""One seed told in sentences, for `mini simulate SERVER --replay SEED --story`.
+
+The story joins two sources in order of time.  The trace has what was done to the servers.  Their logs have what they made
+of it: the events that `mini events` shows in a real lab, and their warnings.  Packets are left out.
+"""
+
+import logging
+import re
+from collections.abc import Iterator
+from contextlib import contextmanager
+from itertools import groupby
+from textwrap import fill, shorten
+from typing import NamedTuple
+
+from lab.terminal import WIDTH, printable
+from simulation import runner
+from simulation.process import OUTSIDE, running_host
+from simulation.world import Scenario, World
+
+SENTENCES = {
+    # Packets and the records of a scenario are not told.
+    r"(connected |\S+:\d+>|end after |(plan|shape|layout|setup|report) |Report\().*": "",
+    # What the world does to hosts and links.
+    r"start (\S+)": "{} starts.",
+    r"exit (\S+) 0": "{} has stopped in order.",
+    r"exit (\S+) (\d+)": "{} exits with code {}.",
+    r"kill (\S+)": "{} is killed.",
+    r"power loss (\S+)": "{} loses power, and all that was not durable.",
+    r"pause (\S+)": "{} is frozen.",
+    r"resume (\S+)": "{} goes on.",
+    r"signal (\S+) (\w+)": "{} gets {}.",
+    r"clock rate (\S+) 1(?:\.0)?": "The clock of {} is right again.",
+    r"clock rate (\S+) (\d+(?:\.\d{1,3})?)\d*": "The clock of {} runs {} times as fast as it should.",
+    r"slow disk (\S+) 1(?:\.0)?": "The disk of {} is quick again.",
+    r"slow disk (\S+) (\d+)\S*": "The disk of {} becomes {} times slower.",
+    r"slow (\S+)>(\S+) (\S+)": "What {} sends to {} is delayed by {} s.",
+    r"reset (\S+) all": "All connections of {} are reset.",
+    r"reset (\S+) (\S+)": "The connections between {} and {} are reset.",
+    r"heal all": "The network is whole again.",
+    r"heal (.*)": "These links work again: {}.",
+    # What a scenario says.
+    r"round (\d+)/(\d+): (\w+), (.*)": "Round {} of {} ({}) has passed its check: {}.",
+    r"round (\d+)(?:/| of )(\d+): (.*)": "Round {} of {} has the fault: {}.",
+    r"(?:the )?operator: (.*)": "The operator acts: {}.",
+    r"fault: (.*)": "The next fault is: {}.",
+    r"(\w+ .*(?:for [\d.]+ s|as an outage))": "The next fault is: {}.",
+    r"the trees are equal": "The Merkle trees of all replicas are equal.",
+    r"(.*?)\.?": "Note: {}.",
+}
+"""For each pattern of a line of the trace, its sentence.  The first pattern that matches counts."""
+LOGGED_WIDTH = 4 * WIDTH
+
+
+class Line(NamedTuple):
+    """One sentence, with its virtual time and the number of callbacks that had run."""
+
+    time: float
+    callbacks: int
+    text: str
+
+
+def tell(scenario: Scenario[object], seed: int, until: float) -> runner.SeedResult:
+    """Run one seed, and print the shape that it drew and what happened in it."""
+    world = World(seed, trace_lines=None)
+    with logged_in(world) as logged:
+        result = runner.run_world(world, scenario, until)
+    drawn = {what: [value for value, met in values.items() if met] for what, values in world.met.items()}
+    shape = "; ".join(f"{what} {', '.join(values)}" for what, values in drawn.items() if values)
+    print(fill(f"Seed {seed} has drawn: {shape or 'no shape'}.", WIDTH, subsequent_indent="  "), end="\n\n")
+    lines = sorted([*traced_in(world), *logged], key=lambda line: (line.time, line.callbacks))
+    for text, alike in groupby(lines, key=lambda line: line.text):
+        first, *repeats = alike
+        text += f" ({len(repeats) + 1} times)" if repeats else ""
+        indent = " " * (12 + len(text) - len(text.lstrip()))
+        print(fill(text, WIDTH, initial_indent=f"{first.time:8.3f} s  ", subsequent_indent=indent))
+    return result
+
+
+def traced_in(world: World) -> Iterator[Line]:
+    """Yield the sentences for the trace of a world.  Links that are cut at one moment share a sentence."""
+    entries = (line.split(" ", 2) for line in world.trace.lines)
+    for (time, callbacks, are_cuts), group in groupby(entries, lambda each: (*each[:2], each[2].startswith("cut "))):
+        events = [event for _, _, event in group]
+        for text in cuts_as_sentences(events) if are_cuts else filter(None, map(sentence_for, events)):
+            yield Line(float(time), int(callbacks), text)
+
+
+def sentence_for(event: str) -> str:
+    """Return the sentence for one line of the trace, or "" if it is not told."""
+    for pattern, sentence in SENTENCES.items():
+        if found := re.fullmatch(pattern, event.strip(), re.DOTALL):
+            return printable(sentence.format(*found.groups()))
+    return ""
+
+
+def cuts_as_sentences(events: list[str]) -> Iterator[str]:
+    """Yield sentences for lines such as `cut n1>n2`.  Hosts that have lost the same peers are named together."""
+    links = [tuple(event.replace(OUTSIDE, "the clients").removeprefix("cut ").split(">")) for event in events]
+    lost: dict[tuple[str, bool], list[str]] = {}
+    for source, target in links:
+        is_mutual = (target, source) in links
+        if not is_mutual or source not in lost.get((target, True), ()):
+            lost.setdefault((source, is_mutual), []).append(target)
+    for (targets, is_mutual), alike in groupby(lost, lambda key: (lost[key], key[1])):
+        sides = " and ".join(source for source, _ in alike), " and ".join(targets)
+        yield ("The network is cut between {}, and {}." if is_mutual else "Nothing from {} reaches {}.").format(*sides)
+
+
+@contextmanager
+def logged_in(world: World) -> Iterator[list[Line]]:
+    """Yield a list that gathers the events and warnings that the hosts of a world log during the block."""
+    lines: list[Line] = []
+
+    class Gatherer(logging.Handler):
+        def emit(self, record: logging.LogRecord) -> None:
+            if hasattr(record, "event") or record.levelno >= logging.WARNING:
+                text = printable(shorten(record.getMessage(), LOGGED_WIDTH))
+                lines.append(Line(world.loop.now, world.loop.events, f"  {running_host()} says: {text}"))
+
+    root = logging.getLogger()
+    level, handlers = root.level, root.handlers
+    root.handlers = [Gatherer()]
+    root.setLevel(logging.INFO)
+    try:
+        yield lines
+    finally:
+        root.handlers = handlers
+        root.setLevel(level)
