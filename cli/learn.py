@@ -1,7 +1,9 @@
 """`mini learn`: one command for each lesson in learn/.  Lessons that take a moment to import are imported when used."""
 
+import sys
 import textwrap
 import time
+from collections.abc import Iterable
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -17,6 +19,12 @@ else:
     from mini_infra.learn.raft import WIDTH
 
 PAUSE_S = (0.02, 1.2)  # between two lines, at speed 1
+STEP_PROMPT = "-- any key goes on, q ends --"
+
+speed_option = click.option(
+    "--speed", default=1.0, show_default=True, help="2 is twice as fast; 0 does not wait at all."
+)
+step_option = click.option("--step", is_flag=True, help="Wait for a key after each paragraph.")
 
 
 @click.group(cls=Group)
@@ -24,35 +32,48 @@ def learn() -> None:
     """Watch an algorithm at work, step by step."""
 
 
+def show(lines: Iterable[tuple[float, str]], speed: float, step: bool, color: bool | None = None) -> None:
+    """Print each text after its pause in seconds, or wait for a key between paragraphs.  A file gets all at once."""
+    is_watched, last = sys.stdout.isatty(), ""
+    for pause_s, text in lines:
+        if is_watched and step and last and not text:
+            click.echo(STEP_PROMPT, nl=False)
+            key = click.getchar()
+            click.echo("\r" + " " * len(STEP_PROMPT) + "\r", nl=False)
+            if key == "q":
+                return
+        elif is_watched and not step and speed > 0:
+            time.sleep(pause_s / speed)
+        click.echo(last := text, color=color)
+
+
 @learn.command()
 @click.option("--seed", default=1, show_default=True, help="Another seed gives another run.")
-@click.option("--speed", default=1.0, show_default=True, help="2 is twice as fast; 0 does not wait at all.")
+@speed_option
+@step_option
 @click.option("--no-color", is_flag=True, help="Plain text, as for a file.")
-def raft(seed: int, speed: float, no_color: bool) -> None:
+def raft(seed: int, speed: float, no_color: bool, step: bool = False) -> None:
     """An election and a log repair, played by the servers of raft/."""
-    before = 0
+    lines, before = [], 0
     for line in raft_scenes.perform(seed):
-        if speed > 0:
-            slowest = PAUSE_S[1] if line.text else 0.3
-            time.sleep(min(slowest, max(PAUSE_S[0], 0.05 * (line.ms - before))) / speed)
+        slowest = PAUSE_S[1] if line.text else 0.3
+        lines.append((min(slowest, max(PAUSE_S[0], 0.05 * (line.ms - before))), line.text))
         before = line.ms
-        click.echo(line.text, color=False if no_color else None)
+    show(lines, speed, step, color=False if no_color else None)
 
 
 @learn.command()
 @click.option("--seed", default=1, show_default=True, help="Another seed gives another run.")
-@click.option("--speed", default=1.0, show_default=True, help="2 is twice as fast; 0 does not wait at all.")
-def kafka(seed: int, speed: float) -> None:
+@speed_option
+@step_option
+def kafka(seed: int, speed: float, step: bool = False) -> None:
     """A leader dies and comes back, played by three brokers of minikafka."""
     if TYPE_CHECKING:
         from learn import kafka as lesson
     else:
         from mini_infra.learn import kafka as lesson
 
-    for line in lesson.perform(seed):
-        click.echo(line)
-        if speed > 0:
-            time.sleep(PAUSE_S[1] / 4 / speed)
+    show(((PAUSE_S[1] / 4, line) for line in lesson.perform(seed)), speed, step)
 
 
 @learn.command()

@@ -55,6 +55,13 @@ class Group(click.Group):
             ctx.fail(f"No such command {args[0]!r}.{suggestion(args[0], known)}")
         return super().resolve_command(ctx, args)
 
+    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """List each subcommand with the first sentence of its help.  click would cut a long one short."""
+        commands = [(name, self.get_command(ctx, name)) for name in self.list_commands(ctx)]
+        shown = [(name, each.get_short_help_str(200)) for name, each in commands if each and not each.hidden]
+        with formatter.section("Commands"):
+            formatter.write_dl(shown)
+
 
 class Choice(click.Choice):  # type: ignore[type-arg]
     """A choice that answers a mistyped value with a suggestion."""

@@ -45,6 +45,7 @@ def run(
     story: bool = False,
 ) -> int:
     """Run the seeds of one command, and return its exit code.  `name` is what to type behind `mini simulate`."""
+    # One seed, as a story or as a trace.
     if replay is not None and story:
         if failure := tell(judge, replay, until).failure:
             print("\nThe checker says:", *_error_lines(failure), sep="\n")
@@ -53,6 +54,8 @@ def run(
         return 1 if failure else 0
     if replay is not None:
         return 1 if runner.replay(judge, replay, until=until).failure else 0
+
+    # Many seeds, without those that have passed before.
     wanted: Iterable[int] = range(first_seed, first_seed + seeds)
     campaign = Campaign(resume, name, commit()) if resume else None
     if campaign is not None:

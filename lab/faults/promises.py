@@ -18,7 +18,7 @@ PROMISES = {
         "Every acknowledged record was at its offset, in every replica.",
         "Idempotent producers' records were stored once, and in order.",
         "Groups kept their committed offsets, and skipped no record.",
-        "Transactional workers put each input into the output exactly once.",
+        "Where transactional workers ran, each input was in the output once.",
     ),
     "rabbit": (
         "Every confirmed message was delivered, or dead-lettered.",

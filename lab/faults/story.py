@@ -6,7 +6,7 @@ of it: the events that `mini events` shows in a real lab, and their warnings.  P
 
 import logging
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from itertools import groupby
 from textwrap import fill, shorten
@@ -39,7 +39,7 @@ SENTENCES = {
     r"heal all": "The network is whole again.",
     r"heal (.*)": "These links work again: {}.",
     # What a scenario says.
-    r"round (\d+)/(\d+): (\w+), (.*)": "Round {} of {} ({}) has passed its check: {}.",
+    r"round (\d+)/(\d+): (\w+), (.*)": "Round {} of {} ({}) is over: {}.",
     r"round (\d+)(?:/| of )(\d+): (.*)": "Round {} of {} has the fault: {}.",
     r"(?:the )?operator: (.*)": "The operator acts: {}.",
     r"fault: (.*)": "The next fault is: {}.",
@@ -48,6 +48,13 @@ SENTENCES = {
     r"(.*?)\.?": "Note: {}.",
 }
 """For each pattern of a line of the trace, its sentence.  The first pattern that matches counts."""
+REPAIRS = {
+    r"resume (\S+)": "pause {}",
+    r"clock rate (\S+) 1(?:\.0)?": "clock rate {} ",
+    r"slow disk (\S+) 1(?:\.0)?": "slow disk {} ",
+    r"heal all": "cut ",
+}
+"""For each repair, how the line of its fault begins.  Scenarios also repair what is not broken, and that is not told."""
 LOGGED_WIDTH = 4 * WIDTH
 
 
@@ -65,8 +72,8 @@ def tell(scenario: Scenario[object], seed: int, until: float) -> runner.SeedResu
     with logged_in(world) as logged:
         result = runner.run_world(world, scenario, until)
     drawn = {what: [value for value, met in values.items() if met] for what, values in world.met.items()}
-    shape = "; ".join(f"{what} {', '.join(values)}" for what, values in drawn.items() if values)
-    print(fill(f"Seed {seed} has drawn: {shape or 'no shape'}.", WIDTH, subsequent_indent="  "), end="\n\n")
+    shape = "; ".join(f"{what}: {', '.join(values)}" for what, values in drawn.items() if values)
+    print(fill(f"Seed {seed} has drawn {shape or 'no shape'}.", WIDTH, subsequent_indent="  "), end="\n\n")
     lines = sorted([*traced_in(world), *logged], key=lambda line: (line.time, line.callbacks))
     for text, alike in groupby(lines, key=lambda line: line.text):
         first, *repeats = alike
@@ -78,11 +85,27 @@ def tell(scenario: Scenario[object], seed: int, until: float) -> runner.SeedResu
 
 def traced_in(world: World) -> Iterator[Line]:
     """Yield the sentences for the trace of a world.  Links that are cut at one moment share a sentence."""
-    entries = (line.split(" ", 2) for line in world.trace.lines)
+    entries = worth_telling(line.split(" ", 2) for line in world.trace.lines)
     for (time, callbacks, are_cuts), group in groupby(entries, lambda each: (*each[:2], each[2].startswith("cut "))):
         events = [event for _, _, event in group]
-        for text in cuts_as_sentences(events) if are_cuts else filter(None, map(sentence_for, events)):
+        for text in cuts_as_sentences(events) if are_cuts else map(sentence_for, events):
             yield Line(float(time), int(callbacks), text)
+
+
+def worth_telling(entries: Iterable[list[str]]) -> Iterator[list[str]]:
+    """Yield the entries of a trace, except packets and the repairs of what was not broken."""
+    unrepaired: set[str] = set()
+    for entry in entries:
+        event = entry[2]
+        if not sentence_for(event):
+            continue
+        faults = [
+            fault.format(*it.groups()) for repair, fault in REPAIRS.items() if (it := re.fullmatch(repair, event))
+        ]
+        repaired = {each for each in unrepaired if each.startswith(tuple(faults))}
+        unrepaired = unrepaired - repaired if faults else unrepaired | {event}
+        if repaired or not faults:
+            yield entry
 
 
 def sentence_for(event: str) -> str:
@@ -97,25 +120,28 @@ def cuts_as_sentences(events: list[str]) -> Iterator[str]:
     """Yield sentences for lines such as `cut n1>n2`.  Hosts that have lost the same peers are named together."""
     links = [tuple(event.replace(OUTSIDE, "the clients").removeprefix("cut ").split(">")) for event in events]
     lost: dict[tuple[str, bool], list[str]] = {}
-    for source, target in links:
+    for source, target in dict.fromkeys(links):
         is_mutual = (target, source) in links
-        if not is_mutual or source not in lost.get((target, True), ()):
+        if source != target and source not in lost.get((target, True), ()):
             lost.setdefault((source, is_mutual), []).append(target)
     for (targets, is_mutual), alike in groupby(lost, lambda key: (lost[key], key[1])):
-        sides = " and ".join(source for source, _ in alike), " and ".join(targets)
-        yield ("The network is cut between {}, and {}." if is_mutual else "Nothing from {} reaches {}.").format(*sides)
+        sides = ", ".join(source for source, _ in alike), ", ".join(targets)
+        yield ("The network is cut: {} | {}." if is_mutual else "Nothing from {} reaches {}.").format(*sides)
 
 
 @contextmanager
 def logged_in(world: World) -> Iterator[list[Line]]:
     """Yield a list that gathers the events and warnings that the hosts of a world log during the block."""
     lines: list[Line] = []
+    last_said: dict[str, str] = {}  # a host that tries again repeats itself, and is quoted only once
 
     class Gatherer(logging.Handler):
         def emit(self, record: logging.LogRecord) -> None:
             if hasattr(record, "event") or record.levelno >= logging.WARNING:
-                text = printable(shorten(record.getMessage(), LOGGED_WIDTH))
-                lines.append(Line(world.loop.now, world.loop.events, f"  {running_host()} says: {text}"))
+                host, text = running_host(), printable(shorten(record.getMessage(), LOGGED_WIDTH))
+                if last_said.get(host) != text:
+                    lines.append(Line(world.loop.now, world.loop.events, f"  {host} says: {text}"))
+                last_said[host] = text
 
     root = logging.getLogger()
     level, handlers = root.level, root.handlers

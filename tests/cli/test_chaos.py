@@ -1,5 +1,8 @@
 """`mini chaos`: its list, its options, its verdict, and a short drill on Debian's server."""
 
+import sys
+
+import pytest
 from click.testing import CliRunner
 
 from cli import chaos
@@ -9,9 +12,19 @@ from lab.faults.redis.scenario import Report
 
 
 def test_the_list_has_the_drills_of_all_folders_and_says_what_must_hold():
-    rows = dict(line.split(maxsplit=1) for line in CliRunner().invoke(main, ["chaos", "list"]).output.splitlines())
-    assert rows.keys() >= {"redis-kill9", "kafka-exactly-once", "rabbit-kill9", "kv-kill-two", "lb-kill-backend"}
-    assert [name for name, doc in rows.items() if ": " not in doc] == []
+    lines = CliRunner().invoke(main, ["chaos", "list"]).output.splitlines()
+    names = {line.split()[0] for line in lines}
+    assert names >= {"redis-kill9", "kafka-exactly-once", "rabbit-kill9", "kv-kill-two", "lb-kill-backend"}
+    assert max(map(len, lines)) <= 80
+    assert [name for name, drill in chaos.ALL_DRILLS.items() if ": " not in drill.doc] == []
+
+
+@pytest.mark.parametrize("drill", ["kafka-kill-leader", "kafka-exactly-once"])
+def test_a_drill_says_what_to_install_before_it_starts_anything(drill, monkeypatch):
+    monkeypatch.setitem(sys.modules, "confluent_kafka", None)
+    monkeypatch.delattr("lab.processes.child.Child.start")
+    result = CliRunner().invoke(main, ["chaos", "run", drill])
+    assert (result.exit_code, "`make setup` installs it" in result.output) == (1, True)
 
 
 def test_every_option_of_a_drill_is_an_option_of_the_command():

@@ -11,7 +11,7 @@ import click
 import pytest
 from click.testing import CliRunner
 
-from cli.learn import learn
+from cli.learn import learn, show
 from mini_infra.learn.kafka import perform as perform_failover
 from mini_infra.learn.raft_scenes import perform
 
@@ -73,3 +73,20 @@ def test_the_tour_shows_the_failover_of_seed_1():
     tour = (Path(__file__).parent.parent.parent / "minikafka" / "README.md").read_text()
     events = [line for line in perform_failover(1) if " ms " in line]
     assert [event for event in events[-15:] if event not in tour] == []
+
+
+def test_a_lesson_does_not_pace_itself_into_a_file(monkeypatch):
+    monkeypatch.delattr("time.sleep")
+    assert CliRunner().invoke(learn, ["raft"]).exit_code == 0
+
+
+def test_steps_wait_for_a_key_between_paragraphs(monkeypatch, capsys):
+    keys = iter(" q")
+    monkeypatch.setattr("sys.stdout.isatty", lambda: True)
+    monkeypatch.setattr(click, "getchar", lambda: next(keys))
+    show([(9, text) for text in ("one", "", "", "two", "", "three")], speed=1, step=True)
+    assert [line for line in capsys.readouterr().out.split("\n") if "any key" not in line] == ["one", "", "two"]
+
+
+def test_the_list_of_lessons_cuts_no_description_short():
+    assert "..." not in CliRunner().invoke(learn, ["--help"]).output.partition("Commands:")[2]

@@ -6,6 +6,7 @@ from click.testing import CliRunner
 from cli.simulate import simulate
 from lab.faults import campaign
 from lab.faults.planted import bugs_of
+from lab.faults.promises import PROMISES
 
 BUG = bugs_of("redis")["reply-before-fsync"]
 PLANT = f"redis --bug {BUG.name} --workers 1"
@@ -62,6 +63,7 @@ def test_seeds_that_miss_a_bug_say_so_and_are_skipped_when_resumed(tmp_path, mon
     ("words", "advice"),
     [
         ("redis --bug reply-befor-fsync", "Did you mean 'reply-before-fsync'?"),
+        ("raft --story", "add --replay SEED"),
         ("raft --bug x", "mini simulate raft --list-bugs"),
         (f"{PLANT} --stress memory", "--stress cannot be used with --bug"),
     ],
@@ -74,5 +76,26 @@ def test_a_mistake_gets_advice(words, advice):
 
 @pytest.mark.parametrize("server", simulate.commands)
 def test_every_bug_is_listed(server):
-    listed = [line.split(maxsplit=1) for line in run(f"{server} --list-bugs").output.splitlines()]
-    assert listed == [[name, bug.mistake] for name, bug in bugs_of(server).items()]
+    lines = run(f"{server} --list-bugs").output.splitlines()
+    assert [line.split()[0] for line in lines[1:] if not line.startswith(" ")] == list(bugs_of(server))
+    assert max(map(len, lines)) <= 80
+
+
+@pytest.mark.parametrize("server", simulate.commands)
+def test_every_simulation_says_what_it_checks(server):
+    assert all(len(promise) <= 78 for promise in PROMISES[server])
+
+
+def test_seeds_that_pass_say_which_faults_they_met_and_what_held():
+    lines = run("lb --seeds 1 --first-seed 2 --workers 1").output.splitlines()
+    assert any(line.startswith("  fault ") for line in lines)
+    assert lines[-5:-1] == ["What held:", *(f"  {promise}" for promise in PROMISES["lb"])]
+    assert max(map(len, lines)) <= 80
+
+
+def test_a_planted_bug_is_told_as_a_story():
+    told = run(f"{PLANT} --story")
+    assert told.exit_code == 0, told.output
+    story = told.output.partition("has drawn")[2].partition("Caught by")[0]
+    assert "s  redis loses power, and all that was not durable.\n" in story
+    assert len(story.splitlines()) < 60

@@ -23,7 +23,7 @@ from lab.faults import frame
 from lab.faults.frame import Drill, Note, Violated, cancel, counted
 from lab.faults.kafka.checker import History
 from lab.faults.kafka.nemesis import Nemesis, Weather
-from lab.faults.kafka.real_clients import Load, create_topic
+from lab.faults.kafka.real_clients import Load, confluent, create_topic
 from lab.faults.kafka.real_cluster import NODES, RealCluster, Timeline
 from lab.faults.kafka.wire import Stored, records_of
 from lab.faults.real import by_name
@@ -172,6 +172,7 @@ async def play(
     outage: float = UNAVAILABLE_MAX_S,
 ) -> Report:
     """Start the brokers, run the nemesis under load, and check.  A partition may be unavailable for `outage` seconds."""
+    confluent()  # if it is missing, say so before anything starts
     seconds, timeline = plan.seconds if seconds is None else seconds, Timeline(note)
     async with RealCluster(folder, (TOPIC, PARTITIONS), timeline.say) as cluster:
         # Create the topic, the clients and the nemesis.

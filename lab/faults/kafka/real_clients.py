@@ -24,6 +24,7 @@ Source: librdkafka's CONFIGURATION.md.  Next: checker.py checks what is recorded
 from __future__ import annotations
 
 import asyncio
+import sys
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial

@@ -146,6 +146,7 @@ class Course:
 
 async def play(plan: Plan, folder: Path, random: Random, note: Note, *, seconds: float | None = None) -> Report:
     """Start the brokers, kill them and the worker under load, and compare the outputs with the inputs."""
+    confluent()  # if it is missing, say so before anything starts
     async with RealCluster(folder, (OUTPUT, PARTITIONS), Timeline(note).say, SETTINGS) as cluster:
         for topic in (INPUT, OUTPUT):
             await asyncio.to_thread(create_topic, cluster.bootstrap, topic, PARTITIONS)
