@@ -4,6 +4,7 @@ import sys
 import textwrap
 import time
 from collections.abc import Iterable
+from importlib import import_module
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -30,6 +31,11 @@ step_option = click.option("--step", is_flag=True, help="Wait for a key after ea
 @click.group(cls=Group)
 def learn() -> None:
     """Watch an algorithm at work, step by step."""
+
+
+def lesson(name: str) -> Any:
+    """Import and return a file of learn/, under the name that it has in an installed mini too."""
+    return import_module(f"mini_infra.learn.{name}")
 
 
 def show(lines: Iterable[tuple[float, str]], speed: float, step: bool, color: bool | None = None) -> None:
@@ -68,12 +74,7 @@ def raft(seed: int, speed: float, no_color: bool, step: bool = False) -> None:
 @step_option
 def kafka(seed: int, speed: float, step: bool = False) -> None:
     """A leader dies and comes back, played by three brokers of minikafka."""
-    if TYPE_CHECKING:
-        from learn import kafka as lesson
-    else:
-        from mini_infra.learn import kafka as lesson
-
-    show(((PAUSE_S[1] / 4, line) for line in lesson.perform(seed)), speed, step)
+    show(((PAUSE_S[1] / 4, line) for line in lesson("kafka").perform(seed)), speed, step)
 
 
 @learn.command()
@@ -86,18 +87,13 @@ def balancing(algorithms: tuple[str, ...], seed: int, svg: Path | None) -> None:
     """Where each algorithm of the load balancer sends requests: with equal, unequal and failing backends."""
     from lb.balancing import ALGORITHMS
 
-    if TYPE_CHECKING:
-        from learn import balancing as lesson
-        from learn import balancing_plot
-    else:
-        from mini_infra.learn import balancing as lesson
-        from mini_infra.learn import balancing_plot
-
+    played = lesson("balancing")
+    balancing_plot = lesson("balancing_plot")
     if unknown := set(algorithms) - set(ALGORITHMS):
         raise click.BadParameter(f"{', '.join(sorted(unknown))}; there are {', '.join(ALGORITHMS)}")
     click.echo(balancing_plot.LEGEND)
     for name in algorithms or ALGORITHMS:
-        outcomes = [lesson.play(name, scene, seed) for scene in lesson.SCENES]
+        outcomes = [played.play(name, scene, seed) for scene in played.SCENES]
         heading = textwrap.fill(f"{name}: {ALGORITHMS[name].__doc__}", WIDTH)
         click.echo(f"\n{heading}\n{balancing_plot.as_text(outcomes)}")
         if svg is not None:
@@ -107,57 +103,49 @@ def balancing(algorithms: tuple[str, ...], seed: int, svg: Path | None) -> None:
 @learn.command()
 def hashing() -> None:
     """How many keys move when a node joins, by modulo and on a ring, and what virtual nodes are for."""
-    if TYPE_CHECKING:
-        from learn import hashing as lesson
-    else:
-        from mini_infra.learn import hashing as lesson
-
-    for line in lesson.perform():
-        click.echo(line)
+    click.echo("\n".join(lesson("hashing").perform()))
 
 
 @learn.command()
 def quorums() -> None:
     """How R + W > N prevents stale reads on five nodes of kvstore, and why a sloppy quorum promises less."""
-    if TYPE_CHECKING:
-        from learn import kv as lesson
-    else:
-        from mini_infra.learn import kv as lesson
-
-    click.echo("\n".join(lesson.perform(lesson.quorums)))
+    played = lesson("kv")
+    click.echo("\n".join(played.perform(played.quorums)))
 
 
 @learn.command()
 def siblings() -> None:
     """A shopping cart is changed on both sides of a partition, played by five nodes of kvstore."""
-    if TYPE_CHECKING:
-        from learn import kv as lesson
-    else:
-        from mini_infra.learn import kv as lesson
-
-    click.echo("\n".join(lesson.perform(lesson.siblings)))
+    played = lesson("kv")
+    click.echo("\n".join(played.perform(played.siblings)))
 
 
 @learn.command()
 def gossip() -> None:
     """How five nodes of kvstore tell a broken link from a frozen node and a dead one."""
-    if TYPE_CHECKING:
-        from learn import kv, kv_background
-    else:
-        from mini_infra.learn import kv, kv_background
-
+    kv = lesson("kv")
+    kv_background = lesson("kv_background")
     click.echo("\n".join(kv.perform(kv_background.gossip)))
 
 
 @learn.command()
 def merkle() -> None:
     """How two nodes of kvstore find the one key of 2,000 in which they differ."""
-    if TYPE_CHECKING:
-        from learn import kv, kv_background
-    else:
-        from mini_infra.learn import kv, kv_background
-
+    kv = lesson("kv")
+    kv_background = lesson("kv_background")
     click.echo("\n".join(kv.perform(kv_background.merkle, 3, kv_background.MERKLE_OPTIONS)))
+
+
+@learn.command()
+def fsync() -> None:
+    """What each appendfsync policy of miniredis costs, and what it loses in a crash."""
+    click.echo("\n".join(lesson("redis").perform()))
+
+
+@learn.command()
+def prefetch() -> None:
+    """How the prefetch limit of minirabbit shares jobs between a quick and a slow worker."""
+    click.echo("\n".join(lesson("rabbit").perform()))
 
 
 def __getattr__(name: str) -> Any:

@@ -90,3 +90,23 @@ def test_steps_wait_for_a_key_between_paragraphs(monkeypatch, capsys):
 
 def test_the_list_of_lessons_cuts_no_description_short():
     assert "..." not in CliRunner().invoke(learn, ["--help"]).output.partition("Commands:")[2]
+
+
+def rows_of(lesson, count):
+    """Return the words of the rows of a lesson's table, which end before its last paragraph."""
+    lines = CliRunner().invoke(learn, [lesson]).output.splitlines()
+    assert max(map(len, lines)) <= 80
+    return [line.replace(",", "").split() for line in lines[-lines[::-1].index("") - 1 - count :][:count]]
+
+
+def test_only_a_power_failure_loses_writes_and_only_without_an_fsync_for_each():
+    always, everysec, never = ([int(word) for word in row[1:]] for row in rows_of("fsync", 3))
+    assert (always[1:], everysec[1], never[1]) == ([0] * 5, 0, 0)
+    assert 0 < max(everysec[2:]) < everysec[0] / 2.7 < max(never[2:])
+    assert always[0] * 5 < everysec[0]
+
+
+def test_a_small_prefetch_limit_is_quicker_than_none_and_than_one():
+    rows = {limit: (letters, float(seconds)) for limit, letters, seconds, _ in rows_of("prefetch", 4)}
+    assert rows["none"][0] == "Qs" * 30
+    assert rows["3"][1] < rows["1"][1] < rows["none"][1]
