@@ -1,6 +1,8 @@
 """`mini chaos run DRILL`: a scenario against real processes.  The drills are in the folders of lab/faults."""
 
 import sys
+from functools import partial
+from pathlib import Path
 from typing import Any
 
 import click
@@ -11,6 +13,7 @@ from lab.faults.frame import report_lines
 from lab.processes.child import ChildError
 from lab.processes.peer import PeerMissing
 from lab.terminal import table
+from lab.up.report import run_and_report
 
 ALL_DRILLS = real.all_drills()
 
@@ -53,7 +56,13 @@ def list_drills() -> None:
 @click.option("--outage", type=float, help="The seconds that a partition may be unavailable (kafka).  [default: 5]")
 @click.option("--seed", default=1, show_default=True, help="Decides the workload and the targets of faults.")
 @click.option("--real", is_flag=True, help="Use the real server (redis, rabbit), to show that the checker is fair.")
-def run(drill: str, seed: int, **options: Any) -> None:
+@click.option(
+    "--report",
+    "file",
+    type=click.Path(dir_okay=False, path_type=Path),
+    help="Write the time line and the verdict to this file: one HTML page, or JSON if the name ends in .json.",
+)
+def run(drill: str, seed: int, file: Path | None = None, **options: Any) -> None:
     """Run one drill, and report what was acknowledged, what was lost, and how long the server was unavailable."""
     chosen = ALL_DRILLS[drill]
     given = {name: value for name, value in options.items() if value}
@@ -61,7 +70,8 @@ def run(drill: str, seed: int, **options: Any) -> None:
         if name not in chosen.options:
             raise click.BadOptionUsage(name, f"--{name} means nothing to {drill}")
     try:
-        report = real.run(chosen, seed=seed, note=click.echo, **given)
+        play = partial(run_and_report, file=file) if file else real.run
+        report = play(chosen, seed=seed, note=click.echo, **given)
     except (ChildError, PeerMissing) as error:
         raise click.ClickException(str(error)) from None
     click.echo("\n".join(["", *report_lines(report)]))

@@ -14,6 +14,7 @@ from pathlib import Path
 from random import Random
 from typing import Any, Generic, TypeVar
 
+from lab.faults import recording
 from lab.faults.frame import Drill, Note, Report, Streams, Violated, quiet
 from lab.processes.child import Child, ChildError
 from lab.processes.relays import Relay
@@ -41,10 +42,15 @@ def run(drill: Drill, *, seed: int = 1, note: Note = quiet, **options: Any) -> R
     Raises ChildError if a server does not start at all, and PeerMissing if a program or a library is not installed.
     """
     with tempfile.TemporaryDirectory(prefix="mini-chaos-") as folder:
-        try:
-            return asyncio.run(drill.play(drill.plan, Path(folder), Random(seed), note, **options))
-        except ChildError as error:
-            raise ChildError(f"{drill.name}: {error}") from error
+        return run_in(Path(folder), drill, seed=seed, note=note, **options)
+
+
+def run_in(folder: Path, drill: Drill, *, seed: int, note: Note, **options: Any) -> Report:
+    """Run a drill as `run` does, but in an empty `folder`.  The logs of the servers stay there."""
+    try:
+        return asyncio.run(drill.play(drill.plan, folder, Random(seed), note, **options))
+    except ChildError as error:
+        raise ChildError(f"{drill.name}: {error}") from error
 
 
 class RealServer:
@@ -60,14 +66,17 @@ class RealServer:
         return await asyncio.open_connection("127.0.0.1", self.relay.port if self.relay else self.port)
 
     async def start(self) -> None:
+        recording.fault("started", self.child.name)
         self.child.start()
 
     async def kill(self) -> None:
         self._still_there()
+        recording.fault("killed", self.child.name)
         self.child.kill()
 
     async def stop(self) -> None:
         self._still_there()
+        recording.fault("stopped", self.child.name)
         await self.child.stopped(deadline_s=30.0)
 
     def _still_there(self) -> None:
@@ -75,17 +84,21 @@ class RealServer:
             raise Violated(f"the server ended by itself, exit code {self.child.exit_code}\n{self.child.last_lines()}")
 
     async def pause(self) -> None:
+        recording.fault("paused", self.child.name)
         self.child.pause()
 
     async def resume(self) -> None:
+        recording.fault("resumed", self.child.name)
         self.child.resume()
 
     async def cut(self) -> None:
         assert self.relay, "only a link with a relay can be cut"
+        recording.fault("cut", self.child.name)
         self.relay.cut()
 
     async def heal(self) -> None:
         assert self.relay
+        recording.fault("healed", self.child.name)
         self.relay.heal()
 
     async def power_failure(self) -> None:
@@ -103,23 +116,30 @@ class RealNodes(Generic[Node]):
     def __init__(self, children: dict[Node, Child], *, silent: bool = False) -> None:
         self.children, self.silent = children, silent
         self.links: dict[tuple[Node, Node], list[Relay]] = {}
+        self._cut: set[tuple[Node, Node]] = set()
 
     def running(self, node: Node) -> bool:
         return self.children[node].running
 
     def start(self, node: Node) -> None:
+        if self.children[node].pid:  # the first start ends no fault
+            recording.fault("started", self.children[node].name)
         self.children[node].start()
 
     def kill(self, node: Node) -> None:
+        recording.fault("killed", self.children[node].name)
         self.children[node].kill()
 
     def terminate(self, node: Node) -> None:
+        recording.fault("stopped", self.children[node].name)
         self.children[node].terminate()
 
     def pause(self, node: Node) -> None:
+        recording.fault("paused", self.children[node].name)
         self.children[node].pause()
 
     def resume(self, node: Node) -> None:
+        recording.fault("resumed", self.children[node].name)
         self.children[node].resume()
 
     def power_loss(self, node: Node) -> None:
@@ -127,12 +147,20 @@ class RealNodes(Generic[Node]):
 
     def cut(self, source: Node, target: Node) -> None:
         """Let nothing pass on the connections that `source` opens to `target`."""
+        self._cut.add((source, target))
+        recording.fault("cut", self._name_of(source, target))
         for relay in self.links[source, target]:
             relay.hold() if self.silent else relay.cut()
 
     def heal(self, source: Node | None = None, target: Node | None = None) -> None:
         """End the cut from `source` to `target`.  Without arguments, end all cuts."""
         for link, relays in self.links.items():
-            for relay in relays if source is None or link == (source, target) else ():
-                relay.release()
-                relay.heal()
+            if link in self._cut and (source is None or link == (source, target)):
+                self._cut.remove(link)
+                recording.fault("healed", self._name_of(*link))
+                for relay in relays:
+                    relay.release()
+                    relay.heal()
+
+    def _name_of(self, source: Node, target: Node) -> str:
+        return f"{self.children[source].name} → {self.children[target].name}"

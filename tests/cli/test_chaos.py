@@ -29,7 +29,7 @@ def test_a_drill_says_what_to_install_before_it_starts_anything(drill, monkeypat
 
 def test_every_option_of_a_drill_is_an_option_of_the_command():
     taken = {option for drill in chaos.ALL_DRILLS.values() for option in drill.options}
-    assert taken == {each.name for each in chaos.run.params} - {"drill", "seed"}
+    assert taken == {each.name for each in chaos.run.params} - {"drill", "seed", "file"}
 
 
 def test_a_broken_promise_is_printed_and_gives_exit_code_1(monkeypatch):

@@ -30,6 +30,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
+from lab.faults import recording
 from lab.faults.frame import Violated
 from lab.faults.kafka.checker import History, Sent
 from lab.faults.kafka.wire import Stored
@@ -118,6 +119,7 @@ class Writer:
 
     def _on_delivery(self, sent: Sent, number: int, since: float, error: Any, message: Any) -> None:
         now = self.load.now()
+        recording.answered(error is None)
         if error is not None:
             self.load.refused[error.name()] = self.load.refused.get(error.name(), 0) + 1
             return

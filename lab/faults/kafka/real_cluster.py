@@ -98,7 +98,9 @@ class RealCluster(RealNodes[int]):
 
     def child(self, node: int) -> Child:
         """Return the process of a node, not yet started."""
-        return Child(f"broker {node}", kafka_nodes.command_of(self._properties(node)), self.folder / f"{node}.log")
+        return Child(
+            f"broker {node}", kafka_nodes.command_of(self._properties(node)), self.folder / f"broker-{node}.log"
+        )
 
     def data(self, node: int) -> Path:
         return self.folder / str(node)

@@ -13,6 +13,7 @@ from itertools import count
 from random import Random
 from typing import Any
 
+from lab.faults import recording
 from lab.faults.kv.checker import ACKNOWLEDGED, OPEN, REFUSED, SLOPPY, STRICT, WEAK, History, Read, Write
 from lab.faults.redis.wire import Client, ReplyError
 
@@ -121,6 +122,7 @@ class Workload:
         """Read a key through `node`, or through any node.  Return None if that fails."""
         began, asked = self._now(), self.reads_ask[quorum]
         outcome, reply = await self._call(node, "KV.GET", key, *READ_OPTIONS.get(quorum, ()))
+        recording.answered(outcome == ACKNOWLEDGED)
         if outcome != ACKNOWLEDGED:
             self.failed_reads += 1
             return None
@@ -135,6 +137,7 @@ class Workload:
         command = ("KV.DEL", key) if write.value is None else ("KV.PUT", key, write.value)
         write.outcome, _ = await self._call(node, *command, seen[0], *WRITE_OPTIONS.get(quorum, ()))
         write.ended = self._now()
+        recording.answered(write.outcome == ACKNOWLEDGED)
         return write.outcome == ACKNOWLEDGED
 
     async def _call(self, node: str | None, *command: bytes | str | int) -> tuple[str, Any]:

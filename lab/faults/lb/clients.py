@@ -5,6 +5,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from random import Random
 
+from lab.faults import recording
 from lab.faults.lb.wire import BROKEN, content_of, message, read_body, read_head
 
 HABITS = ("plain", "pipelined", "http10", "half_close", "leaves", "slow_reader", "keyed", "tcp", "tcp_slow_reader")
@@ -115,6 +116,8 @@ class Clients:
         finally:
             for call in calls:
                 call.ended = self._loop.time()
+                if behaviour != "leaves":
+                    recording.answered(call.whole and call.status < 500)
             for call in unanswered if behaviour == "pipelined" else ():
                 call.habit = "leaves"  # the connection has ended at an earlier call, which is the one to judge
             if reusable:

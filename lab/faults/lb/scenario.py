@@ -16,7 +16,7 @@ from itertools import takewhile
 from random import Random
 from typing import Any, Protocol
 
-from lab.faults import frame
+from lab.faults import frame, recording
 from lab.faults.frame import Layout, Note, Violated
 from lab.faults.lb.backend import MISBEHAVIOURS
 from lab.faults.lb.checker import PRIMARIES, STANDBY, Fault, failed, violations
@@ -188,6 +188,7 @@ class Run:
         # Begin the fault, and end it.
         if kind in MISBEHAVIOURS:
             self._clients.trouble = f"{victim} {kind}"
+            recording.fault(kind.replace("_", " "), victim)
             await self._reload_within(2.0)
             await self._demand_progress(fault)
             self._clients.trouble = "none"

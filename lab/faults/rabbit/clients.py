@@ -21,6 +21,7 @@ from dataclasses import dataclass
 from random import Random
 from typing import Protocol
 
+from lab.faults import recording
 from lab.faults.frame import Violated
 from lab.faults.rabbit.checker import NO_ACK, Delivery, History, Message, Reader
 from lab.faults.rabbit.queues import MAX_PRIORITY, NEWS, ROUTES, Queue, count_ready
@@ -79,6 +80,8 @@ async def sessions(place: Place, wanted: Callable[[], bool], session: Session) -
                 if await session(client, incarnation):
                     async with asyncio.timeout(place.pace.answer_s):
                         await client.close()
+            except LOST:
+                recording.answered(acknowledged=False)
             finally:
                 await client.hang_up()
         await asyncio.sleep(RECONNECT_S)
@@ -187,6 +190,7 @@ class Publisher:
         for tag in tags:
             message = unconfirmed.pop(tag)
             message.answer, message.answered_at = confirm, self.place.now()
+            recording.answered(confirm != "nack")
             if not message.route.queues and not message.returned and confirm != "rollback":
                 raise Violated(f"{message.name!r} has no route, was mandatory, and is answered before it came back")
 

@@ -51,6 +51,7 @@ async def play(
     if real:
         plan = replace(plan, windows=REAL_WINDOWS, routes=REAL_ROUTES, start_deadline_s=REAL_START_S)
     with server_of(real) as (child, port):
+        (folder / "rabbit.log").hardlink_to(child.log)  # so the log outlives the server's own folder
         async with Relay(port) as relay:
             server = RealServer(child, port, relay if "cut" in plan.faults else None)
             return await Arena(server, plan, random, note).run()

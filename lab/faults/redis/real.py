@@ -40,7 +40,7 @@ async def play(
     port, files = free_port(), folder / "data"
     files.mkdir()
     command = [*server_command(real), "--port", str(port), "--dir", str(files), *directives]
-    child = Child("redis", command, folder / "server.log")
+    child = Child("redis", command, folder / "redis.log")
     async with Relay(port) as relay:
         child.start()
         try:

@@ -27,7 +27,7 @@ from dataclasses import dataclass, field
 from random import Random
 from typing import Protocol, cast
 
-from lab.faults import frame
+from lab.faults import frame, recording
 from lab.faults.frame import DISK_FAULTS as DISK_FAULTS
 from lab.faults.frame import (
     LOST,
@@ -375,6 +375,8 @@ class Arena:
                     if self.plan.protocol == 3 and role != self._stream_session:
                         await asyncio.wait_for(client.call("HELLO", 3), self.plan.request_deadline_s)
                     await role(client, number, turn, random)
+                except LOST:
+                    recording.answered(acknowledged=False)
                 finally:
                     await client.close()
                     self._connected -= 1
@@ -410,6 +412,7 @@ class Arena:
                     reply = await self._unit_reply(client, unit)
                 if reply == unit.expected and not any(earlier.refused for earlier in batch):
                     unit.acknowledged_at = self._now()
+                    recording.answered()
                 elif is_refusal(reply):
                     unit.refused = True
                 elif any(earlier.refused for earlier in batch):

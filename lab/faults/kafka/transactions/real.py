@@ -17,7 +17,7 @@ from itertools import cycle
 from pathlib import Path
 from random import Random
 
-from lab.faults import frame
+from lab.faults import frame, recording
 from lab.faults.frame import Drill, Layout, Note, Violated, cancel
 from lab.faults.kafka import wire
 from lab.faults.kafka.real import PARTITIONS, Plan
@@ -112,7 +112,10 @@ class Course:
                     producer.produce(INPUT, b"record %d" % report.inputs, partition=partition)
                     report.inputs += 1
                 producer.poll(0)
-                report.outputs.update(record.value() for record in consumer.consume(1000, 0) if not record.error())
+                for record in consumer.consume(1000, 0):
+                    if not record.error():
+                        report.outputs[record.value()] += 1
+                        recording.answered()
                 await asyncio.sleep(EVERY_S)
 
     async def _kill_workers(self) -> None:
@@ -123,6 +126,7 @@ class Course:
             if self.striking:
                 self.cluster.say(f"kill -9 the worker, at {len(self.report.outputs):,} outputs")
                 self.report.kills[NAME] += 1
+                recording.fault("killed", "the worker")
                 self.worker.kill()
 
     async def _kill_broker(self, role: str) -> None:

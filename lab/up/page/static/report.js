@@ -1,0 +1,23 @@
+// Draws the file of `mini chaos run --report`.  lab/up/report.py puts this script and the report's JSON into one page.
+
+import { h, render } from "./dom.js";
+import { drawTimeline } from "./timeline.js";
+
+const VERDICTS = { kept: "✓ Kept every promise", broken: "✕ A promise was broken", unfinished: "! The drill broke off" };
+
+const report = JSON.parse(document.getElementById("report").textContent);
+const flags = Object.entries({ seed: report.seed, ...report.options })
+  .map(([name, value]) => (value === true ? `--${name}` : `--${name} ${value}`));
+
+document.title = `${report.drill}: ${report.verdict}`;
+render(document.body, h("main.report", {},
+  h("header", {},
+    h("h1", {}, report.drill),
+    h(`strong.${report.verdict}`, {}, VERDICTS[report.verdict]),
+    h("p", {}, report.doc),
+    h("code.quiet", {}, `mini chaos run ${report.drill} ${flags.join(" ")}`)),
+  report.violations.length > 0 && h("ul.card.violations", {}, report.violations.map((text) => h("li", {}, text))),
+  h("dl.card", {}, Object.entries(report.figures).map(([label, value]) => h("div", {}, h("dt", {}, label), h("dd", {}, value)))),
+  h("section.card", { id: "timeline" }),
+));
+drawTimeline(document.getElementById("timeline"), report.timeline);

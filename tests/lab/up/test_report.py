@@ -1,0 +1,70 @@
+"""`mini chaos run --report`: the verdict and the time line of a drill in one file."""
+
+import json
+import re
+
+import pytest
+from click.testing import CliRunner
+
+from cli import chaos
+from cli.main import main
+from lab.faults import recording
+from lab.faults.frame import Drill
+from lab.faults.redis.scenario import Report
+from lab.processes.child import ChildError
+
+MARKUP = "</script><img src=x onerror=\"document.title='run'\"><!-- {data}"
+
+
+def run(monkeypatch, file, play):
+    monkeypatch.setitem(chaos.ALL_DRILLS, "redis-kill9", Drill("redis-kill9", "", play, None))
+    return CliRunner().invoke(main, ["chaos", "run", "redis-kill9", "--report", str(file)])
+
+
+async def breaks_a_promise(plan, folder, random, note):
+    line = f"2026-03-01 09:30:02.500 notice  minikafka: {MARKUP} [fenced, minikafka/controller/brokers.py:88]\n"
+    (folder / "broker-1.log").write_text(line)
+    recording.fault("killed", "n1")
+    recording.fault("killed", "n2")
+    note(f"  24.03 s  {MARKUP}")
+    recording.answered(acknowledged=False)
+    return Report(violations=[MARKUP])
+
+
+def test_a_real_drill_has_its_faults_and_its_rate_in_the_report(tmp_path):
+    file = tmp_path / "drill.json"
+    result = CliRunner().invoke(main, ["chaos", "run", "redis-kill9", "--real", "--rounds", "2", "--report", str(file)])
+    report = json.loads(file.read_text())
+    faults = [(event["kind"], event["text"]) for event in report["timeline"]["events"] if event["fault"]]
+    assert (result.exit_code, report["verdict"], report["figures"]["  of them lost"]) == (0, "kept", "0")
+    assert faults[:4] == [("killed", "redis"), ("started", "redis")] * 2
+    assert sum(rate["acknowledged"] for rate in report["timeline"]["rates"]) > 0
+
+
+def test_the_page_of_a_broken_promise_needs_no_other_file_and_holds_texts_as_data(monkeypatch, tmp_path):
+    assert run(monkeypatch, tmp_path / "drill.html", breaks_a_promise).exit_code == 1
+    page = (tmp_path / "drill.html").read_text()
+    report = json.loads(re.search(r'id="report">(.*?)</script>', page)[1])
+    assert (report["verdict"], report["violations"]) == ("broken", [MARKUP])
+    assert {(event["node"], event["kind"], event["text"]) for event in report["timeline"]["events"]} == {
+        ("broker-1", "fenced", MARKUP),
+        ("drill", "killed", "n1, n2"),
+        ("drill", "note", MARKUP),
+    }
+    assert re.findall(r"(?m)^import |<img|<link| src=\"|url\((?!#)", page) == []
+
+
+@pytest.mark.parametrize("error", [ChildError("it does not start"), KeyboardInterrupt()])
+def test_a_drill_that_breaks_off_still_has_a_report(monkeypatch, tmp_path, error):
+    async def play(plan, folder, random, note):
+        recording.fault("paused", "redis")
+        raise error
+
+    assert run(monkeypatch, tmp_path / "drill.json", play).exit_code == 1
+    report = json.loads((tmp_path / "drill.json").read_text())
+    assert (report["verdict"], len(report["violations"]), len(report["timeline"]["events"])) == ("unfinished", 1, 1)
+
+
+def test_a_file_that_cannot_be_written_is_reported_before_the_drill(monkeypatch, tmp_path):
+    result = run(monkeypatch, tmp_path / "no" / "drill.html", lambda *_: pytest.fail("the drill has begun"))
+    assert (result.exit_code, "No such file or directory" in result.output) == (1, True)
