@@ -73,7 +73,7 @@ def in_the_lab(server: str, port: str = "", nodes: Nodes = "one", name: str | No
     from lab.up import control, finding  # only now: `--help` need not wait for them
     from lab.up.overview import mini
 
-    if (data := finding.running_lab()) is None:
+    if (data := finding.running_lab(server)) is None:
         if name:
             raise click.ClickException(f"{name} is a name in a lab, but no lab runs in this folder or above it")
         return []

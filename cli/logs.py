@@ -1,56 +1,71 @@
 """`mini logs`: what the servers of `mini up` have printed.  It reads their files, so it also works after `mini down`."""
 
+import heapq
 import time
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 
 import click
 
 from cli.up import ALL_NAMES, data_option, names_argument, require_known
+from lab.up.events import new_lines as new_lines
+from lab.up.events import time_of
+from lab.up.servers import ALL_SERVERS
 
 FOLLOW_POLL_S = 0.1
+
+follow_option = click.option("-f", "--follow", is_flag=True, help="Keep printing what is new until Ctrl-C.")
 
 
 @click.command()
 @names_argument
 @data_option
-@click.option("-f", "--follow", is_flag=True, help="Keep printing new lines until Ctrl-C.")
+@follow_option
 @click.option("-n", "--lines", type=click.IntRange(min=0), help="Begin with this many last lines of each log.")
 def logs(names: tuple[str, ...], data: Path, follow: bool, lines: int | None) -> None:
-    """Print the logs of the named servers, or of all."""
-    folder = data / "logs"
-    require_known(names, sorted({*ALL_NAMES, *(path.stem for path in files_of(folder, ()))}))
-    if not follow and not files_of(folder, names):
-        raise click.ClickException(f"{folder} has no log of {', '.join(names) or 'any server'}")
+    """Print the logs of the named servers, or of all, merged in order of time."""
+    folder = log_folder(data, names, follow)
     positions: dict[Path, int] = {}
     with suppress(KeyboardInterrupt):
         while True:
+            each_log = []
             for path in files_of(folder, names):
-                label = "" if names == (path.stem,) else f"{path.stem:9} | "
-                news = new_lines(path, positions)
-                for line in news if lines is None else deque(news, maxlen=lines):
-                    click.echo(label + line, nl=False)
+                news = with_times(new_lines(path, positions), "" if names == (path.stem,) else f"{path.stem:9} | ")
+                each_log.append(news if lines is None else iter(deque(news, maxlen=lines)))
+            for _, line in heapq.merge(*each_log, key=lambda timed: timed[0]):
+                click.echo(line, nl=False)
             if not follow:
                 return
             lines = None
             time.sleep(FOLLOW_POLL_S)
 
 
+def with_times(lines: Iterable[str], label: str) -> Iterator[tuple[float, str]]:
+    """Yield the time of each line, and the line with its label.  A line without a time stays behind the one before it."""
+    last = 0.0
+    for line in lines:
+        last = time_of(line) or last
+        yield last, label + line
+
+
+def log_folder(data: Path, names: Sequence[str], may_be_empty: bool) -> Path:
+    """Return the folder of a lab's logs.  Raises ClickException for an unknown name, or if there is nothing to read."""
+    folder = data / "logs"
+    require_known(names, sorted({*ALL_NAMES, *(path.stem for path in files_of(folder, ()))}))
+    if not may_be_empty and not files_of(folder, names):
+        raise click.ClickException(f"{folder} has no log of {', '.join(names) or 'any server'}")
+    return folder
+
+
+def processes_of(names: Sequence[str]) -> set[str]:
+    """Return the names, and those of all nodes that the named clusters may have."""
+    clusters = [server for server in ALL_SERVERS if server.name in names]
+    numbered = (f"{server.name}-{number}" for server in clusters for number in range(1, 33))
+    return {*names, *numbered, *(node for server in clusters for node in server.names())}
+
+
 def files_of(folder: Path, names: Sequence[str]) -> list[Path]:
     """Return the log files of the named processes and clusters, or all if none is named."""
-    paths = sorted(folder.glob("*.log"))
-    return [path for path in paths if not names or path.stem in names or path.stem.partition("-")[0] in names]
-
-
-def new_lines(path: Path, positions: dict[Path, int]) -> Iterator[str]:
-    """Yield the complete lines after the file's position, and advance it.  A truncated file is read from its start."""
-    with suppress(FileNotFoundError), path.open("rb") as file:
-        position = positions.get(path, 0)
-        positions[path] = file.seek(position if position <= path.stat().st_size else 0)
-        for line in file:
-            if not line.endswith(b"\n"):
-                return
-            positions[path] += len(line)
-            yield line.decode(errors="replace")
+    return [path for path in sorted(folder.glob("*.log")) if not names or path.stem in processes_of(names)]

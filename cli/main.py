@@ -16,6 +16,8 @@ Try it:
   mini up                       start all servers, and see where to connect
   mini up -d redis kafka        start two of them in the background
   mini kill redis               kill -9; `mini start redis` brings it back
+  mini cut kv-1 kv-2            split a cluster; `mini heal` joins it again
+  mini events -f                follow what the servers make of it
   mini down                     stop them all
   mini redis start --port 6380  run one server, with the real one's options
   mini kafka topics create greetings --partitions 3
@@ -35,14 +37,18 @@ WORDS = {
     "up": Word("cli.up", "up", "start all servers, or the named ones"),
     "wait": Word("cli.up", "wait", "wait until they accept clients"),
     "logs": Word("cli.logs", "logs", "print or follow their logs"),
+    "events": Word("cli.events", "events", "tell what has happened, in order of time"),
     "down": Word("cli.up", "down", "stop them all"),
     "ps": Word("cli.up", "ps", "show the servers of a running `mini up`"),
-    "start": Word("cli.up", "start", "start a server again"),
-    "stop": Word("cli.up", "stop", "stop a server in order (SIGTERM)"),
-    "restart": Word("cli.up", "restart", "stop a server and start it again"),
-    "kill": Word("cli.up", "kill", "kill a server (SIGKILL)"),
-    "pause": Word("cli.up", "pause", "freeze a server (SIGSTOP)"),
-    "resume": Word("cli.up", "resume", "let a frozen server go on (SIGCONT)"),
+    "start": Word("cli.up", "start", "start servers again, or add one"),
+    "stop": Word("cli.up", "stop", "stop servers in order (SIGTERM)"),
+    "restart": Word("cli.up", "restart", "stop servers and start them again"),
+    "kill": Word("cli.up", "kill", "kill servers (SIGKILL)"),
+    "pause": Word("cli.up", "pause", "freeze servers (SIGSTOP)"),
+    "resume": Word("cli.up", "resume", "let frozen servers go on (SIGCONT)"),
+    "cut": Word("cli.up", "cut", "cut nodes off from the rest of their cluster"),
+    "slow": Word("cli.up", "slow", "delay the links of nodes"),
+    "heal": Word("cli.up", "heal", "end cuts and delays"),
     "chaos": Word("cli.chaos", "chaos", "break real processes and check what they promised"),
     "simulate": Word("cli.simulate", "simulate", "run a server under virtual time, thousands of seeds"),
     "learn": Word("cli.learn", "learn", "watch an algorithm at work, step by step"),
@@ -53,6 +59,17 @@ WORDS = {
 
 class Mini(Words):
     """The top group.  For all commands, it honours NO_COLOR and reports a failed file operation in one line."""
+
+    def resolve_command(
+        self, ctx: click.Context, args: list[str]
+    ) -> tuple[str | None, click.Command | None, list[str]]:
+        """Read `mini help kv` as `mini kv --help`, and `mini status` as `mini ps`."""
+        if args[0] == "help":
+            if len(args) == 1:
+                click.echo(ctx.get_help())
+                ctx.exit()
+            args = [*args[1:], "--help"]
+        return super().resolve_command(ctx, ["ps", *args[1:]] if args[0] == "status" else args)
 
     def invoke(self, ctx: click.Context) -> Any:
         if os.environ.get("NO_COLOR"):

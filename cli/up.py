@@ -1,34 +1,49 @@
 """`mini up` starts the servers.  `mini ps`, `wait`, `down`, `kill` and the others talk to it through its control socket."""
 
-import asyncio
 import json
-import shlex
+import re
 import sys
 import time
 from collections.abc import Sequence
 from pathlib import Path
+from typing import TYPE_CHECKING, Any, NoReturn
 
 import click
 
 from cli.words import suggestion
 from lab.processes.child import POLL_S
-from lab.up import control, detached
-from lab.up.overview import mini, table
-from lab.up.servers import SERVERS, with_dependencies
-from lab.up.supervisor import Supervisor
+from lab.up import control, detached, finding
+from lab.up.data_folder import move_in
+from lab.up.overview import data_flag, mini, table
+from lab.up.servers import ALL_SERVERS, with_dependencies
 
-SERVER_NAMES = [server.name for server in SERVERS]
-ALL_NAMES = list(dict.fromkeys(name for server in SERVERS for name in (server.name, *server.names())))
+if TYPE_CHECKING:
+    from lab.up.supervisor import Supervisor
+
+SERVER_NAMES = [server.name for server in ALL_SERVERS]
+ALL_NAMES = list(dict.fromkeys(name for server in ALL_SERVERS for name in (server.name, *server.names())))
 """The servers, and each node of a cluster."""
+ABOUT_NAMES = "A NAME is one process, such as kafka-2, or a whole cluster, such as kafka."
+PS_PATIENCE_S = 10.0
+
+
+def found_data(ctx: click.Context, _: click.Parameter, given: Path | None) -> Path:
+    """Return the data folder as an absolute path.  If none is given, it is that of the user's project."""
+    if given:
+        return given.absolute()
+    if ctx.command.name == "up":
+        return finding.project_for_up() / finding.DATA
+    names = ctx.params.get("names")
+    return finding.last_lab(names[0] if isinstance(names, tuple) and names else "")
+
 
 data_option = click.option(
     "--data",
     type=click.Path(file_okay=False, path_type=Path),
-    default=Path("data"),
-    show_default=True,
+    callback=found_data,
     envvar="MINI_DATA",
     show_envvar=True,
-    help="The folder that holds the servers' files, logs and the control socket.",
+    help="The folder of the servers' files and logs.  By default, `data` in this folder, or the lab above it.",
 )
 json_option = click.option("--json", "as_json", is_flag=True, help="Print the servers as a JSON list.")
 
@@ -38,7 +53,10 @@ def complete(ctx: click.Context, parameter: click.Parameter, typed: str) -> list
     return [name for name in (SERVER_NAMES if ctx.command.name == "up" else ALL_NAMES) if name.startswith(typed)]
 
 
-names_argument = click.argument("names", metavar="[NAME]...", nargs=-1, shell_complete=complete)
+names_argument = click.argument("names", metavar="[NAME]...", nargs=-1, is_eager=True, shell_complete=complete)
+some_names_argument = click.argument(
+    "names", metavar="NAME...", nargs=-1, required=True, is_eager=True, shell_complete=complete
+)
 
 
 def require_known(names: Sequence[str], known: Sequence[str]) -> None:
@@ -62,34 +80,76 @@ def require_known(names: Sequence[str], known: Sequence[str]) -> None:
     metavar="NAME=PORT",
     help="Start NAME on PORT, or the next free one; 0 lets the kernel choose.  May be repeated.",
 )
-@click.option("-d", "--detach", is_flag=True, help="Return when the servers are ready, and leave them running.")
+@click.option("--strict-ports", is_flag=True, help="Fail if a port is taken, instead of using the next free one.")
+@click.option("--no-relays", is_flag=True, help="Let nodes dial each other directly: faster, but no `cut` or `slow`.")
+@click.option("-d", "--detach", is_flag=True, help="Return when the servers are ready.  Adds them to a running lab.")
 @json_option
 def up(
-    data: Path, ports: tuple[str, ...], names: tuple[str, ...] = (), detach: bool = False, as_json: bool = False
+    data: Path,
+    ports: tuple[str, ...],
+    names: tuple[str, ...] = (),
+    detach: bool = False,
+    as_json: bool = False,
+    strict_ports: bool = False,
+    no_relays: bool = False,
 ) -> None:
-    """Start the named servers, or all, and print where to connect.  Ctrl-C or `mini down` stops them."""
+    """Start the named servers, and print where to connect.  Ctrl-C or `mini down` stops them.
+
+    Without names, the servers in the project's mini.toml start, or the usual ones.
+    """
+    from lab.up.project import ProjectError, read_project  # only now: `mini ps` need not wait for them
+    from lab.up.supervisor import Supervisor
+
     require_known(names, SERVER_NAMES)
     wanted_ports = parsed(ports)
     if as_json and not detach:
         raise click.UsageError("--json needs --detach; beside a running `mini up`, use `mini wait --json`")
+    file = finding.project_for_up() / finding.PROJECT_FILE
+    try:
+        project = read_project(file)
+    except ProjectError as error:
+        raise click.ClickException(str(error)) from None
+    servers = with_dependencies(names or project.chosen, project.servers)
+    how: dict[str, Any] = {"ports": wanted_ports, "strict_ports": strict_ports, "relays": not no_relays}
 
-    async def run() -> int:
-        return await Supervisor(data, with_dependencies(names or SERVER_NAMES), wanted_ports, say).run()
+    # Be the supervisor, ask the one that runs, or start one in the background.
+    if not detach:
+        supervise(Supervisor(data, servers, say=say, on_offer=lambda: read_project(file).servers, **how))
+    if control.is_held(data):
+        answer = done(data, "up", [server.name for server in servers], **how)
+        click.echo(answer["text"] or f"They run already in {data}.", err=True)
+    else:
+        flags = ["--strict-ports"] * strict_ports + ["--no-relays"] * no_relays
+        answer = start_detached(data, [*names, *(f"--port={port}" for port in ports), *flags])
+    click.echo(err=True)
+    show(answer, as_json)
+    if not as_json:
+        click.echo(f"\nData and logs: {data}.  To stop: {mini()} down{data_flag(data)}")
+
+
+def supervise(supervisor: "Supervisor") -> NoReturn:
+    """Run a supervisor in this process until it ends, and exit with its code."""
+    import uvloop
 
     try:
-        if not detach:
-            sys.exit(asyncio.run(run()))
-        show(start_detached(data, [*names, *(f"--port={port}" for port in ports)]), as_json)
+        settle_in(supervisor.data)
+        sys.exit(uvloop.run(supervisor.run()))
     except control.AlreadyRunning as error:
         raise click.ClickException(str(error)) from None
-    if not as_json:
-        where = "" if data == Path("data") else f" --data {shlex.quote(str(data))}"
-        click.echo(f"\nTo stop them: {mini()} down{where}")
+
+
+def settle_in(data: Path) -> None:
+    if notice := move_in(data):
+        click.echo(notice, err=True)
 
 
 def start_detached(data: Path, arguments: list[str]) -> control.Answer:
-    """Run `mini up` in the background, and copy its progress to stderr until it is ready.  Raises AlreadyRunning."""
-    answer = detached.start(data, arguments, lambda news: click.echo(news, nl=False, err=True))
+    """Run `mini up` in the background, and copy its progress to stderr until it is ready."""
+    settle_in(data)
+    try:
+        answer = detached.start(data, arguments, lambda news: click.echo(news, nl=False, err=True))
+    except control.AlreadyRunning as error:
+        raise click.ClickException(str(error)) from None
     if answer is None:
         raise click.ClickException("the servers did not start")
     return answer
@@ -162,38 +222,62 @@ def down(data: Path) -> None:
     if not control.is_held(data):
         click.echo(f"nothing runs in {data}")
         return
-    answer = asked(data, "down")
-    if not answer["ok"]:
-        raise click.ClickException(answer["text"])
-    click.echo("stopping ...")
+    asked(data, "down")
+    click.echo(f"stopping the lab in {data} ...")
     while control.is_held(data):
         time.sleep(POLL_S)
     click.echo("all stopped")
 
 
 def action(name: str, doc: str) -> click.Command:
-    """Return the command that asks the supervisor to do `name` to a server."""
+    """Return the command that asks the supervisor to do `name` to some servers."""
 
-    @click.command(name, help=f"{doc}\n\nNAME is one process, such as kafka-2, or a whole cluster, such as kafka.")
-    @click.argument("server", metavar="NAME", shell_complete=complete)
+    @click.command(name, help=f"{doc}\n\n{ABOUT_NAMES}")
+    @(names_argument if name == "heal" else some_names_argument)
     @data_option
     @json_option
-    def command(server: str, data: Path, as_json: bool = False) -> None:
-        answer = asked(data, name, server)
-        if not answer["ok"]:
-            advice = "" if server in names_in(answer) else suggestion(server, names_in(answer))
-            raise click.ClickException(f"{answer['text']}.{advice}" if advice else answer["text"])
-        if as_json:
-            show(answer, as_json)
-        else:
-            click.echo(answer["text"])
+    def command(names: tuple[str, ...], data: Path, as_json: bool = False) -> None:
+        tell(done(data, name, names), as_json)
 
     return command
 
 
-def asked(data: Path, what: str, server: str = "") -> control.Answer:
+@click.command(epilog=ABOUT_NAMES)
+@click.argument("names", metavar="NAME... DELAY", nargs=-1, required=True, is_eager=True, shell_complete=complete)
+@data_option
+@json_option
+def slow(names: tuple[str, ...], data: Path, as_json: bool) -> None:
+    """Delay the links between nodes and the rest of their cluster, in each direction.  DELAY is like 200ms or 1.5s."""
+    delay = re.fullmatch(r"(\d{1,6}(?:\.\d+)?)(ms|s)", names[-1])
+    if not delay or len(names) == 1:
+        raise click.UsageError("Give names and then a delay with its unit, as in `mini slow kv-1 200ms`.")
+    tell(done(data, "slow", names[:-1], delay_ms=round(float(delay[1]) * (1000 if delay[2] == "s" else 1))), as_json)
+
+
+def done(data: Path, what: str, names: Sequence[str], **details: Any) -> control.Answer:
+    """Return the answer to a request that the supervisor has carried out.  Raises ClickException if it has not."""
+    answer = asked(data, what, " ".join(names), **details)
+    if answer["ok"]:
+        return answer
+    advice = ""
+    if answer["text"].startswith("no server is called"):
+        unknown = next((name for name in names if repr(name) in answer["text"]), "")
+        server = next((each.name for each in ALL_SERVERS if unknown in (each.name, *each.names())), None)
+        is_missing = server and server not in names_in(answer)
+        advice = f" `{mini()} start {server}` adds it." if is_missing else suggestion(unknown, names_in(answer))
+    raise click.ClickException(f"{answer['text']}.{advice}" if advice else answer["text"])
+
+
+def tell(answer: control.Answer, as_json: bool) -> None:
+    if as_json:
+        show(answer, as_json)
+    else:
+        click.echo(answer["text"])
+
+
+def asked(data: Path, what: str, server: str = "", **details: Any) -> control.Answer:
     try:
-        return control.ask(data, what, server)
+        return control.ask(data, what, server, PS_PATIENCE_S if what == "ps" else control.ANSWER_DEADLINE_S, **details)
     except control.NotRunning as error:
         raise click.ClickException(str(error)) from None
 
@@ -206,9 +290,15 @@ def show(answer: control.Answer, as_json: bool) -> None:
     click.echo(json.dumps(answer["servers"], indent=2) if as_json else "\n".join(table(answer["servers"])))
 
 
-start = action("start", "Start a server that was stopped, was killed or died.")
-stop = action("stop", "Stop a server in order: SIGTERM, and SIGKILL after ten seconds.")
-restart = action("restart", "Stop a server in order, and start it again.")
-kill = action("kill", "Kill a server with SIGKILL, so that it can save nothing.")
-pause = action("pause", "Freeze a server with SIGSTOP.  Its connections stay open, but nothing is answered.")
-resume = action("resume", "Let a frozen server continue (SIGCONT).")
+start = action("start", "Start servers that have ended, or add a server or a node such as kv-6 to the lab.")
+stop = action("stop", "Stop servers in order: SIGTERM, and SIGKILL after ten seconds.")
+restart = action("restart", "Stop servers in order, and start them again.")
+kill = action("kill", "Kill servers with SIGKILL, so that they can save nothing.")
+pause = action("pause", "Freeze servers with SIGSTOP.  Their connections stay open, but nothing is answered.")
+resume = action("resume", "Let frozen servers continue (SIGCONT).")
+cut = action(
+    "cut",
+    "Cut nodes off from the rest of their cluster, silently.  They still reach each other, and clients reach both sides."
+    "\n\nThe name of a cluster cuts all its nodes from each other.  A server of one node has no such links: use `pause`.",
+)
+heal = action("heal", "End the cuts and delays of the named nodes, or of all.")

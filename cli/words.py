@@ -16,6 +16,8 @@ if TYPE_CHECKING:
 
 PASS_ALL = {"ignore_unknown_options": True, "allow_extra_args": True, "allow_interspersed_args": False}
 """The context settings of a command that passes all its arguments to a server, which reads them itself."""
+VERBS_OF_THE_LAB = ("up", "stop", "restart", "kill", "pause", "resume", "cut", "slow", "heal", "logs", "events")
+"""These stand before the name of a server, while the server's own commands stand behind it."""
 
 
 @dataclass(frozen=True)
@@ -52,7 +54,10 @@ class Group(click.Group):
     ) -> tuple[str | None, click.Command | None, list[str]]:
         known = self.list_commands(ctx)
         if args[0] not in known and not args[0].startswith("-") and not ctx.resilient_parsing:
-            ctx.fail(f"No such command {args[0]!r}.{suggestion(args[0], known)}")
+            advice = suggestion(args[0], known)
+            if args[0] in VERBS_OF_THE_LAB and ctx.parent and "start" in known:
+                advice = f" In a lab, type `mini {args[0]} {ctx.info_name}`."
+            ctx.fail(f"No such command {args[0]!r}.{advice}")
         return super().resolve_command(ctx, args)
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:

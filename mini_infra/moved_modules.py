@@ -254,7 +254,7 @@ MOVED = {
 
 SPLIT: dict[str, tuple[str, ...]] = {
     "cli.campaign": ("cli.simulate",),
-    "cli.kafka_cluster": ("lab.up.kafka_cluster",),
+    "cli.kafka_cluster": ("mini_infra.former.kafka_cluster",),
     "cli.kafka_groups": ("minikafka.client.reset_offsets",),
     "cli.kafka_slices": ("lab.bench.kafka.slices",),
     "cli.ratelimit_failover": ("lab.bench.ratelimit.failover",),

@@ -10,6 +10,7 @@ from mini_infra.testing.servers import Kafka, KeyValueStore, LoadBalancer, Rabbi
 
 KAFKA_NODES = 3
 KV_NODES = 5
+KV_NODES_MAX = 9
 
 
 @dataclass(frozen=True)
@@ -27,6 +28,13 @@ class Row:
     beside: tuple[str, ...] = ()  # the servers that it needs, which are above it in the table
     folder_is_spent: str = ""  # the words in its log with which a node refuses its own folder for good
     metrics_setting: str = "admin-port"  # the setting for the port of /metrics
+    node_names: tuple[str, ...] = ()  # of its nodes, if they are not NAME-1, NAME-2 and so on
+    nodes_max: int = 0  # `mini start NAME-6` can add nodes up to this number
+    linked: bool = False  # whether its nodes dial each other; its command then gets `nodes` and a `dial` (links.py)
+    plays_faults: bool = False  # whether its nodes play `mini cut` and `mini slow` themselves
+    stops_in_turn: bool = False  # whether `mini down` stops its nodes one after the other
+    by_default: bool = True  # whether a bare `mini up` starts it
+    modules: tuple[str, ...] = ()  # what its processes import; `mini up` imports them once for all (forker.py)
 
 
 TABLE = (
@@ -36,6 +44,7 @@ TABLE = (
         Redis,
         port=6379,
         connect="redis-cli -p {port}",
+        modules=("cli.redis", "uvloop", "miniredis.main"),
     ),
     Row(
         "kafka",
@@ -45,6 +54,9 @@ TABLE = (
         connect="mini kafka topics list --bootstrap-server 127.0.0.1:{port}",
         nodes=KAFKA_NODES,
         ports_each=2,
+        stops_in_turn=True,
+        linked=True,
+        modules=("cli.kafka", "uvloop", "minikafka.main"),
     ),
     Row(
         "rabbit",
@@ -55,6 +67,7 @@ TABLE = (
         "   page for guest, guest: http://127.0.0.1:{management}",
         further=(("management", 15672), ("prometheus", 15692)),
         metrics_setting="prometheus.tcp.port",
+        modules=("cli.rabbit", "uvloop", "minirabbit.main"),
     ),
     Row(
         "kv",
@@ -65,6 +78,9 @@ TABLE = (
         further=(("resp", 7001), ("peer", 7101)),
         nodes=KV_NODES,
         folder_is_spent="has left its cluster or was removed",
+        nodes_max=KV_NODES_MAX,
+        linked=True,
+        modules=("cli.kv", "uvloop", "kvstore.main", "kvstore.api.sites"),
     ),
     Row(
         "ratelimit",
@@ -73,6 +89,7 @@ TABLE = (
         port=8429,
         connect="curl -i localhost:{port}/auth",
         beside=("redis",),
+        modules=("cli.ratelimit", "uvloop"),
     ),
     Row(
         "demo",
@@ -81,6 +98,8 @@ TABLE = (
         port=8001,
         connect="curl localhost:{port}",
         nodes=3,
+        plays_faults=True,
+        modules=("cli.lb", "lab.processes.demo_backend"),
     ),
     Row(
         "lb",
@@ -90,6 +109,7 @@ TABLE = (
         connect="curl localhost:{port}   page: http://127.0.0.1:{admin}",
         further=(("admin", 8404),),
         beside=("demo",),
+        modules=("cli.lb", "uvloop"),
     ),
 )
 

@@ -1,14 +1,14 @@
 """`mini kafka cluster --brokers 3`: several nodes on this machine, as child processes."""
 
-import sys
 from pathlib import Path
 
 import click
 
 from cli.kafka.client import setting
+from cli.up import say, supervise
 from lab.processes.child import ChildError, free_ports
 from lab.processes.kafka_nodes import PORTS_EACH
-from lab.up.kafka_cluster import supervise
+from lab.up.kafka_cluster import KafkaCluster
 
 EPILOG = """
 \b
@@ -48,4 +48,4 @@ def cluster(brokers: int, base_port: int, data: Path, overrides: tuple[tuple[str
     if found != base_port:
         last = base_port + PORTS_EACH * brokers - 1
         raise click.ClickException(f"a port from {base_port} to {last} is taken; choose another --base-port")
-    sys.exit(supervise(brokers, base_port, data, dict(overrides)))
+    supervise(KafkaCluster(brokers, base_port, data, dict(overrides), say))

@@ -1,6 +1,5 @@
 """`mini kv ...`: the Dynamo-style store.  This file starts nodes; client.py and state.py talk to running ones."""
 
-import asyncio
 import sys
 from importlib import import_module
 from pathlib import Path
@@ -59,7 +58,7 @@ PORT = click.IntRange(0, 65500)
     "--dir",
     type=click.Path(file_okay=False, path_type=Path),
     default=Path("data/kv-cluster"),
-    help="The folder of data and logs.  `mini ps` and `mini kill` take it too.",
+    help="The folder of data and logs.",
 )
 @click.argument("node_options", nargs=-1, type=click.UNPROCESSED)
 def cluster(nodes: int, http: int, resp: int, peer: int, data: Path, node_options: tuple[str, ...]) -> None:
@@ -67,15 +66,8 @@ def cluster(nodes: int, http: int, resp: int, peer: int, data: Path, node_option
 
     NODE_OPTIONS go to every node, as in `mini kv cluster --sync always`.
     """
-    from cli.up import say
-    from lab.up.control import AlreadyRunning
+    from cli.up import say, supervise
     from lab.up.servers import kv_server
     from lab.up.supervisor import Supervisor
 
-    async def run() -> int:
-        return await Supervisor(data, [kv_server(nodes, http, resp, peer, node_options)], say=say).run()
-
-    try:
-        sys.exit(asyncio.run(run()))
-    except (AlreadyRunning, OSError) as error:
-        raise click.ClickException(str(error)) from None
+    supervise(Supervisor(data, [kv_server(nodes, http, resp, peer, node_options)], say=say))

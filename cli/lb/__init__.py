@@ -82,8 +82,9 @@ def settings() -> None:
 @click.argument("ports", nargs=-1, required=True, type=click.IntRange(1, 65535))
 @click.option("--name", help="What the backends call themselves; by default their ports.")
 @click.option("--delay", default=0.0, type=click.FloatRange(0, 3600), help="Seconds that each answer takes.")
-def demo(ports: tuple[int, ...], name: str | None, delay: float) -> None:
+@click.option("--faults", type=click.Path(path_type=Path), hidden=True)  # how `mini up` orders cut and slow
+def demo(ports: tuple[int, ...], name: str | None, delay: float, faults: Path | None = None) -> None:
     """Run a small HTTP backend on each of PORTS, which says who has answered."""
     from lab.processes import demo_backend
 
-    sys.exit(demo_backend.run(ports, name, delay))
+    sys.exit(demo_backend.run(ports, name, delay, faults))

@@ -21,7 +21,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import IO
+from typing import IO, Protocol
 
 from mini_infra import REAL_SERVERS_VARIABLES
 
@@ -37,14 +37,23 @@ class ChildError(Exception):
     """A child did not start or did not become ready; the text holds the last lines of its log."""
 
 
+class Process(Protocol):
+    """What a `Child` uses of `subprocess.Popen`."""
+
+    @property
+    def pid(self) -> int | None: ...
+    def poll(self) -> int | None: ...
+    def wait(self, timeout: float | None = None) -> int | None: ...
+    def send_signal(self, number: int, /) -> None: ...
+
+
 class Child:
     """One program and its log.  The same object can be started again after it ended."""
 
     def __init__(self, name: str, command: Sequence[str], log: Path, env: Mapping[str, str] | None = None) -> None:
         self.name, self.command, self.log = name, list(command), log
-        inherited = {name: value for name, value in os.environ.items() if not name.startswith(REAL_SERVERS_VARIABLES)}
-        self._env = {**inherited, "PYTHONPATH": python_path(), "PYTHONUNBUFFERED": "1", **(env or {})}
-        self._process: subprocess.Popen[bytes] | None = None
+        self._env = {**environment(), **(env or {})}
+        self._process: Process | None = None
         self._paused = False
         self._log_start = 0  # where this run's lines begin
 
@@ -57,7 +66,7 @@ class Child:
             self._log_start = log.tell()
             self._process = self._spawn(log)
 
-    def _spawn(self, log: IO[bytes]) -> subprocess.Popen[bytes]:
+    def _spawn(self, log: IO[bytes]) -> Process:
         try:
             return subprocess.Popen(
                 self.command,
@@ -153,7 +162,8 @@ class Child:
     def last_lines(self, count: int = 8) -> str:
         """Return the last lines that the child has logged since its start."""
         with suppress(OSError), self.log.open("rb") as log:
-            log.seek(max(self._log_start, self.log.stat().st_size - 8192))
+            size = self.log.stat().st_size
+            log.seek(max(self._log_start if self._log_start <= size else 0, size - 8192))  # it may have been emptied
             return "\n".join(log.read().decode(errors="replace").splitlines()[-count:])
         return ""
 
@@ -174,6 +184,12 @@ def our_program(module: str, *words: str) -> list[str]:
     Without `-P`, `python -m` looks into the current folder first: a user's `cli/main.py` would be run in place of ours.
     """
     return [sys.executable, "-P", "-m", module, *words]
+
+
+def environment() -> dict[str, str]:
+    """Return the environment of children."""
+    inherited = {name: value for name, value in os.environ.items() if not name.startswith(REAL_SERVERS_VARIABLES)}
+    return {**inherited, "PYTHONPATH": python_path(), "PYTHONUNBUFFERED": "1"}
 
 
 def python_path() -> str:

@@ -1,16 +1,27 @@
 """The demo backends as child processes of `mini up`.  Their program is demo_backend.py."""
 
+import json
 from pathlib import Path
 
 from lab.processes.child import our_program
-from lab.processes.lb import http_status
+from lab.processes.lb import accepts
+
+FAULTS = "faults.json"
 
 
 def demo_command(port: int, directory: Path, number: int) -> list[str]:
     """Return the command of one backend of the demo service.  `port` is the first backend's."""
-    return our_program("cli.main", "lb", "demo", str(port + number - 1), "--name", f"demo-{number}")
+    options = ("--name", f"demo-{number}", "--faults", str(directory / FAULTS))
+    return our_program("cli.main", "lb", "demo", str(port + number - 1), *options)
+
+
+def order_faults(directory: Path, cut: bool = False, slow_ms: int = 0) -> None:
+    """Tell the backend with this folder which faults to play from now on.  Raises OSError."""
+    aside = directory / f"{FAULTS}.new"
+    aside.write_text(json.dumps({"cut": cut, "slow_ms": slow_ms}))
+    aside.replace(directory / FAULTS)
 
 
 def demo_answers(port: int) -> bool:
-    """Return whether a demo backend on that port is healthy."""
-    return http_status(port, "/health") == 200
+    """Return whether a demo backend listens on that port.  A request would wait while the backend plays a fault."""
+    return accepts(port)

@@ -1,14 +1,19 @@
 """A small HTTP service that answers with its own name: the backends behind the load balancer of `mini up`.
 
 It answers every request with one line, and reads a body to its end.  `/health` is answered without the delay.
+
+A backend plays `mini cut` and `mini slow` itself, as the file `faults` orders.  A relay in front of it would accept the
+balancer's connections for a moment after a kill, and a POST that could have gone to another backend would fail.
 """
 
 import asyncio
+import json
 import signal
 import sys
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
+from pathlib import Path
 from typing import cast
 
 import httptools
@@ -16,14 +21,15 @@ import uvloop
 
 from serving.listener import AddressInUse, Listener, ListenError, Tcp
 
+CUT_LOOK_S = 0.1
 HEAD = b"HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nCache-Control: no-store\r\nContent-Length: %d\r\n%b\r\n"
 
 
 class DemoConnection(asyncio.Protocol):
     """One client of a demo backend."""
 
-    def __init__(self, name: str, delay: float) -> None:
-        self._name, self._delay = name.encode(), delay
+    def __init__(self, name: str, delay: float, faults: Path | None = None) -> None:
+        self._name, self._delay, self._faults = name.encode(), delay, faults
         self._parser = httptools.HttpRequestParser(self)
         self._target, self._received = b"", 0
 
@@ -50,35 +56,46 @@ class DemoConnection(asyncio.Protocol):
         body = b"hello from %b%b\n" % (self._name, b", who read %d bytes" % self._received if self._received else b"")
         last = not self._parser.should_keep_alive()
         response = HEAD % (len(body), b"Connection: close\r\n" * last) + body * (self._parser.get_method() != b"HEAD")
-        if self._delay and self._target != b"/health":
-            asyncio.get_running_loop().call_later(self._delay, self._send, response, last)
+        delay = self._delay * (self._target != b"/health") + 2 * self._ordered("slow_ms") / 1000  # there and back
+        if delay:
+            asyncio.get_running_loop().call_later(delay, self._send, response, last)
         else:
             self._send(response, last)
         self._target, self._received = b"", 0
 
     def _send(self, response: bytes, last: bool) -> None:
-        if not self._transport.is_closing():
-            self._transport.write(response)
-            if last:
-                self._transport.close()
+        if self._transport.is_closing():
+            return
+        if self._ordered("cut"):
+            asyncio.get_running_loop().call_later(CUT_LOOK_S, self._send, response, last)
+            return
+        self._transport.write(response)
+        if last:
+            self._transport.close()
+
+    def _ordered(self, fault: str) -> int:
+        """Return the value of a fault in the file, or 0 if there is none."""
+        with suppress(OSError, ValueError):
+            return int(json.loads(self._faults.read_bytes()).get(fault, 0)) if self._faults else 0
+        return 0
 
 
-async def serve(ports: Sequence[int], name: str | None, delay: float) -> None:
+async def serve(ports: Sequence[int], name: str | None, delay: float, faults: Path | None = None) -> None:
     """Answer on each of the `ports` until SIGTERM.  Raises ListenError."""
     stopped = asyncio.Event()
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stopped.set)
-    listeners = {port: Listener(partial(DemoConnection, name or str(port), delay)) for port in ports}
+    listeners = {port: Listener(partial(DemoConnection, name or str(port), delay, faults)) for port in ports}
     for port, listener in listeners.items():
         await listener.start([Tcp("127.0.0.1", port)])
         print(f"answering on 127.0.0.1:{port}", flush=True)
     await stopped.wait()
 
 
-def run(ports: Sequence[int], name: str | None, delay: float) -> int:
+def run(ports: Sequence[int], name: str | None, delay: float, faults: Path | None = None) -> int:
     """Serve until a signal comes, and return the exit code: 2 if a port is taken."""
     try:
         with suppress(KeyboardInterrupt):
-            uvloop.run(serve(ports, name, delay))
+            uvloop.run(serve(ports, name, delay, faults))
     except ListenError as error:
         print(error, file=sys.stderr)
         return 2 if isinstance(error, AddressInUse) else 1

@@ -28,6 +28,7 @@ from pathlib import Path
 
 from lab.processes import kafka_nodes
 from lab.processes.child import PORT_TAKEN, ROOT, Child, ChildError, free_port, our_program
+from lab.processes.links import Dial
 from lab.processes.peer import ATTEMPTS, PeerMissing, how_to_get
 from mini_infra.servers import KAFKA_NODES
 
@@ -282,6 +283,9 @@ def _stop(kafka: Kafka) -> None:
         node.child.kill()
 
 
-def kafka_command(port: int, directory: Path, number: int) -> list[str]:
-    """Return the command of one of the three nodes of `mini up`.  `port` is the first node's."""
-    return kafka_nodes.command_of(kafka_nodes.properties_of(port, number, KAFKA_NODES, directory))
+def kafka_command(
+    port: int, directory: Path, number: int, *, nodes: int = KAFKA_NODES, dial: Dial | None = None
+) -> list[str]:
+    """Return the command of one node of `mini up`.  `port` is the first node's."""
+    properties = kafka_nodes.properties_of(port, number, nodes, directory)
+    return kafka_nodes.command_of(properties | (kafka_nodes.dialling(number, nodes, dial) if dial else {}))

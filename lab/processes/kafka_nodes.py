@@ -10,8 +10,11 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from lab.processes.child import our_program
+from lab.processes.links import Dial
 
 PORTS_EACH = 2
+BROKER, CONTROLLER = "port", "port+1"
+"""The names of a node's two ports, for a `Dial`."""
 
 
 def port_of(base_port: int, number: int) -> int:
@@ -20,27 +23,32 @@ def port_of(base_port: int, number: int) -> int:
 
 
 def properties_of(base_port: int, number: int, nodes: int, directory: Path) -> dict[str, str]:
-    """Return the settings of node `number` in a cluster of `nodes`."""
+    """Return the settings of node `number` in a cluster of `nodes`, which dial each other directly."""
     port = port_of(base_port, number)
     copies = min(nodes, 3)
-    voters = [f"{each}@127.0.0.1:{port_of(base_port, each) + 1}" for each in range(1, nodes + 1)]
     return {
         "process.roles": "broker,controller",
         "node.id": str(number),
         "listeners": f"PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{port + 1}",
-        "controller.quorum.voters": ",".join(voters),
         "log.dirs": str(directory),
         "default.replication.factor": str(copies),
         "min.insync.replicas": str(max(copies - 1, 1)),
         "transaction.state.log.replication.factor": str(copies),
         "transaction.state.log.min.isr": str(max(copies - 1, 1)),
         "offsets.topic.replication.factor": str(copies),
-        # In a copied folder, the metadata has the addresses of the original cluster.
-        **{
-            f"mini.dial.{each}": f"127.0.0.1:{port_of(base_port, each)}"
-            for each in range(1, nodes + 1)
-            if each != number
-        },
+        **dialling(number, nodes, lambda other, port_name: port_of(base_port, other) + (port_name == CONTROLLER)),
+    }
+
+
+def dialling(number: int, nodes: int, dial: Dial) -> dict[str, str]:
+    """Return the settings that tell node `number` where to dial the other controllers and brokers.
+
+    They are needed without relays too: in a copied folder, the metadata has the addresses of the original cluster.
+    """
+    everyone = range(1, nodes + 1)
+    return {
+        "controller.quorum.voters": ",".join(f"{each}@127.0.0.1:{dial(each, CONTROLLER)}" for each in everyone),
+        **{f"mini.dial.{each}": f"127.0.0.1:{dial(each, BROKER)}" for each in everyone if each != number},
     }
 
 

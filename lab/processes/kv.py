@@ -11,9 +11,11 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from lab.processes.child import POLL_S, Child, ChildError, our_program
-from mini_infra.servers import KV_NODES
+from lab.processes.links import Dial
+from mini_infra.servers import KV_NODES, KV_NODES_MAX
 
 START_S = 60.0
+SMALL_FILES = "--file-size=2mb"  # only full files are merged, so small ones keep a lab's folder small
 
 
 class Response(NamedTuple):
@@ -87,10 +89,19 @@ def kv_command(
     peer: int,
     nodes: int = KV_NODES,
     options: Sequence[str] = (),
+    dial: Dial | None = None,
 ) -> list[str]:
     """Return the command of node `number` in a cluster of `nodes` on neighbouring ports.  The ports are the first node's."""
     ports = Ports(*(first + number - 1 for first in (port, resp, peer)))
-    return node_command(directory.name, directory, ports, range(peer, peer + nodes), options)
+    seeds, dialled = ((), dialling(number, nodes, dial)) if dial else (range(peer, peer + nodes), [])
+    return node_command(directory.name, directory, ports, seeds, [*dialled, SMALL_FILES, *options])
+
+
+def dialling(number: int, nodes: int, dial: Dial) -> list[str]:
+    """Return the options that tell the node kv-`number` its seeds, and where to dial all nodes that there may ever be."""
+    peers = {each: dial(each, "peer") for each in range(1, max(nodes, KV_NODES_MAX) + 1)}
+    seeds = [f"--join={peers[each]}" for each in range(1, nodes + 1)]
+    return seeds + [f"--dial=kv-{each}={port}" for each, port in peers.items() if port and each != number]
 
 
 kv_answers = is_member

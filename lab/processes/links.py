@@ -6,10 +6,14 @@
 Clients connect to the nodes directly, and so they reach both sides of a cut.  Call all methods on a running event loop.
 """
 
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from itertools import count
 
 from lab.processes.relays import Relay
+
+Dial = Callable[[int, str], int]
+"""What the command of a node is given.  For the number of any node and the name of one of its ports, it returns the port
+that this node must dial.  For a node that the cluster cannot have, it returns 0."""
 
 
 class Links:

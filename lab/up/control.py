@@ -13,14 +13,17 @@ import fcntl
 import json
 import os
 import socket
+import tempfile
+import time
 from collections.abc import Awaitable, Callable, Iterator
 from pathlib import Path
 from typing import Any
 
 SOCKET, LOCK = "control.sock", "lab.lock"
-ACTIONS = ("ps", "start", "stop", "kill", "pause", "resume", "restart", "down")
-PATH_BYTES_MAX = 107  # sockaddr_un holds 108, one of them the final zero
+ACTIONS = ("ps", "start", "stop", "kill", "pause", "resume", "restart", "cut", "slow", "heal", "up", "down")
+PATH_BYTES_MAX = 103  # sockaddr_un holds 104 on macOS and 108 on Linux, one of them the final zero
 ANSWER_DEADLINE_S = 90.0
+SUSPENDED = b"suspended"  # follows the pid in the lock file after Ctrl-Z
 
 Answer = dict[str, Any]
 
@@ -37,12 +40,16 @@ def hold(data: Path) -> int:
     """Take the folder for this process, until it ends.  Raises AlreadyRunning, naming the other's pid."""
     data.mkdir(parents=True, exist_ok=True)
     lock = os.open(data / LOCK, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
-    try:
-        fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except OSError:
-        pid = os.read(lock, 32).decode().strip()
+    for _ in range(5):  # `is_held` in another process takes the lock for a moment
+        with contextlib.suppress(BlockingIOError):
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            break
+        time.sleep(0.02)
+    else:
+        pid = os.read(lock, 32).decode().partition("\n")[0]
         os.close(lock)
-        raise AlreadyRunning(f"`mini up` runs already in {data} (pid {pid}); `mini ps` shows its servers") from None
+        advice = "`mini ps` shows its servers, and `mini up -d NAME` adds one"
+        raise AlreadyRunning(f"`mini up` runs already in {data} (pid {pid});\n{advice}")
     os.truncate(lock, 0)
     os.pwrite(lock, f"{os.getpid()}\n".encode(), 0)
     return lock
@@ -60,27 +67,42 @@ def is_held(data: Path) -> bool:
     return False
 
 
+def still_holds(lock: int, data: Path) -> bool:
+    """Return whether the lock that `hold` has returned is still in the folder.  That may have been deleted or moved."""
+    try:
+        return os.path.samestat(os.fstat(lock), (data / LOCK).stat())
+    except (FileNotFoundError, NotADirectoryError):
+        return False
+
+
+@contextlib.contextmanager
+def marked_suspended(lock: int) -> Iterator[None]:
+    """Tell those who `ask`, for the length of a block, that the supervisor is suspended and cannot answer."""
+    size = os.fstat(lock).st_size
+    os.pwrite(lock, SUSPENDED, size)
+    yield
+    os.truncate(lock, size)
+
+
 @contextlib.contextmanager
 def socket_address(data: Path) -> Iterator[str]:
-    """Yield a name of the socket that fits into sockaddr_un.  A long path is shortened through an open descriptor."""
+    """Yield a name of the socket that fits into sockaddr_un.  A long path is shortened through a symbolic link."""
     path = str(data / SOCKET)
     if len(os.fsencode(path)) <= PATH_BYTES_MAX:
         yield path
         return
-    folder = os.open(data, os.O_PATH | os.O_DIRECTORY)
-    try:
-        yield f"/proc/self/fd/{folder}/{SOCKET}"
-    finally:
-        os.close(folder)
+    with tempfile.TemporaryDirectory(dir="/tmp") as short:  # TMPDIR may be a long path too
+        os.symlink(data.absolute(), f"{short}/data")
+        yield f"{short}/data/{SOCKET}"
 
 
-async def serve(data: Path, act: Callable[[str, str], Awaitable[Answer]]) -> asyncio.AbstractServer:
-    """Listen in a folder that `hold` has taken.  `act(action, name)` gives the answer."""
+async def serve(data: Path, act: Callable[..., Awaitable[Answer]]) -> asyncio.AbstractServer:
+    """Listen in a folder that `hold` has taken.  `act(action, name, **details)` gives the answer."""
 
     async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        with contextlib.suppress(OSError, EOFError, ValueError, asyncio.LimitOverrunError):
-            request = json.loads(await reader.readline())
-            reply = await act(str(request.get("do")), str(request.get("name", "")))
+        with contextlib.suppress(OSError, EOFError, ValueError, TypeError, asyncio.LimitOverrunError):
+            request = dict(json.loads(await reader.readline()))
+            reply = await act(str(request.get("do")), str(request.get("name", "")), **request.get("details", {}))
             writer.write(json.dumps(reply).encode() + b"\n")
             await writer.drain()
         writer.close()
@@ -90,14 +112,16 @@ async def serve(data: Path, act: Callable[[str, str], Awaitable[Answer]]) -> asy
         return await asyncio.start_unix_server(answer, address)
 
 
-def ask(data: Path, action: str, name: str = "", patience_s: float = ANSWER_DEADLINE_S) -> Answer:
+def ask(data: Path, action: str, name: str = "", patience_s: float = ANSWER_DEADLINE_S, **details: Any) -> Answer:
     """Send one request and wait for the answer.  Raises NotRunning."""
     with socket.socket(socket.AF_UNIX) as connection:
         connection.settimeout(patience_s)
         try:
             with socket_address(data) as address:
                 connection.connect(address)
-            connection.sendall(json.dumps({"do": action, "name": name}).encode() + b"\n")
+            if (data / LOCK).read_bytes().endswith(SUSPENDED):
+                raise NotRunning(f"the `mini up` in {data} is suspended; type `fg` or `bg` in its terminal")
+            connection.sendall(json.dumps({"do": action, "name": name, "details": details}).encode() + b"\n")
             line = connection.makefile("rb").readline()
         except OSError as error:
             raise NotRunning(f"no `mini up` answers in {data}: {error.strerror or error}") from error

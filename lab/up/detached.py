@@ -19,7 +19,9 @@ def start(data: Path, arguments: list[str], show: Callable[[str], None]) -> cont
     os.close(control.hold(data))  # so that the log of a running `mini up` is not overwritten
     log = data / "logs" / "up.log"
     log.parent.mkdir(exist_ok=True)
-    with log.open("w") as output, log.open(errors="replace") as progress:
+    log.write_text("")
+    log.chmod(0o600)  # the address of the page, with its token, is printed there
+    with log.open("a") as output, log.open(errors="replace") as progress:
         supervisor = subprocess.Popen(
             our_program("cli.main", "up", f"--data={data}", *arguments),
             stdin=subprocess.DEVNULL,
@@ -33,7 +35,7 @@ def start(data: Path, arguments: list[str], show: Callable[[str], None]) -> cont
                 news = progress.read()
                 with suppress(control.NotRunning):
                     if (answer := control.ask(data, "ps"))["started"] and answer["pid"] == supervisor.pid:
-                        show((news + progress.read()).partition("\nserver ")[0] + "\n")  # up to its table
+                        show(("\n" + news + progress.read()).partition("\n\n")[0][1:] + "\n")  # up to its summary
                         return answer
                 show(news)
                 time.sleep(POLL_S)

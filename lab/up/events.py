@@ -12,7 +12,12 @@ from datetime import datetime
 from pathlib import Path
 from typing import NamedTuple
 
+from lab.up.log_files import older_part
+
+SUPERVISOR = "lab"
+"""The name of the supervisor's log, and so the `node` of its events."""
 TIME = r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{3}"
+TIMED = re.compile(rf'({TIME})|\{{"time": "([^"]+)"')
 MARKED = re.compile(rf"({TIME}) \w+ +[\w.]+: (.*) \[([a-z][a-z -]*), ([\w/]+\.py:\d+)\]$")
 
 
@@ -47,16 +52,33 @@ class Logs:
 
     def new_events(self) -> list[Event]:
         """Return the events that were logged since the last call, in order of time."""
-        found = (event_in(path.stem, line) for path in self.folder.glob("*.log") for line in self.new_lines(path))
+        paths = sorted(self.folder.glob("*.log"), key=lambda path: path.stem != SUPERVISOR)  # causes first
+        found = (event_in(path.stem, line) for path in paths for line in new_lines(path, self._positions))
         return sorted(filter(None, found), key=lambda event: event.time)
 
-    def new_lines(self, path: Path) -> Iterator[str]:
-        """Yield the complete lines of a log that were not read yet.  A file that was truncated is read from its start."""
-        with suppress(FileNotFoundError), path.open("rb") as file:
-            position = self._positions.get(path, 0)
-            self._positions[path] = file.seek(position if position <= path.stat().st_size else 0)
-            for line in file:
-                if not line.endswith(b"\n"):
-                    return
-                self._positions[path] += len(line)
-                yield line.decode(errors="replace")
+
+def time_of(line: str) -> float | None:
+    """Return the time with which a line of a log begins, or None if it has none."""
+    with suppress(ValueError):
+        if found := TIMED.match(line):
+            return datetime.fromisoformat(found[1] or found[2]).timestamp()
+    return None
+
+
+def new_lines(path: Path, positions: dict[Path, int]) -> Iterator[str]:
+    """Yield the complete lines of a log after its position, and advance that.
+
+    At first, and after the log was emptied, the lines that were not read yet begin in its older part.
+    """
+    with suppress(FileNotFoundError), path.open("rb") as file:
+        if path not in positions or positions[path] > path.stat().st_size:
+            with suppress(FileNotFoundError), older_part(path).open("rb") as older:
+                older.seek(positions.get(path, 0))
+                yield from (line.decode(errors="replace") for line in older if line.endswith(b"\n"))
+            positions[path] = 0
+        file.seek(positions[path])
+        for line in file:
+            if not line.endswith(b"\n"):
+                return
+            positions[path] += len(line)
+            yield line.decode(errors="replace")

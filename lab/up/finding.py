@@ -1,27 +1,70 @@
 """Finds the lab of the user's project, so that commands reach its servers and nobody else's.
 
-As git finds its repository, the search begins in the current folder and goes upwards.
+As git finds its repository, the search begins in the current folder and goes upwards.  It ends at the first *project*:
+a folder that has a mini.toml, or in which a lab has run.  The folders of other users are passed over.
 """
 
 import os
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 from lab.up import control
 
 DATA = "data"
+PROJECT_FILE = "mini.toml"
+LABS = (DATA, f"{DATA}/kafka-cluster", f"{DATA}/kv-cluster")
+"""The folders of `mini up`, `mini kafka cluster` and `mini kv cluster` in a project."""
 PATIENCE_S = 3.0
 
 
-def running_lab() -> Path | None:
-    """Return the data folder of the nearest running lab, or None.  If MINI_DATA is set, only that folder counts."""
+def project_folder() -> Path:
+    """Return the nearest project, or the current folder if there is none."""
     here = Path.cwd()
-    named = os.environ.get("MINI_DATA")
-    candidates = [here / named] if named else [folder / DATA for folder in (here, *here.parents)]
-    return next((data for data in candidates if control.is_held(data)), None)
+    for folder in (here, *here.parents):
+        for mark in (PROJECT_FILE, *(f"{lab}/{control.LOCK}" for lab in LABS)):
+            with suppress(OSError):
+                if (folder / mark).stat().st_uid == os.getuid() or folder == here:
+                    return folder
+    return here
+
+
+def usual_folders() -> list[Path]:
+    """Return the data folders in which commands look for a lab.  If MINI_DATA is set, only that folder counts."""
+    named, project = os.environ.get("MINI_DATA"), project_folder()
+    return [Path(named).absolute()] if named else [project / lab for lab in LABS]
+
+
+def running_lab(name: str = "") -> Path | None:
+    """Return the data folder of the project's running lab, or None.
+
+    If several labs run, the one that has the server or node `name` is preferred.
+    """
+    running = [data for data in usual_folders() if control.is_held(data)]
+    for data in running if name and len(running) > 1 else ():
+        with suppress(control.NotRunning):
+            if any(name in (row["name"], row["server"]) for row in _rows(data)):
+                return data
+    return running[0] if running else None
+
+
+def last_lab(name: str = "") -> Path:
+    """Return the data folder of the running lab, or else of one that has run, or else that of `mini up`."""
+    folders = usual_folders()
+    return running_lab(name) or next((data for data in folders if (data / control.LOCK).exists()), folders[0])
+
+
+def project_for_up() -> Path:
+    """Return the project of `mini up`.  One above this folder counts only if it has a mini.toml or a running lab."""
+    project = project_folder()
+    is_shared = (project / PROJECT_FILE).exists() or control.is_held(project / DATA)
+    return project if is_shared else Path.cwd()
 
 
 def nodes_of(data: Path, server: str) -> list[dict[str, Any]]:
     """Return the rows of `mini ps --json` for one server of a lab, its running nodes first.  Raises NotRunning."""
-    rows = [row for row in control.ask(data, "ps", patience_s=PATIENCE_S)["servers"] if row["server"] == server]
-    return sorted(rows, key=lambda row: row["state"] != "running")
+    return sorted((row for row in _rows(data) if row["server"] == server), key=lambda row: row["state"] != "running")
+
+
+def _rows(data: Path) -> list[dict[str, Any]]:
+    return list(control.ask(data, "ps", patience_s=PATIENCE_S)["servers"])

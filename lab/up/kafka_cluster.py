@@ -1,95 +1,38 @@
-"""Runs the nodes of a minikafka cluster as child processes, until Ctrl-C or SIGTERM.  `mini kafka cluster` calls it.
+"""`mini kafka cluster`: a lab of Kafka's nodes alone.  Its folders and its output call the nodes by their numbers."""
 
-They stop one after the other, as in production, so that each can hand over the partitions that it leads.
-"""
-
-import signal
-import sys
-import threading
-from collections.abc import Mapping
+import re
+from collections.abc import Callable, Mapping
 from contextlib import suppress
-from functools import partial
+from dataclasses import replace
 from pathlib import Path
-from types import FrameType
 
-from lab.processes.child import Child, ChildError
-from lab.processes.kafka import brokers_alive
-from lab.processes.kafka_nodes import command_of, port_of, properties_of
-
-READY_S = 60.0
-STOP_S = 15.0
-LOOK_S = 0.2
+from lab.up.servers import with_dependencies
+from lab.up.supervisor import Supervisor
 
 
-def supervise(brokers: int, base_port: int, data: Path, overrides: Mapping[str, str]) -> int:
-    """Run the nodes until a signal comes or all have ended.  Returns the exit code."""
-    ending = threading.Event()
+class KafkaCluster(Supervisor):
+    """The supervisor of `brokers` nodes on the ports from `base_port` on.  `overrides` are properties for all of them."""
 
-    def end(_: int, frame: FrameType | None) -> None:
-        if ending.is_set():
-            raise KeyboardInterrupt  # the second time: do not wait
-        ending.set()
+    def __init__(
+        self, brokers: int, base_port: int, data: Path, overrides: Mapping[str, str], say: Callable[[str], None]
+    ) -> None:
+        def say_by_number(text: str) -> None:
+            if not re.match(r"kafka: (starting|ready)", text):
+                say(re.sub(r"(?m)^kafka-(\d+): stopping", r"broker \1: stopping", text))
 
-    for each in (signal.SIGINT, signal.SIGTERM):
-        signal.signal(each, end)
-    children = []
-    for number in range(1, brokers + 1):
-        folder = (data / str(number)).absolute()
-        folder.mkdir(parents=True, exist_ok=True)
-        properties = {**properties_of(base_port, number, brokers, folder), **overrides}
-        children.append(Child(f"broker {number}", command_of(properties), data / f"{number}.log"))
-    try:
-        return run(children, base_port, data, ending)
-    except KeyboardInterrupt:
-        return 130
-    finally:
-        stop(children)
+        (kafka,) = with_dependencies(["kafka"])
+        options = tuple(word for key, value in overrides.items() for word in ("--override", f"{key}={value}"))
+        folders = tuple(str(number) for number in range(1, brokers + 1))
+        server = replace(kafka.resized(brokers), port=base_port, options=options, folders=folders)
+        super().__init__(data, [server], say=say_by_number, strict_ports=True)
 
-
-def run(children: list[Child], base_port: int, data: Path, ending: threading.Event) -> int:
-    """Start the nodes and watch them until `ending` is set.  Returns the exit code."""
-
-    def sees_all(port: int) -> bool:
-        return ending.is_set() or brokers_alive(port) == len(children)
-
-    ports = [port_of(base_port, number) for number in range(1, len(children) + 1)]
-    for child in children:
-        child.start()
-    try:
-        for child, port in zip(children, ports, strict=True):
-            child.wait_ready(partial(sees_all, port), READY_S)
-    except ChildError as error:
-        print(f"Error: {error}\nThe logs: {data}/*.log", file=sys.stderr)
-        return 1
-    if ending.is_set():
-        return 0
-
-    for child, port in zip(children, ports, strict=True):
-        print(f"{child.name}: 127.0.0.1:{port}, pid {child.pid}")
-    bootstrap = ",".join(f"127.0.0.1:{port}" for port in ports)
-    print(f"\nReady: --bootstrap-server {bootstrap}\nData and logs: {data}.  Ctrl-C stops all.", flush=True)
-
-    gone: set[str] = set()
-    while not ending.wait(LOOK_S):
-        for child in children:
-            if not child.running and child.name not in gone:
-                gone.add(child.name)
-                print(f"{child.name} ended, exit code {child.exit_code}; its log: {child.log}", file=sys.stderr)
-        if len(gone) == len(children):
-            return 1
-    return 0
-
-
-def stop(children: list[Child]) -> None:
-    """Stop the nodes one after the other.  A second Ctrl-C kills the rest."""
-    try:
-        for child in reversed(children):
-            if child.running:
-                print(f"{child.name}: stopping ...", flush=True)
-                child.stop(STOP_S)
-    except KeyboardInterrupt:
-        with suppress(KeyboardInterrupt):
-            for child in children:
-                child.kill()
-    if children:
-        print("all stopped", flush=True)
+    def farewell(self) -> str:
+        """Return the addresses of the brokers.  Each log gets a second name, 1.log and so on, beside the folders."""
+        rows = self.lab.rows()
+        for number, row in enumerate(rows, 1):
+            with suppress(OSError):
+                (self.data / f"{number}.log").symlink_to(f"logs/{row['name']}.log")
+        brokers = [f"broker {number}: {row['address']}, pid {row['pid']}" for number, row in enumerate(rows, 1)]
+        bootstrap = ",".join(row["address"] for row in rows)
+        ready = f"Ready: --bootstrap-server {bootstrap}"
+        return "\n".join([*brokers, "", ready, f"Data and logs: {self.data}.  Ctrl-C stops all."])

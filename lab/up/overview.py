@@ -1,4 +1,4 @@
-"""The text that `mini up` and `mini ps` print: a table of processes, and commands to try, within 80 columns."""
+"""The text that `mini up` and `mini ps` print: a table of processes, and commands to try.  Each fits 80 by 24."""
 
 import os
 import re
@@ -7,9 +7,16 @@ import shutil
 import sys
 import textwrap
 from collections.abc import Mapping, Sequence
+from pathlib import Path
 from typing import Any
 
-WIDTH = 80
+from lab import terminal
+from lab.terminal import WIDTH as WIDTH
+from lab.up import finding
+
+HEIGHT = 24
+TABLE_ROWS_MAX = 6
+"""`mini up` shows the table of processes only for a lab this small."""
 COLUMNS = {"name": "server", "state": "state", "address": "address", "pid": "pid"}
 Row = Mapping[str, Any]
 
@@ -23,23 +30,62 @@ def mini() -> str:
     return shlex.quote(shortest if "/" in shortest else f"./{shortest}")
 
 
+def data_flag(data: Path) -> str:
+    """Return the words that a command in the current folder needs to reach the lab in `data`, if it needs any."""
+    return "" if data in finding.usual_folders() else f" --data {shlex.quote(str(data))}"
+
+
+def listed(names: Sequence[str]) -> str:
+    """Return names as in a sentence: "a, b and c"."""
+    return " and ".join(filter(None, [", ".join(names[:-1]), *names[-1:]]))
+
+
+def summary(rows: Sequence[Row], data: Path) -> str:
+    """Return what `mini up` prints when its servers are ready."""
+    return "\n".join(
+        [
+            "",
+            *(table(rows) if len(rows) <= TABLE_ROWS_MAX else commands(rows)),
+            "",
+            f"Data and logs: {data}.  Ctrl-C stops everything.",
+            f"In a second terminal: {mini()} ps|events|logs|kill|pause|cut|heal|down{data_flag(data)}",
+        ]
+    )
+
+
 def table(rows: Sequence[Row]) -> list[str]:
-    """Return results of `Member.row` as lines.  The commands to try are a column if they fit, and a list otherwise."""
-    rows = [{**row, "connect": re.sub(r"^mini\b", lambda _: mini(), row["connect"])} for row in rows]
-    lines = _aligned(rows, COLUMNS | {"connect": "connect with"})
-    if max(map(len, lines)) <= WIDTH:
+    """Return results of `Member.row` as lines.  The commands to try are a column or a list, if there is room for them."""
+    cells = [[state_of(row) if key == "state" else row[key] for key in COLUMNS] for row in rows]
+    wide = [[*line, _typed(row["connect"])] for line, row in zip(cells, rows, strict=True)]
+    lines = terminal.table([*COLUMNS.values(), "connect with"], wide).splitlines()
+    if len(lines) == 1 + len(rows):  # no cell was folded
         return lines
-    lines = [*_aligned(rows, COLUMNS), "", "Try:"]
-    first_nodes = [row for row in rows if row["name"].partition("-")[2] in ("", "1") and row["connect"]]
-    for row in first_nodes:
-        command, *remarks = row["connect"].split("   ")
+    lines = terminal.table(list(COLUMNS.values()), cells).splitlines()
+    longer = [*lines, "", "Try:", *commands(rows)]
+    return longer if len(longer) < HEIGHT - 1 else lines
+
+
+def state_of(row: Row) -> str:
+    """Return the state of a process and of its links in words."""
+    faults = ["cut off"] * row.get("cut", False) + [f"slow by {row.get('slow_ms')} ms"] * bool(row.get("slow_ms"))
+    return ", ".join(["killed" if row.get("killed") else row["state"], *faults])
+
+
+def commands(rows: Sequence[Row]) -> list[str]:
+    """Return a command to try for each server.  A remark follows as a comment."""
+    first_nodes: dict[str, Row] = {}
+    for row in rows:
+        first_nodes.setdefault(row.get("server", row["name"]), row)
+    lines = []
+    for row in first_nodes.values():
+        command, *remarks = _typed(row["connect"]).split("   ")
         parts = textwrap.wrap(command, WIDTH - 8, break_long_words=False, break_on_hyphens=False)
         lines += ("  " + " \\\n      ".join(parts)).splitlines()
-        lines += [f"      # {remark}" for remark in remarks]
+        for remark in remarks:
+            beside = f"{lines[-1]}  # {remark}"
+            lines[-1:] = [beside] if len(beside) <= WIDTH else [lines[-1], f"      # {remark}"]
     return lines
 
 
-def _aligned(rows: Sequence[Row], head: Row) -> list[str]:
-    cells = [[str(row[key] if row[key] is not None else "-") for key in head] for row in (head, *rows)]
-    widths = [max(map(len, column)) for column in zip(*cells, strict=True)]
-    return ["  ".join(cell.ljust(width) for cell, width in zip(line, widths, strict=True)).rstrip() for line in cells]
+def _typed(command: str) -> str:
+    return re.sub(r"^mini\b", lambda _: mini(), command)

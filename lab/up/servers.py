@@ -4,13 +4,18 @@ The supervisor handles ports, folders, logs and signals.  A cluster is one serve
 together, since they wait for each other, and each can be killed alone.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, fields, replace
-from functools import partial
 from importlib import import_module
 from pathlib import Path
+from typing import Any
 
+from lab.processes.links import Dial
 from mini_infra.servers import TABLE, Row
+
+
+async def _nothing(ports: Mapping[str, int]) -> None:
+    """Prepare nothing."""
 
 
 @dataclass(frozen=True)
@@ -29,42 +34,73 @@ class Server:
     further: tuple[tuple[str, int], ...] = ()  # `command` gets these ports by their names
     beside: tuple[str, ...] = ()  # `command` gets the port of each process of these servers
     folder_is_spent: str = ""
+    node_names: tuple[str, ...] = ()
+    nodes_max: int = 0
+    linked: bool = False  # `command` gets `nodes` and `dial`
+    plays_faults: bool = False
+    stops_in_turn: bool = False
+    by_default: bool = True
+    modules: tuple[str, ...] = ()
+    options: tuple[str, ...] = ()  # the user's words, which follow each command
+    folders: tuple[str, ...] = ()  # of the nodes, if they are not called after them
+    prepare: Callable[[Mapping[str, int]], Awaitable[None]] = _nothing  # gets the first node's ports once all answer
 
     def names(self) -> list[str]:
         """Return the names of this server's processes."""
+        if self.node_names:
+            return list(self.node_names)
         return [self.name] if self.nodes == 1 else [f"{self.name}-{number}" for number in range(1, self.nodes + 1)]
 
+    def spare_names(self) -> list[str]:
+        """Return the names of the nodes that can be added while the cluster runs."""
+        return [f"{self.name}-{number}" for number in range(self.nodes + 1, self.nodes_max + 1)]
+
+    def number_of(self, name: str) -> int:
+        """Return the number of a node, counted from 1."""
+        return [*self.names(), *self.spare_names()].index(name) + 1
+
+    def folder_of(self, name: str) -> str:
+        """Return the name of a node's folder."""
+        return self.folders[self.number_of(name) - 1] if self.folders else name
+
+    def resized(self, nodes: int) -> "Server":
+        """Return this cluster with another number of nodes.  Even a single node keeps its number, and so its folder."""
+        return replace(self, nodes=nodes, node_names=tuple(f"{self.name}-{each}" for each in range(1, nodes + 1)))
+
     def command_of(
-        self, number: int, port: int, folder: Path, beside: Sequence[int] = (), further: Mapping[str, int] | None = None
+        self,
+        number: int,
+        port: int,
+        folder: Path,
+        beside: Sequence[int] = (),
+        further: Mapping[str, int] | None = None,
+        dial: Dial | None = None,
     ) -> list[str]:
         """Return the command of process `number`, counted from 1.  `port` and `further` are the first process's ports."""
-        which = () if self.nodes == 1 else (number,)
-        return self.command(port, folder, *which, *beside, **(further or {}))
+        which = () if self.names() == [self.name] else (number,)
+        cluster: dict[str, Any] = {"nodes": self.nodes, "dial": dial} if self.linked else {}
+        return [*self.command(port, folder, *which, *beside, **(further or {}), **cluster), *self.options]
 
 
 def _server_of(row: Row) -> Server:
-    processes = vars(import_module(f"lab.processes.{row.name}"))
+    word = row.name.replace("-", "_")
+    processes = vars(import_module(f"lab.processes.{word}"))
     shared = {field.name: getattr(row, field.name) for field in fields(Server) if hasattr(row, field.name)}
-    return Server(command=processes[f"{row.name}_command"], answers=processes[f"{row.name}_answers"], **shared)
+    return Server(command=processes[f"{word}_command"], answers=processes[f"{word}_answers"], **shared)
 
 
-SERVERS = tuple(map(_server_of, TABLE))
+ALL_SERVERS = tuple(map(_server_of, TABLE))
+SERVERS = tuple(server for server in ALL_SERVERS if server.by_default)
+"""What a bare `mini up` starts."""
 
 
 def kv_server(nodes: int, http: int, resp: int, peer: int, options: Sequence[str] = ()) -> Server:
     """Return a cluster of the key-value store of another size or on other ports.  The ports are its first node's."""
     (usual,) = with_dependencies(["kv"])
-    return replace(
-        usual,
-        name="kv" if nodes > 1 else "kv-1",
-        port=http,
-        further=(("resp", resp), ("peer", peer)),
-        command=partial(usual.command, nodes=nodes, options=options),
-        nodes=nodes,
-    )
+    return replace(usual.resized(nodes), port=http, further=(("resp", resp), ("peer", peer)), options=tuple(options))
 
 
-def with_dependencies(names: Sequence[str]) -> list[Server]:
-    """Return the named servers and those that they need, in the order in which they must start."""
-    needed = {other for server in SERVERS if server.name in names for other in server.beside}
-    return [server for server in SERVERS if server.name in names or server.name in needed]
+def with_dependencies(names: Sequence[str], among: Sequence[Server] = ALL_SERVERS) -> list[Server]:
+    """Return the named servers and those that they need, in the order of the table."""
+    needed = {other for server in among if server.name in names for other in server.beside}
+    return [server for server in among if server.name in names or server.name in needed]

@@ -127,13 +127,17 @@ class Reading:
         return ""
 
     def error(self, place: Place, reason: str) -> None:
-        known = place
-        while known and known not in self.lines:
-            known = known[:-1]
-        line = self.lines.get(known, 0)
-        where = f"{self.name}, line {line}" if line else self.name
-        title = self.title(place)
-        self.errors.append((line, f"{where}: {title}: {reason}" if title else f"{where}: {reason}"))
+        self.errors.append((self._line(place), f"{self.where(place)}: {reason}"))
+
+    def where(self, place: Place) -> str:
+        """Return the file, the line and the key path of a value, as a message about it begins."""
+        where = f"{self.name}, line {line}" if (line := self._line(place)) else self.name
+        return f"{where}: {title}" if (title := self.title(place)) else where
+
+    def _line(self, place: Place) -> int:
+        while place and place not in self.lines:
+            place = place[:-1]
+        return self.lines.get(place, 0)
 
     def title(self, place: Place) -> str:
         """Return a key path as text, such as `rules.per-address.limit`.  A rule without a name is given by its number."""

@@ -31,7 +31,8 @@ def test_servers_run_in_the_background_until_down(mini):
     started = mini("up -d --json ratelimit --port redis=0 --port ratelimit=0")
     assert states(started) == {"redis": "running", "ratelimit": "running"}
     redis = json.loads(started.stdout)[0]
-    assert "runs already" in mini("up -d redis --port redis=0").stderr
+    assert json.loads(mini("up -d redis --json").stdout)[0] == redis
+    assert "runs already" in mini("up redis --port redis=0").stderr
     assert "Did you mean 'redis'?" in mini("kill reids").stderr
     again = json.loads(mini("restart redis --json").stdout)[0]
     assert again["pid"] != redis["pid"] and redis_answers(redis["port"], patience_s=30)
@@ -41,7 +42,7 @@ def test_servers_run_in_the_background_until_down(mini):
     assert mini("down").stdout.endswith("all stopped\n")
     assert not redis_answers(redis["port"])
     assert mini("logs redis").stdout.count("Ready to accept") == 2
-    assert [line.split()[0] for line in mini("logs -n 1").stdout.splitlines()] == ["ratelimit", "redis", "up"]
+    assert [line.split()[0] for line in mini("logs -n 1").stdout.splitlines()][:2] == ["up", "lab"]
     assert mini("down").exit_code == 0
 
 
@@ -82,4 +83,4 @@ def test_the_table_fits_80_columns_and_its_commands_can_be_typed(monkeypatch):
         ]
     )
     assert max(map(len, lines)) <= 80
-    assert "  venv/bin/mini kv ring --node 65535" in lines
+    assert "  venv/bin/mini kv ring --node 65535  # or: redis-cli -p 7001" in lines

@@ -136,7 +136,11 @@ async def test_from_a_second_terminal_pause_resume_kill_start_stop(tmp_path):
     [
         ("start", "redis", "redis: runs already"),
         ("kill", "kafka", "no server is called 'kafka'; there is redis"),
-        ("explode", "redis", "cannot explode; can ps, start, stop, kill, pause, resume, restart, down"),
+        (
+            "explode",
+            "redis",
+            "cannot explode; can ps, start, stop, kill, pause, resume, restart, cut, slow, heal, up, down",
+        ),
     ],
 )
 async def test_a_request_that_makes_no_sense_is_answered_with_the_reason(tmp_path, action, name, answer):
@@ -165,12 +169,13 @@ async def test_a_server_that_does_not_start_ends_the_lab_with_its_own_words(tmp_
 
 async def test_servers_are_starting_until_they_answer_and_an_interrupted_start_is_not_ready(tmp_path):
     said, silent = [], dataclasses.replace(entry(), answers=lambda port: False)
-    supervisor = Supervisor(tmp_path, (silent, entry("second")), say=said.append)
+    second = dataclasses.replace(entry("second"), beside=("redis",))
+    supervisor = Supervisor(tmp_path, (silent, second), say=said.append)
     running = asyncio.create_task(supervisor.run())
     await eventually(lambda: supervisor.members)
     assert [row["state"] for row in (await asked(tmp_path, "down"))["servers"]] == ["starting", "starting"]
     assert await running == 0
-    assert said == ["redis: starting ...", "redis: stopping ...", "all stopped"]
+    assert said == ["redis, second: starting ...", "redis: stopping ...", "all stopped"]
 
 
 async def test_a_second_lab_in_the_same_folder_is_refused(tmp_path):

@@ -1,0 +1,55 @@
+"""`mini events`: what has happened in the lab.  It reads the logs, so it also works after `mini down`."""
+
+import json
+import re
+import textwrap
+import time
+from collections.abc import Sequence
+from contextlib import suppress
+from datetime import datetime
+from pathlib import Path
+
+import click
+
+from cli.logs import FOLLOW_POLL_S, follow_option, log_folder, processes_of
+from cli.up import data_option, names_argument
+from lab.terminal import WIDTH, printable
+from lab.up.events import SUPERVISOR, Event, Logs
+
+
+@click.command()
+@names_argument
+@data_option
+@follow_option
+@click.option("-n", "--lines", type=click.IntRange(min=0), help="Begin with this many last events.")
+@click.option("--json", "as_json", is_flag=True, help="Print a JSON object for each, with its kind and source line.")
+def events(names: tuple[str, ...], data: Path, follow: bool, lines: int | None, as_json: bool) -> None:
+    """Tell what has happened to the named servers, or to all, in order of time."""
+    logs, today = Logs(log_folder(data, names, follow)), datetime.now().date()
+    day = today
+    with suppress(KeyboardInterrupt):
+        while True:
+            news = [event for event in logs.new_events() if concerns(event, names)]
+            for event in news if lines is None else news[max(len(news) - lines, 0) :]:
+                if not as_json and day != (day := datetime.fromtimestamp(event.time).date()):
+                    click.echo(f"On {day}:")
+                click.echo(json.dumps(event._asdict()) if as_json else told(event))
+            if not follow:
+                return
+            lines = None
+            time.sleep(FOLLOW_POLL_S)
+
+
+def concerns(event: Event, names: Sequence[str]) -> bool:
+    """Return whether one of the named nodes has logged an event, or the supervisor's event names one of them."""
+    nodes = re.findall(r"[\w-]+", event.text) if event.node == SUPERVISOR else [event.node]
+    return not names or not processes_of(names).isdisjoint(nodes)
+
+
+def told(event: Event) -> str:
+    """Return an event as lines within the width of a terminal.  What the user has done is bold."""
+    head = f"{datetime.fromtimestamp(event.time):%H:%M:%S.%f}"[:-4] + f"  {event.node:7}  "
+    text = textwrap.fill(
+        printable(event.text), WIDTH, initial_indent=head, subsequent_indent=" " * len(head), break_on_hyphens=False
+    )
+    return click.style(text, bold=True) if event.node == SUPERVISOR else text

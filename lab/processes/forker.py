@@ -1,0 +1,179 @@
+"""The forker: a process that imports our servers once, and forks their processes.
+
+    parent ── [log, modules, command] ──▶ forker ── import the modules, fork ──▶ child
+           ◀── "started PID", "ended PID EXIT_CODE" ──┘
+
+Most of a server's start is imports, and most of its memory is imported code.  Forks skip the first and share the second.
+Only the first start of a child is a fork.  Later ones run a new Python, so a restart picks up your changes to the source.
+"""
+
+import ctypes
+import gc
+import json
+import os
+import runpy
+import signal
+import socket
+import subprocess
+import sys
+import threading
+from collections import deque
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from importlib import import_module
+from pathlib import Path
+from typing import IO
+
+from lab.processes.child import Child, Process, die_with_parent, environment, our_program
+
+PR_SET_NAME = 15
+PYTHON = our_program("")[:-1]
+"""How the command of one of our programs begins.  The name of a module follows."""
+
+
+class Fork:
+    """A child of the forker, with those methods of `subprocess.Popen` that `Child` uses."""
+
+    def __init__(self) -> None:
+        self.pid: int | None = None  # until the forker has imported its modules
+        self.exit_code: int | None = None
+        self.started, self.ended = threading.Event(), threading.Event()
+
+    def poll(self) -> int | None:
+        return self.exit_code
+
+    def wait(self, timeout: float | None = None) -> int | None:
+        if not self.ended.wait(timeout):
+            raise subprocess.TimeoutExpired("a forked child", timeout or 0)
+        return self.exit_code
+
+    def send_signal(self, number: int) -> None:
+        self.started.wait()
+        if self.pid and self.exit_code is None:
+            with suppress(ProcessLookupError):
+                os.kill(self.pid, number)
+
+    def note_end(self, exit_code: int) -> None:
+        self.exit_code = exit_code
+        self.started.set()
+        self.ended.set()
+
+
+class Forker:
+    """The parent's end of the socket to the forker.  A thread reads the reports."""
+
+    def __init__(self, connection: socket.socket) -> None:
+        self._connection = connection
+        self._ordered: deque[Fork] = deque()
+        threading.Thread(target=self._read_reports, daemon=True).start()
+
+    def fork(self, log: Path, modules: Sequence[str], command: Sequence[str]) -> Fork:
+        """Order a child that runs one of our modules, and return it at once.  Raises OSError."""
+        self._ordered.append(fork := Fork())
+        self._connection.sendall(json.dumps([str(log), modules, command]).encode() + b"\n")
+        return fork
+
+    def _read_reports(self) -> None:
+        living: dict[int, Fork] = {}
+        with suppress(OSError), self._connection.makefile() as reports:
+            for word, pid, *exit_code in map(str.split, reports):
+                if word == "started":
+                    fork = living[int(pid)] = self._ordered.popleft()
+                    fork.pid = int(pid)
+                    fork.started.set()
+                elif int(pid) in living:
+                    living.pop(int(pid)).note_end(int(exit_code[0]))
+        for fork in (*living.values(), *self._ordered):  # the forker is gone, and the kernel ends its children
+            fork.note_end(-signal.SIGTERM)
+
+
+class ForkedChild(Child):
+    """A child whose first start is a fork, if its `command` is one of our programs.  `modules` are imported before."""
+
+    def __init__(self, name: str, log: Path, forker: Forker, modules: Sequence[str]) -> None:
+        super().__init__(name, [], log)
+        self._forker, self._modules = forker, modules
+
+    def _spawn(self, log: IO[bytes]) -> Process:
+        if self._process is None and self.command[: len(PYTHON)] == PYTHON:
+            with suppress(OSError):
+                return self._forker.fork(self.log, self._modules, self.command[len(PYTHON) :])
+        return super()._spawn(log)
+
+
+@contextmanager
+def forking() -> Iterator[Forker | None]:
+    """Run a forker for the length of a block.  Yields None except on Linux: macOS does not promise that forks work."""
+    if sys.platform != "linux":
+        yield None
+        return
+    ours, theirs = socket.socketpair()
+    with theirs:
+        quiet = subprocess.DEVNULL
+        process = subprocess.Popen(
+            our_program(__name__),
+            stdin=theirs.fileno(),
+            stdout=quiet,
+            stderr=quiet,
+            env=environment(),
+            start_new_session=True,
+        )
+    try:
+        yield Forker(ours)
+    finally:
+        process.kill()
+        process.wait()
+        ours.close()
+
+
+# The forker's own process
+
+
+def next_child() -> tuple[str, list[str]]:
+    """Serve the parent until it is gone.  Only a fork returns from here, with its log and its command."""
+    living = set()
+
+    def report_ends(*_: object) -> None:
+        with suppress(OSError):
+            while (ended := os.waitpid(-1, os.WNOHANG))[0]:
+                living.discard(ended[0])
+                os.write(0, b"ended %d %d\n" % (ended[0], os.waitstatus_to_exitcode(ended[1])))
+
+    signal.signal(signal.SIGCHLD, report_ends)
+    with suppress(ConnectionError), open(0, "rb", closefd=False) as orders:
+        for log, modules, command in map(json.loads, orders):
+            for module in modules:
+                with suppress(Exception):  # the child will fail in the same way, and tell that in its log
+                    import_module(module)
+            gc.freeze()  # a collection in a fork would otherwise copy every page that it looks at
+            signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGCHLD])  # so that no end is reported before its start
+            if pid := os.fork():
+                living.add(pid)
+                os.write(0, b"started %d\n" % pid)
+            else:
+                signal.signal(signal.SIGCHLD, signal.SIG_DFL)
+            signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGCHLD])
+            if not pid:
+                return log, command
+    for pid in list(living):
+        os.kill(pid, signal.SIGCONT)  # a paused child could not handle the SIGTERM that follows our end
+    sys.exit()
+
+
+def main() -> None:
+    """Be the forker, and in each fork run a module as `python -m` does."""
+    gc.disable()
+    log, command = next_child()
+    gc.enable()
+    os.setsid()
+    die_with_parent()
+    ctypes.CDLL(None).prctl(PR_SET_NAME, Path(log).stem.encode(), 0, 0, 0)  # the name that `top` shows
+    with open(os.devnull, "rb") as nothing, open(log, "ab") as output:
+        for standard, file in enumerate((nothing, output, output)):
+            os.dup2(file.fileno(), standard)
+    sys.argv = command
+    runpy.run_module(command[0], run_name="__main__", alter_sys=True)
+
+
+if __name__ == "__main__":
+    main()

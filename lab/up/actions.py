@@ -1,0 +1,134 @@
+"""What a user can do to the nodes of a running lab.  Each action logs an event, and returns lines for the user.
+
+    kill, stop, pause, resume    send a signal to each process
+    cut, slow, heal              change the links between the nodes of a cluster (lab/processes/links.py)
+
+The event is logged before the action, so that a cause stands before its effects in `mini events`.
+"""
+
+from collections.abc import Sequence
+
+from lab.processes import demo
+from lab.up.members import Lab, Member, ending
+from lab.up.overview import listed, mini
+
+DELAY_MS_MAX = 60_000
+
+
+class Refused(Exception):
+    """A request on the control socket cannot be carried out now.  The text says why."""
+
+
+def named(lab: Lab, names: Sequence[str]) -> list[Member]:
+    """Return the members with these names.  The name of a cluster stands for all its nodes.  Raises Refused."""
+    for name in names:
+        if name not in lab.members and name not in lab.servers:
+            raise Refused(f"no server is called {name!r}; there is {', '.join(lab.members) or 'none yet'}")
+    return [member for member in lab.members.values() if member.name in names or member.server.name in names]
+
+
+def _names(members: Sequence[Member]) -> str:
+    return listed([member.name for member in members])
+
+
+# Processes
+
+
+async def kill(lab: Lab, members: Sequence[Member]) -> list[str]:
+    lab.log.info("Killed %s with SIGKILL", _names(members), extra={"event": "killed"})
+    for member in members:
+        member.child.kill()
+        member.killed = True
+        member.note_end()
+    return [f"{member.name}: gone, {ending(member.child.exit_code)}" for member in members]
+
+
+async def stop(lab: Lab, members: Sequence[Member]) -> list[str]:
+    for member in members:  # one after the other, so that each can hand over its work
+        lab.log.info("Asked %s to stop, with SIGTERM", member.name, extra={"event": "stopped"})
+        await member.stop()
+    return [f"{member.name}: gone, {ending(member.child.exit_code)}" for member in members]
+
+
+async def pause(lab: Lab, members: Sequence[Member]) -> list[str]:
+    lab.log.info("Paused %s with SIGSTOP", _names(members), extra={"event": "paused"})
+    for member in members:
+        member.child.pause()
+    return [f"{member.name}: paused; its clients wait" for member in members]
+
+
+async def resume(lab: Lab, members: Sequence[Member]) -> list[str]:
+    lab.log.info("Resumed %s", _names(members), extra={"event": "resumed"})
+    for member in members:
+        member.child.resume()
+    return [f"{member.name}: resumed" for member in members]
+
+
+SIGNALS = {"kill": kill, "stop": stop, "pause": pause, "resume": resume}
+"""The actions that need running processes."""
+
+
+# Links
+
+
+def cut(lab: Lab, members: Sequence[Member]) -> list[str]:
+    """Cut the members off from the rest of their clusters.  If they are a whole cluster, cut it into single nodes."""
+    lines = []
+    for nodes in _by_cluster(lab, members):
+        server, links, names = nodes[0].server, nodes[0].links, [node.name for node in nodes]
+        rest = [member for member in lab.members_of(server.name) if member not in nodes]
+        if server.plays_faults:
+            others = "all clients, lb among them"
+        else:
+            others = _names(rest) if rest else "each other"
+        lab.log.info("Cut %s off from %s", _names(nodes), others, extra={"event": "cut"})
+        for side in [names] if rest else [[name] for name in names]:
+            links.cut(side)
+        _tell_players(lab, nodes)
+        lines.append(f"{_names(nodes)}: cut off from {others}")
+    return lines
+
+
+def slow(lab: Lab, members: Sequence[Member], delay_ms: object) -> list[str]:
+    """Delay the links of the members by `delay_ms` in each direction."""
+    if type(delay_ms) is not int or not 0 < delay_ms <= DELAY_MS_MAX:
+        raise Refused(f"a delay is 1 to {DELAY_MS_MAX} ms")
+    for nodes in _by_cluster(lab, members):
+        lab.log.info("Delayed the links of %s by %d ms each way", _names(nodes), delay_ms, extra={"event": "slowed"})
+        nodes[0].links.slow([node.name for node in nodes], delay_ms)
+        _tell_players(lab, nodes)
+    return [f"{_names(members)}: {delay_ms} ms of delay each way"]
+
+
+def heal(lab: Lab, members: Sequence[Member]) -> list[str]:
+    """End the cuts and delays of the members."""
+    harmed = [member for member in members if member.name in member.links.sides | member.links.delays_ms]
+    if not harmed:
+        return ["nothing to heal"]
+    lab.log.info("Healed the links of %s", _names(harmed), extra={"event": "healed"})
+    for member in harmed:
+        member.links.heal([member.name])
+    _tell_players(lab, harmed)
+    return [f"{_names(harmed)}: healed"]
+
+
+def _by_cluster(lab: Lab, members: Sequence[Member]) -> list[list[Member]]:
+    """Return the members in a list for each server.  Raises Refused if the links of one of them cannot fail."""
+    clusters: dict[str, list[Member]] = {}
+    for member in members:
+        server = member.server
+        if not server.plays_faults and (not server.linked or len(lab.members_of(server.name)) == 1):
+            advice = f"`{mini()} pause {member.name}` makes it silent for its clients"
+            raise Refused(f"{server.name} is a single node, so it has no links to other nodes.\n{advice}")
+        if not server.plays_faults and not member.links.relayed:
+            raise Refused(f"{server.name} was started with --no-relays, so its links cannot fail")
+        clusters.setdefault(server.name, []).append(member)
+    return list(clusters.values())
+
+
+def _tell_players(lab: Lab, members: Sequence[Member]) -> None:
+    """Tell the members that play their faults themselves what these are now."""
+    for member in members:
+        if member.server.plays_faults:
+            row = member.row()
+            demo.order_faults(lab.data / member.name, row["cut"], row["slow_ms"])

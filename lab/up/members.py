@@ -1,0 +1,123 @@
+"""The state of a running lab: its servers, their processes, and the links between them."""
+
+import asyncio
+import logging
+import signal
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+from lab.processes.child import Child
+from lab.processes.forker import Forker
+from lab.processes.links import Links
+from lab.up.servers import Server
+
+STOP_DEADLINE_S = 10.0
+
+
+@dataclass
+class Member:
+    """One process of a server in the table."""
+
+    name: str
+    server: Server
+    port: int
+    child: Child
+    further: Mapping[str, int] = field(default_factory=dict)  # its other ports by name
+    expected: bool = True  # False after `mini stop` or `mini kill`, so that its end is not reported
+    ready: bool = False  # whether it has answered since its last start
+    killed: bool = False  # whether `mini kill` has ended it
+    links: Links = field(default_factory=Links)  # all nodes of its server share them
+
+    def start(self) -> None:
+        """Start the process, without waiting until it is ready.  Raises ChildError."""
+        self.links.set_running(self.name, True)
+        self.child.start()
+        self.expected, self.ready, self.killed = True, False, False
+
+    def note_end(self) -> None:
+        """Note that the process has ended."""
+        self.expected = False
+        self.links.set_running(self.name, False)
+
+    async def stop(self) -> None:
+        """Send SIGTERM, and SIGKILL if the process still runs after the deadline."""
+        self.expected = False
+        await self.child.stopped(STOP_DEADLINE_S)
+        self.note_end()
+
+    def ports(self) -> dict[str, int]:
+        """Return all ports of the process by their names: "port", its neighbours such as "port+1", and the further ones."""
+        neighbours = {f"port+{step}": self.port + step for step in range(1, self.server.ports_each)}
+        return {"port": self.port, **neighbours, **self.further}
+
+    def row(self) -> dict[str, Any]:
+        """Return what `mini ps` shows of this process."""
+        return {
+            "name": self.name,
+            "server": self.server.name,
+            "state": "starting" if self.child.state == "running" and not self.ready else self.child.state,
+            "port": self.port,
+            "other_ports": dict(self.further),
+            "address": f"127.0.0.1:{self.port}",
+            "pid": self.child.pid if self.child.running else None,
+            "connect": self.server.connect.format(port=self.port, **self.further),
+            "cut": self.name in self.links.sides,
+            "side": self.links.sides.get(self.name, 0),  # nodes of a cluster reach each other if this is equal
+            "slow_ms": self.links.delays_ms.get(self.name, 0),
+            "killed": self.killed,
+        }
+
+
+WAITING: dict[str, Any] = {
+    "state": "starting",
+    "port": None,
+    "other_ports": {},
+    "address": None,
+    "pid": None,
+    "connect": "",
+}
+"""The row of a process that waits for a server which it needs."""
+UNHARMED = {"cut": False, "side": 0, "slow_ms": 0, "killed": False}
+
+
+@dataclass
+class Lab:
+    """What the parts of the supervisor share."""
+
+    data: Path  # absolute
+    say: Callable[[str], None]  # prints a line in the terminal of `mini up`
+    log: logging.Logger  # writes the supervisor's events
+    on_offer: Callable[[], Sequence[Server]]  # returns all servers that the lab can grow by
+    forker: Forker | None = None
+    servers: dict[str, Server] = field(default_factory=dict)
+    members: dict[str, Member] = field(default_factory=dict)
+    ending: asyncio.Event = field(default_factory=asyncio.Event)
+    busy: asyncio.Lock = field(default_factory=asyncio.Lock)  # one change at a time
+
+    def members_of(self, server: str) -> list[Member]:
+        """Return the processes of a server."""
+        return [member for member in self.members.values() if member.server.name == server]
+
+    def rows(self) -> list[dict[str, Any]]:
+        """Return a row for each process, including those that still wait for their start."""
+        rows: list[dict[str, Any]] = []
+        for server in self.servers.values():
+            waiting = [{"name": name, "server": server.name, **WAITING, **UNHARMED} for name in server.names()]
+            rows += [member.row() for member in self.members_of(server.name)] or waiting
+        return rows
+
+    def log_of(self, name: str) -> Path:
+        return self.data / "logs" / f"{name}.log"
+
+    def added_mark(self, name: str) -> Path:
+        """Return the file that makes the next `mini up` start a node that was added to its cluster."""
+        return self.data / f"{name}.added"
+
+
+def ending(exit_code: int | None) -> str:
+    """Return words that say how a process ended."""
+    if exit_code is None or exit_code >= 0:
+        return f"exit code {exit_code}"
+    return f"by {signal.Signals(-exit_code).name}"

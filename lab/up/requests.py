@@ -1,0 +1,108 @@
+"""Carries out one request to a running lab: it checks the names, starts what is missing, or passes on to actions.py."""
+
+import asyncio
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from typing import Any
+
+from lab.processes.child import ChildError
+from lab.up import actions, control
+from lab.up.actions import Refused
+from lab.up.members import Lab, Member
+from lab.up.overview import listed, mini
+from lab.up.servers import with_dependencies
+from lab.up.starting import Start
+
+CUT_PATIENCE_S = 3.0
+"""How long `mini start` waits for a node that is cut off.  Such a node may become ready only after `mini heal`."""
+
+
+async def carry_out(usual: Start, action: str, names: Sequence[str], details: Mapping[str, Any]) -> list[str]:
+    """Return lines that say what was done.  Raises Refused, ChildError, ProjectError, OSError.
+
+    usual      how the lab's first servers were started
+    details    `delay_ms` for the action "slow"; `ports`, `strict_ports` and `relays` for "up"
+    """
+    lab, lines = usual.lab, list[str]()
+    if action not in control.ACTIONS:
+        raise Refused(f"cannot {action}; can {', '.join(control.ACTIONS)}")
+    if not names and action != "heal":
+        raise Refused(f"cannot {action} without a name")
+    start = replace(usual, say=lines.append, **(details if action == "up" else {}))
+
+    async with lab.busy:
+        _refuse_if_ending(lab)
+        if action in ("up", "start"):
+            await _grow(start, names)
+        members = actions.named(lab, names or list(lab.servers))
+        running = [member for member in members if member.child.running]
+        match action:
+            case "cut":
+                return actions.cut(lab, members)
+            case "slow":
+                return actions.slow(lab, members, details.get("delay_ms"))
+            case "heal":
+                return actions.heal(lab, members)
+            case "kill" | "stop" | "pause" | "resume":
+                if not running:
+                    raise Refused(f"{listed(names)}: {'does' if len(names) == 1 else 'do'} not run")
+                return await actions.SIGNALS[action](lab, running)
+            case "restart":
+                lines += await actions.stop(lab, running)
+            case "start" if running == members and not lines:
+                raise Refused(_why_nothing_starts(names, members))
+        _refuse_if_ending(lab)
+        dead = [member for member in members if not member.child.running]
+        for member in dead:
+            lab.log.info("Started %s", member.name, extra={"event": "started"})
+            member.start()
+
+    # The lock is free again, because these nodes may need a `start` or a `heal` of others to become ready.
+    await _until_ready(start, dead)
+    _refuse_if_ending(lab)
+    return lines + [f"{member.name}: started{'' if member.ready else ', and waits to be healed'}" for member in dead]
+
+
+async def _grow(start: Start, names: Sequence[str]) -> None:
+    """Start the named servers that the lab does not have yet, and add the named further nodes to its clusters."""
+    lab = start.lab
+    spare = {name: server for server in lab.servers.values() for name in server.spare_names()}
+    others = [name for name in names if name not in lab.servers and name not in spare]
+    new = [each for each in with_dependencies(others, lab.on_offer() if others else ()) if each.name not in lab.servers]
+    actions.named(lab, [name for name in others if all(name != server.name for server in new)])
+    for name in start.ports.keys() & lab.servers.keys() & set(names) if start.strict_ports else ():
+        if start.ports[name] not in (0, port := lab.members_of(name)[0].port):
+            raise Refused(f"{name}: has port {port} in this lab, and --strict-ports asks for {start.ports[name]}")
+
+    if new:
+        try:
+            await start.servers(new)
+        except (ChildError, OSError):
+            for server in new:
+                await start.remove(server.name)
+                del lab.servers[server.name]
+            raise
+    for name in filter(spare.__contains__, names):
+        if name not in lab.members:
+            start.add_node(spare[name], name)
+        lab.added_mark(name).touch()
+
+
+async def _until_ready(start: Start, members: Sequence[Member]) -> None:
+    """Wait until the members answer.  If one is cut off, the waiting soon goes on in the background."""
+    waiting = asyncio.create_task(start.until_ready(members))
+    waiting.add_done_callback(lambda _: waiting.cancelled() or waiting.exception())  # the watch reports a late death
+    await asyncio.wait([waiting], timeout=CUT_PATIENCE_S if any(member.row()["cut"] for member in members) else None)
+    if waiting.done():
+        waiting.result()
+
+
+def _why_nothing_starts(names: Sequence[str], members: Sequence[Member]) -> str:
+    if paused := [member.name for member in members if member.child.state == "paused"]:
+        return f"{listed(paused)}: paused; `{mini()} resume {' '.join(paused)}` ends that"
+    return f"{listed(names)}: {'runs' if len(names) == 1 else 'run'} already"
+
+
+def _refuse_if_ending(lab: Lab) -> None:
+    if lab.ending.is_set():
+        raise Refused("`mini up` is stopping")

@@ -1,0 +1,199 @@
+"""How the servers of a lab start: all at once, except that each waits for those that it needs.
+
+    choose ports ── tell each node where to dial the others ── start the nodes ── wait until they answer ── prepare
+
+A port that was free a moment ago can be lost to another program.  The node then ends with PORT_TAKEN, and its server
+starts again on other ports.
+"""
+
+import asyncio
+from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+from itertools import count
+from typing import Any
+
+from lab.processes import demo
+from lab.processes.child import PORT_TAKEN, Child, ChildError, free_ports
+from lab.processes.forker import ForkedChild
+from lab.processes.links import Links
+from lab.up.members import Lab, Member
+from lab.up.overview import listed
+from lab.up.servers import ALL_SERVERS, Server
+
+
+@dataclass
+class Start:
+    """One order to start servers, from `mini up` or `mini start`.  Its methods raise ChildError and OSError."""
+
+    lab: Lab
+    say: Callable[[str], None]
+    ports: Mapping[str, int] = field(default_factory=dict)  # they override the table; 0 lets the kernel choose
+    strict_ports: bool = False  # whether a taken port is an error
+    relays: bool = True
+
+    async def servers(self, servers: Sequence[Server]) -> None:
+        """Start servers that the lab does not have yet, and return when they are ready or the lab is ending."""
+        lab, now = self.lab, asyncio.get_running_loop().time
+        ready, since = {server.name: asyncio.Event() for server in servers}, now()
+
+        async def start(server: Server) -> None:
+            for needed in ready.keys() & server.beside:
+                await ready[needed].wait()
+            if not lab.ending.is_set():
+                await self._until_server_is_ready(server)
+            if not lab.ending.is_set():
+                members = lab.members_of(server.name)
+                await server.prepare(members[0].ports())
+                ports = ", ".join(str(member.port) for member in members)
+                self.say(f"{server.name}: ready on port{'s' * (len(members) > 1)} {ports} after {now() - since:.1f} s")
+            ready[server.name].set()
+
+        lab.servers |= {server.name: server for server in servers}
+        self.say(f"{', '.join(ready)}: starting ...")
+        await _together(map(start, servers))
+
+    def add_node(self, server: Server, name: str) -> Member:
+        """Give a further node of a cluster its ports and its folder, and return it.  It is not started yet."""
+        first, step = self.lab.members_of(server.name)[0], server.number_of(name) - 1
+        port = self._free(name, first.port + step * server.ports_each, server.ports_each)
+        further = {purpose: self._free(name, wanted + step, 1) for purpose, wanted in first.further.items()}
+        member = self._place(server, name, port, further, first.links)
+        self._give_command(member)
+        return member
+
+    async def until_ready(self, members: Sequence[Member]) -> None:
+        """Wait for all members at once, since the nodes of a cluster wait for each other."""
+        await _together(map(self._until_ready, members))
+
+    async def remove(self, server: str) -> None:
+        """Stop a server whose start has failed, and take it out of the lab."""
+        members = self.lab.members_of(server)
+        await asyncio.gather(*(member.stop() for member in members))
+        for member in members:
+            member.links.close()
+            del self.lab.members[member.name]
+
+    async def _until_server_is_ready(self, server: Server) -> None:
+        wanted = self.ports.get(server.name, server.port)
+        while True:
+            members = self._place_all(server, wanted)
+            self.lab.log.info("Started %s", listed([member.name for member in members]), extra={"event": "started"})
+            for member in members:
+                member.start()
+            try:
+                return await self.until_ready(members)
+            except ChildError:
+                if all(member.child.exit_code != PORT_TAKEN for member in members) or (wanted and self.strict_ports):
+                    raise
+                await self.remove(server.name)
+                wanted = members[0].port + 1 if wanted else 0
+
+    # Ports, folders and commands
+
+    def _place_all(self, server: Server, wanted: int) -> list[Member]:
+        """Return the members of a server on neighbouring ports, including the nodes that an earlier run has added."""
+        self._check_size(server)
+        port = self._free(server.name, wanted, server.nodes * server.ports_each)
+        firsts = {
+            purpose: self._free(server.name, first if wanted else 0, server.nodes, is_main=False)
+            for purpose, first in server.further
+        }
+        links = Links(self.relays)
+        for step, name in enumerate(server.names()):
+            further = {purpose: first + step for purpose, first in firsts.items()}
+            self._place(server, name, port + step * server.ports_each, further, links)
+        for member in self.lab.members_of(server.name):
+            self._give_command(member)
+        for name in server.spare_names():
+            if self.lab.added_mark(name).exists():
+                self.add_node(server, name)
+        return self.lab.members_of(server.name)
+
+    def _check_size(self, server: Server) -> None:
+        """Refuse another number of nodes for a cluster that cannot grow: two different majorities could be formed."""
+        data, mark = self.lab.data, self.lab.data / f"{server.name}.nodes"
+        if server.linked and not server.nodes_max and not server.folders:
+            usual = next((each.nodes for each in ALL_SERVERS if each.name == server.name), server.nodes)
+            before = mark.read_text().strip() if mark.exists() else str(usual)
+            if before != str(server.nodes) and any(data.glob(f"{server.name}-[0-9]")):
+                advice = f"to begin again with {server.nodes}, delete {data}/{server.name}-[0-9]"
+                raise ChildError(f"{server.name}: was founded with {before} nodes; {advice}")
+            mark.write_text(f"{server.nodes}\n")
+
+    def _free(self, name: str, wanted: int, size: int, is_main: bool = True) -> int:
+        """Return the first of `size` free ports from `wanted` on.  The ports of the lab's dead nodes are not free."""
+        promised = {port for member in self.lab.members.values() for port in member.ports().values()}
+        port = free_ports(wanted, size)
+        while not promised.isdisjoint(range(port, port + size)):
+            port = free_ports(port + 1 if wanted else 0, size)
+        if wanted and port != wanted:
+            which = f"port {wanted}" if size == 1 else f"a port from {wanted} to {wanted + size - 1}"
+            if self.strict_ports:
+                raise ChildError(f"{name}: {which} is taken, and --strict-ports allows no other")
+            if is_main:
+                self.say(f"{name}: port {wanted} is taken, using {port}")
+        return port
+
+    def _place(self, server: Server, name: str, port: int, further: Mapping[str, int], links: Links) -> Member:
+        lab, log = self.lab, self.lab.log_of(name)
+        child = ForkedChild(name, log, lab.forker, server.modules) if lab.forker else Child(name, [], log)
+        member = lab.members[name] = Member(name, server, port, child, further, expected=False, links=links)
+        links.place(name, member.ports())
+        return member
+
+    def _give_command(self, member: Member) -> None:
+        """Create the folder of a member, and set its command.  The other nodes of its cluster must have their ports."""
+        server, names = member.server, [*member.server.names(), *member.server.spare_names()]
+        number, folder = server.number_of(member.name), self.lab.data / server.folder_of(member.name)
+        folder.mkdir(parents=True, exist_ok=True)
+        if server.plays_faults:
+            demo.order_faults(folder)
+
+        def dial(other: int, port_name: str) -> int:
+            return member.links.dial(member.name, names[other - 1], port_name) if other <= len(names) else 0
+
+        # A command counts its own ports from those of the first node.
+        port = member.port - (number - 1) * server.ports_each
+        further = {purpose: own - (number - 1) for purpose, own in member.further.items()}
+        beside = [each.port for other in server.beside for each in self.lab.members_of(other)]
+        member.child.command = server.command_of(number, port, folder, beside, further, dial)
+
+    # Waiting
+
+    async def _until_ready(self, member: Member) -> None:
+        """Wait until a member answers, or until Ctrl-C.
+
+        If the member refuses its own folder for good, it is started once more with an empty one.
+        """
+        server, child, ending = member.server, member.child, self.lab.ending
+        wait = partial(
+            child.until_ready, lambda: ending.is_set() or server.answers(member.port), server.start_deadline_s
+        )
+        try:
+            await wait()
+        except ChildError:
+            if child.running or not server.folder_is_spent or server.folder_is_spent not in child.last_lines():
+                raise
+            self._set_folder_aside(member.name)
+            member.start()
+            await wait()
+        member.ready = not ending.is_set()
+
+    def _set_folder_aside(self, name: str) -> None:
+        """Give a node that has left its cluster an empty folder.  Otherwise it would stop every later `mini up`."""
+        folder = self.lab.data / name
+        aside = next(path for number in count(1) if not (path := self.lab.data / f"{name}.left-{number}").exists())
+        folder.rename(aside)
+        folder.mkdir()
+        self.say(f"{name}: is no longer a member, and joins as a new node; its old folder is {aside}")
+
+
+async def _together(jobs: Iterable[Coroutine[Any, Any, None]]) -> None:
+    """Run the jobs at once.  The first failure cancels the others, and is raised."""
+    try:
+        async with asyncio.TaskGroup() as group:
+            for job in jobs:
+                group.create_task(job)
+    except ExceptionGroup as failures:
+        raise failures.exceptions[0] from None
