@@ -29,6 +29,7 @@ CLIENTS = {
     "kv": "lab.up.traffic.kv.KeyValueStore",
     "ratelimit": "lab.up.traffic.ratelimit.RateLimiter",
     "lb": "lab.up.traffic.lb.LoadBalancer",
+    "redis-ha": "lab.up.traffic.redis_ha.RedisWithSentinels",
 }
 """The client of each server.  Its module is imported when the traffic first needs it."""
 VERBS = ("start", "stop", "status", "check", "remove")

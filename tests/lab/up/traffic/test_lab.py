@@ -1,0 +1,288 @@
+"""The traffic against one whole lab, in which orders are really lost and doubled.
+
+The lab's files are small, and it cleans them often.  Most tests run a Traffic of their own, which sends faster.
+"""
+
+import asyncio
+import json
+import os
+import subprocess
+import sys
+from contextlib import asynccontextmanager, suppress
+from dataclasses import replace
+from unittest.mock import ANY
+
+import httpx
+import pika
+import pytest
+import redis
+from confluent_kafka import TopicPartition
+from confluent_kafka.admin import AdminClient
+
+from lab.processes.child import python_path
+from lab.status import kafka as kafka_status
+from lab.up import control
+from lab.up.traffic import CLIENTS, Traffic, kafka, kv
+from lab.up.traffic.flow import Pace
+from lab.up.traffic.ledger import order, orders_in
+from tests.lab.waiting import until
+
+STORES = ("redis", "kafka", "rabbit", "kv")
+FAST = Pace(rate=50, retry_s=0.05, check_s=20)
+PROJECT = """
+[redis]
+settings = { auto-aof-rewrite-min-size = "2kb" }
+[kafka.settings]
+log.retention.check.interval.ms = 200
+log.segment.delete.delay.ms = 0
+offsets.topic.num.partitions = 1
+group.initial.rebalance.delay.ms = 0
+[kv]
+settings = { file-size = "4kb", failure-timeout = "1s", hint-interval = "200ms" }
+[rabbit]
+[ratelimit]
+[demo]
+[lb]
+"""
+
+
+class Lab:
+    """A `mini up -d` in `folder`."""
+
+    def __init__(self, folder):
+        self.folder, self.data, self.rows = folder, folder / "data", []
+
+    def mini(self, *words):
+        command = [sys.executable, "-m", "cli.main", *words]
+        environment = {"PYTHONPATH": python_path(), "PATH": os.environ["PATH"]}
+        return subprocess.run(command, cwd=self.folder, env=environment, capture_output=True, text=True, timeout=120)
+
+    def ask(self, action, name=""):
+        answer = control.ask(self.data, action, name)
+        assert answer["ok"], answer["text"]
+        self.rows[:] = answer.get("servers", self.rows)
+        return answer
+
+    async def act(self, action, name=""):
+        await asyncio.to_thread(self.ask, action, name)
+
+    def nodes(self, server):
+        return [row for row in self.rows if row["server"] == server]
+
+    def http(self, server, port=""):
+        node = self.nodes(server)[0]
+        number = node["other_ports"][port] if port else node["port"]
+        return httpx.Client(base_url=f"http://127.0.0.1:{number}", auth=("guest", "guest"), timeout=20, trust_env=False)
+
+    def redis(self):
+        return redis.Redis("127.0.0.1", self.nodes("redis")[0]["port"])
+
+    def kafka(self):
+        return AdminClient({"bootstrap.servers": self.nodes("kafka")[0]["address"], "log_level": 0})
+
+    def kafka_status(self):
+        return kafka_status.read([node["address"] for node in self.nodes("kafka")], patience_s=5)
+
+    def rabbit(self, virtual_host):
+        return pika.BlockingConnection(
+            pika.ConnectionParameters("127.0.0.1", self.nodes("rabbit")[0]["port"], virtual_host)
+        )
+
+
+@pytest.fixture(scope="module")
+def lab(tmp_path_factory):
+    lab = Lab(tmp_path_factory.mktemp("traffic"))
+    (lab.folder / "mini.toml").write_text(PROJECT)
+    try:
+        started = lab.mini("up", "-d", *(f"--port={server}=0" for server in (*STORES, "ratelimit", "demo", "lb")))
+        assert started.returncode == 0, started.stdout + started.stderr
+        lab.ask("ps")
+        yield lab
+    finally:
+        if control.is_held(lab.data):
+            control.ask(lab.data, "kill", " ".join(row["name"] for row in lab.rows))
+            lab.mini("down")
+
+
+async def eventually(condition):
+    await asyncio.to_thread(until, condition, 60)
+
+
+async def acknowledges(traffic, count):
+    """Wait until each server has acknowledged `count` more orders."""
+    goals = {server: figures["acknowledged"] + count for server, figures in traffic.status()["servers"].items()}
+    async with asyncio.timeout(60):
+        while any(traffic.status()["servers"][server]["acknowledged"] < goal for server, goal in goals.items()):  # noqa: ASYNC110
+            await asyncio.sleep(0.02)
+
+
+async def checked(traffic, *fields):
+    """Check, and return some fields of the result for each server."""
+    servers = (await traffic.act("check"))["servers"]
+    return {server: tuple(figures["check"][field] for field in fields) for server, figures in servers.items()}
+
+
+@asynccontextmanager
+async def sending(lab, folder, servers, pace=FAST):
+    """Yield a running Traffic with a name of its own, and that name."""
+    traffic = Traffic(folder, lambda: [row for row in lab.rows if row["server"] in servers], pace)
+    try:
+        name = (await traffic.act("start"))["name"]
+        await acknowledges(traffic, 30)
+        yield traffic, name
+    finally:
+        await traffic.stop()
+        await lab.act("heal")
+
+
+def test_the_commands_run_traffic_on_all_servers_and_leave_nothing_but_the_users_data(lab):
+    def everything():
+        with lab.http("kv") as store, lab.http("rabbit", "management") as rabbit, lab.http("ratelimit") as limiter:
+            state = lab.kafka_status()
+            return {
+                "keys": sorted(lab.redis().keys()),
+                "topics and groups": [each["name"] for each in state["topics"] + state["groups"]],
+                "virtual hosts": [each["name"] for each in rabbit.get("/api/vhosts").json()],
+                "buckets": store.get("/buckets?buckets=true").json(),
+                "the user's cart": store.get("/buckets/traffic/keys/cart-0").text,
+                "the user's limits": [
+                    each["remaining"] for each in limiter.get("/limits/ip=127.0.0.1").json()["limits"]
+                ],
+            }
+
+    def figures():
+        return lab.ask("traffic", "status")["traffic"]["servers"]
+
+    lab.redis().set("traffic:orders", "the user's")
+    with lab.http("kv") as store:
+        store.put("/buckets/traffic/keys/cart-0", content="the user's").raise_for_status()
+    before = everything()
+    assert "No traffic has run yet" in lab.mini("traffic", "check").stdout
+
+    name = json.loads(lab.mini("traffic", "start", "--json").stdout)["name"]
+    until(
+        lambda: all(each["acknowledged"] > 10 for each in figures().values()) and figures()["ratelimit"]["limited"], 60
+    )
+    until(lambda: any(group["members"] and group["lag"] for group in lab.kafka_status()["groups"]), 60)
+    assert figures().keys() == CLIENTS.keys() - {"redis-ha"}
+    assert everything()["the user's limits"] == before["the user's limits"]
+    assert lab.mini("traffic", "check").stdout.count("Nothing was lost.") == len(STORES)
+
+    # A dead server has lost nothing, but its data cannot be removed.
+    lab.ask("kill", "redis")
+    result = lab.mini("traffic", "check")
+    assert (result.returncode, "cannot be read now: redis does not run" in result.stdout) == (3, True)
+    assert "is still in redis (redis does not run)" in lab.mini("traffic", "remove").stderr
+    lab.ask("start", "redis")
+    until(lambda: lab.mini("traffic", "remove").returncode == 0, 60)  # the limiter needs a moment to find Redis again
+    assert everything() == before
+    with lab.http("kv") as store:
+        assert store.get(f"/buckets/{name}/props").json()["props"]["allow_mult"] is False
+
+
+async def test_a_check_counts_exactly_the_orders_that_were_taken_away_or_stored_again(lab, tmp_path):
+    async with sending(lab, tmp_path, STORES) as (traffic, name):
+        assert await checked(traffic, "verdict") == dict.fromkeys(STORES, ("ok",))
+        await traffic.stop()
+        doubled = await checked(traffic, "doubled")
+
+        # Order 25 is stored again, and then some early orders are deleted through other clients.
+        for flow in traffic._flows.values():
+            async with flow._client() as client:
+                await client.open()
+                await client.send(25)
+        lab.redis().hdel(f"{name}:orders", order(1), order(2))
+        admin = lab.kafka()
+        admin.delete_records([TopicPartition(name, 0, 1)]).popitem()[1].result(20)
+        with lab.rabbit(name) as connection:
+            assert connection.channel().basic_get("archive", auto_ack=True)[2] == order(0)
+        with lab.http("kv") as store:
+            store.delete(f"/buckets/{name}/keys/cart-0?r=all&w=all").raise_for_status()
+
+        await traffic.start()
+        await acknowledges(traffic, 5)
+        assert await checked(traffic, "verdict", "lost_numbers", "unreadable") == {
+            "redis": ("lost", [1, 2], 0),
+            "kafka": ("lost", [ANY], 0),
+            "rabbit": ("lost", [0], 0),
+            "kv": ("lost", list(range(20)), 0),
+        }
+        more = {server: count - doubled[server][0] for server, (count,) in (await checked(traffic, "doubled")).items()}
+        assert more == {"redis": 1, "kafka": 1, "rabbit": 1, "kv": 0}
+
+
+async def test_a_message_that_another_client_holds_is_not_lost(lab, tmp_path):
+    async with sending(lab, tmp_path, ["rabbit"]) as (traffic, name):
+        await traffic.stop()
+        with lab.rabbit(name) as connection:
+            connection.channel().basic_get("archive")
+            assert await checked(traffic, "verdict", "unreadable") == {"rabbit": ("unreadable", 1)}
+        assert await checked(traffic, "verdict") == {"rabbit": ("ok",)}
+
+
+async def test_an_order_that_is_sent_again_to_a_frozen_server_is_doubled(lab, tmp_path):
+    async with sending(lab, tmp_path, ["redis"], Pace(rate=200, patience_s=0.2, retry_s=0.01)) as (traffic, _):
+        failed = traffic.status()["servers"]["redis"]["failed"]
+        await lab.act("pause", "redis")
+        await eventually(lambda: traffic.status()["servers"]["redis"]["failed"] > failed + 1)
+        await lab.act("resume", "redis")
+        await eventually(lambda: traffic.status()["servers"]["redis"]["doubled"])
+        assert traffic.status()["servers"]["redis"]["longest_outage_s"] >= 0.4
+
+
+async def test_both_sides_of_a_cut_take_orders_and_none_is_called_lost(lab, tmp_path):
+    async with sending(lab, tmp_path, ["kv"]) as (traffic, name):
+        await lab.act("cut", "kv-1 kv-2")
+        await acknowledges(traffic, 60)
+        await eventually(lambda: not traffic.status()["servers"]["kv"]["error"])
+        await acknowledges(traffic, 40)
+        assert await checked(traffic, "lost") == {"kv": (0,)}
+        await traffic.stop()
+        await lab.act("heal")
+        with lab.http("kv") as store:
+            carts = [f"/buckets/{name}/keys/cart-{cart}" for cart in range(kv.CARTS)]
+            await eventually(lambda: any(store.get(cart).status_code == 300 for cart in carts))
+        async with asyncio.timeout(60):
+            while (result := await checked(traffic, "verdict")) != {"kv": ("ok",)}:
+                assert result == {"kv": ("unreadable",)}
+
+
+async def test_what_a_former_leader_lacks_is_not_called_lost(lab, tmp_path):
+    async with sending(lab, tmp_path, ["kafka"]) as (traffic, name):
+        await lab.act("cut", "kafka-1")
+
+        def has_failed_over():
+            state = kafka_status.read([node["address"] for node in lab.nodes("kafka")[1:]], patience_s=5, topic=name)
+            return all(1 not in partition["isr"] for partition in state["partitions"])
+
+        await eventually(has_failed_over)
+        await eventually(lambda: not traffic.status()["servers"]["kafka"]["error"])
+        await acknowledges(traffic, 30)
+        assert await checked(traffic, "verdict") == {"kafka": ("ok",)}
+        await traffic.stop()
+        for node in lab.nodes("kafka")[1:]:
+            node["state"] = "paused"  # so the check asks only kafka-1 who leads
+        assert await checked(traffic, "verdict", "lost") == {"kafka": ("unreadable", 0)}
+
+
+async def test_old_orders_leave_the_servers_and_their_disks(lab, tmp_path, monkeypatch):
+    """Time is shortened: 20 orders are kept instead of 600.  minirabbit's files have a fixed size, so its queue is read."""
+    monkeypatch.setitem(kafka.CONFIGS, "segment.ms", "200")
+    monkeypatch.setattr(kv, "CARTS", 2)
+    (tmp_path / "traffic.name").write_text("traffic-000000 6\n")
+    first = 7 * 10**9
+
+    def oldest_on_disk(pattern):
+        numbers = []
+        for path in lab.data.glob(pattern):
+            with suppress(OSError):
+                numbers += [number - first for number in orders_in(path.read_bytes()) if number >= first]
+        return min(numbers, default=-1)
+
+    async with sending(lab, tmp_path, STORES, replace(FAST, rate=100, kept=20)) as (traffic, name):
+        for pattern in ("redis/*/*", f"kafka-*/{name}-*/*", "kv-*/bitcask/*.data"):
+            await eventually(lambda pattern=pattern: oldest_on_disk(pattern) > 100)
+        await traffic.stop()
+        assert await checked(traffic, "verdict") == await checked(traffic, "verdict") == dict.fromkeys(STORES, ("ok",))
+        with lab.rabbit(name) as connection:
+            assert orders_in(connection.channel().basic_get("archive")[2])[0] > first + 50
