@@ -8,9 +8,9 @@ from typing import Any
 import click
 
 from cli.addresses import json_option
+from cli.up import asked, data_option
 from cli.words import Group
 from lab import terminal
-from lab.up import control, finding
 from lab.up.overview import mini
 
 EPILOG = """
@@ -34,19 +34,10 @@ def add_verb(verb: str, doc: str) -> None:
     """Add the command that asks the lab's traffic to do `verb`."""
 
     @traffic.command(verb, help=doc)
-    @click.option(
-        "--data",
-        type=click.Path(file_okay=False, path_type=Path),
-        help="The lab's folder.  [default: the lab in this folder or above it]",
-    )
+    @data_option
     @json_option
-    def command(data: Path | None, as_json: bool) -> None:
-        if not (data := data or finding.running_lab()):
-            raise click.ClickException(f"no lab runs in this folder or above it; `{mini()} up -d` starts one")
-        try:
-            answer = control.ask(data, "traffic", verb)
-        except control.NotRunning as error:
-            raise click.ClickException(str(error)) from None
+    def command(data: Path, as_json: bool) -> None:
+        answer = asked(data, "traffic", verb)
         if not answer["ok"]:
             raise click.ClickException(terminal.printable(answer["text"]))
         status = answer["traffic"]

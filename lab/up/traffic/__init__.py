@@ -88,9 +88,9 @@ class Traffic:
     async def remove(self) -> None:
         """Stop, and delete the traffic's data, also that of earlier runs of the lab.  Raises OSError if some is left."""
         await self.stop()
-        if self._flows or self._file.exists():
-            await self._add_flows()
-        flows, self._flows = self._flows, {}
+        if self._file.exists():
+            await self._add_flows(also_starting=True)
+        flows, self._flows, self._name = self._flows, {}, ""
         errors = await asyncio.gather(*(flow.remove() for flow in flows.values()))
         if left := [f"{server} ({error})" for server, error in zip(flows, errors, strict=True) if error]:
             raise OSError(f"the traffic's data is still in {', '.join(left)}; remove it again when all nodes answer")
@@ -106,13 +106,13 @@ class Traffic:
                 await asyncio.sleep(JOIN_S)
                 await self._add_flows()
 
-    async def _add_flows(self) -> None:
-        """Make a flow for each server that has none.  A server that is still starting gets its flow later."""
-        if not self._flows:
+    async def _add_flows(self, also_starting: bool = False) -> None:
+        """Make a flow for each server that has none.  Usually, a server that is still starting gets its flow later."""
+        if not self._name:
             self._begin_run()
         for server, path in CLIENTS.items():
             nodes = partial(self._nodes, server)
-            if server not in self._flows and nodes() and all(node["state"] != "starting" for node in nodes()):
+            if server not in self._flows and any(also_starting or node["state"] != "starting" for node in nodes()):
                 module, _, name = path.rpartition(".")
                 client = getattr(await asyncio.to_thread(import_module, module), name)
                 self._flows[server] = Flow(client, self._name, nodes, self._run * ORDERS_EACH_RUN, self._pace)
@@ -124,5 +124,6 @@ class Traffic:
         """Read or draw the traffic's name, and count this run.  Its orders get higher numbers than all earlier ones."""
         text = self._file.read_text(errors="replace") if self._file.exists() else ""
         known = re.fullmatch(r"(traffic-[0-9a-f]{6}) (\d{1,6})\n", text)
-        self._name, self._run = (known[1], int(known[2]) + 1) if known else (f"traffic-{secrets.token_hex(3)}", 0)
-        self._file.write_text(f"{self._name} {self._run}\n")
+        name, run = (known[1], int(known[2]) + 1) if known else (f"traffic-{secrets.token_hex(3)}", 0)
+        self._file.write_text(f"{name} {run}\n")
+        self._name, self._run = name, run

@@ -208,13 +208,21 @@ class Flow:
         }
 
     async def remove(self) -> str:
-        """Delete the traffic's data in the server.  Return why that has failed, or an empty text."""
-        try:
-            async with asyncio.timeout(self._pace.check_s), self._client() as client:
-                await client.remove()
-        except Exception as error:
-            return reason(error)
-        return ""
+        """Delete the traffic's data in the server, trying for a while.  Return why that has failed, or an empty text."""
+        why = reason(TimeoutError())
+        with suppress(TimeoutError):
+            async with asyncio.timeout(self._pace.check_s):
+                while True:
+                    try:
+                        async with self._client() as client:
+                            await client.remove()
+                        return ""
+                    except ConnectionRefusedError as error:
+                        return reason(error)
+                    except Exception as error:
+                        why = reason(error)
+                        await asyncio.sleep(self._pace.retry_s)
+        return why
 
 
 def reason(error: Exception) -> str:

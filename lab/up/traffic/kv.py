@@ -74,7 +74,7 @@ class KeyValueStore(Client):
     async def remove(self) -> None:
         """Delete the carts and the bucket's properties.  All nodes take part, or one could keep a cart as a hint."""
         await self.open()
-        for node in self.nodes():
+        for node in self.nodes() * 2:  # a last write may still have been on its way
             for cart in range(CARTS):
                 read = await self._get(node, cart, "local=true")
                 if read.status != NOT_FOUND:

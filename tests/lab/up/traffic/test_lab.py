@@ -16,9 +16,11 @@ import httpx
 import pika
 import pytest
 import redis
+from click.testing import CliRunner
 from confluent_kafka import TopicPartition
 from confluent_kafka.admin import AdminClient
 
+from cli.main import main
 from lab.processes.child import python_path
 from lab.status import kafka as kafka_status
 from lab.up import control
@@ -38,11 +40,10 @@ log.segment.delete.delay.ms = 0
 offsets.topic.num.partitions = 1
 group.initial.rebalance.delay.ms = 0
 [kv]
-settings = { file-size = "4kb", failure-timeout = "1s", hint-interval = "200ms" }
+settings = { file-size = "4kb", failure-timeout = 1, hint-interval = 0.2 }
 [rabbit]
 [ratelimit]
-[demo]
-[lb]
+settings = { store-timeout-ms = 5000 }
 """
 
 
@@ -56,6 +57,9 @@ class Lab:
         command = [sys.executable, "-m", "cli.main", *words]
         environment = {"PYTHONPATH": python_path(), "PATH": os.environ["PATH"]}
         return subprocess.run(command, cwd=self.folder, env=environment, capture_output=True, text=True, timeout=120)
+
+    def traffic(self, *words):
+        return CliRunner().invoke(main, ["traffic", *words, "--data", str(self.data)])
 
     def ask(self, action, name=""):
         answer = control.ask(self.data, action, name)
@@ -94,7 +98,7 @@ def lab(tmp_path_factory):
     lab = Lab(tmp_path_factory.mktemp("traffic"))
     (lab.folder / "mini.toml").write_text(PROJECT)
     try:
-        started = lab.mini("up", "-d", *(f"--port={server}=0" for server in (*STORES, "ratelimit", "demo", "lb")))
+        started = lab.mini("up", "-d", *(f"--port={server}=0" for server in (*STORES, "ratelimit")))
         assert started.returncode == 0, started.stdout + started.stderr
         lab.ask("ps")
         yield lab
@@ -155,26 +159,27 @@ def test_the_commands_run_traffic_on_all_servers_and_leave_nothing_but_the_users
 
     lab.redis().set("traffic:orders", "the user's")
     with lab.http("kv") as store:
-        store.put("/buckets/traffic/keys/cart-0", content="the user's").raise_for_status()
+        store.put("/buckets/traffic/keys/cart-0", json="the user's").raise_for_status()
     before = everything()
-    assert "No traffic has run yet" in lab.mini("traffic", "check").stdout
+    assert "No traffic has run yet" in lab.traffic("check").stdout
 
-    name = json.loads(lab.mini("traffic", "start", "--json").stdout)["name"]
+    name = json.loads(lab.traffic("start", "--json").stdout)["name"]
+    assert lab.mini("up", "-d", "lb", "--port=lb=0", "--port=demo=0").returncode == 0
+    until(lambda: figures().keys() == CLIENTS.keys() - {"redis-ha"})
     until(
         lambda: all(each["acknowledged"] > 10 for each in figures().values()) and figures()["ratelimit"]["limited"], 60
     )
     until(lambda: any(group["members"] and group["lag"] for group in lab.kafka_status()["groups"]), 60)
-    assert figures().keys() == CLIENTS.keys() - {"redis-ha"}
     assert everything()["the user's limits"] == before["the user's limits"]
-    assert lab.mini("traffic", "check").stdout.count("Nothing was lost.") == len(STORES)
+    assert lab.traffic("check").stdout.count("Nothing was lost.") == len(STORES)
 
     # A dead server has lost nothing, but its data cannot be removed.
     lab.ask("kill", "redis")
-    result = lab.mini("traffic", "check")
-    assert (result.returncode, "cannot be read now: redis does not run" in result.stdout) == (3, True)
-    assert "is still in redis (redis does not run)" in lab.mini("traffic", "remove").stderr
+    result = lab.traffic("check")
+    assert (result.exit_code, "cannot be read now: redis does not run" in result.stdout) == (3, True)
+    assert "is still in redis (redis does not run)" in lab.traffic("remove").stderr
     lab.ask("start", "redis")
-    until(lambda: lab.mini("traffic", "remove").returncode == 0, 60)  # the limiter needs a moment to find Redis again
+    until(lambda: lab.traffic("remove").exit_code == 0, 60)  # the limiter must find Redis again
     assert everything() == before
     with lab.http("kv") as store:
         assert store.get(f"/buckets/{name}/props").json()["props"]["allow_mult"] is False
@@ -193,7 +198,8 @@ async def test_a_check_counts_exactly_the_orders_that_were_taken_away_or_stored_
                 await client.send(25)
         lab.redis().hdel(f"{name}:orders", order(1), order(2))
         admin = lab.kafka()
-        admin.delete_records([TopicPartition(name, 0, 1)]).popitem()[1].result(20)
+        (deleted,) = admin.delete_records([TopicPartition(name, 0, 1)]).values()
+        deleted.result(20)
         with lab.rabbit(name) as connection:
             assert connection.channel().basic_get("archive", auto_ack=True)[2] == order(0)
         with lab.http("kv") as store:
