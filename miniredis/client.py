@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from miniredis.errors import RedisError
-from miniredis.session import Session
+from miniredis.session import OUTPUT_LIMIT, Session
 from miniredis.wire.replies import encode_error
 from miniredis.wire.requests import CrossProtocol, RequestReader
 from serving.connection import Connection
@@ -38,7 +38,7 @@ class Client(Connection):
     def __init__(self, server: Server) -> None:
         super().__init__(server.connections, server.limits["normal"])
         self.server = server
-        self.kind = "normal"  # which output limits apply: "normal", "pubsub" or STRANGER
+        self.kind = "normal"  # which output limits apply: "normal", "pubsub", "slave" or STRANGER
         self.gated = 0  # how many of this client's replies wait for an fsync
 
     def made(self) -> None:
@@ -54,7 +54,7 @@ class Client(Connection):
         session.connection = self
         session.measure = lambda: (
             self.reader.buffered + self.unheard_bytes,
-            self.transport.get_write_buffer_size(),
+            self.transport.get_write_buffer_size() + (self.server.gated_bytes(self) if session.peer else 0),
         )
         if (bound := self.transport.get_extra_info("socket")) is not None:
             session.fd = bound.fileno()
@@ -82,6 +82,8 @@ class Client(Connection):
             session.run(requests)
         elif reader.buffered:
             self.check_query_buffer(reader.buffered)
+        elif session.replica is not None:
+            self.engine.replication.master.hear(session.replica)
         if (
             session.careful
             or session.blocked
@@ -155,6 +157,8 @@ class Client(Connection):
         """Act on a scheduled session: queue its output, resume it if it is unblocked, or close it."""
         session = self.session
         session.scheduled = False
+        if session.peer and session.closing == OUTPUT_LIMIT:
+            self.abort(OUTPUT_LIMIT)
         if session.out:
             self.server.queue_replies(self)
         if not session.blocked:

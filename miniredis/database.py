@@ -286,7 +286,7 @@ class Database:
         duration, and the `conditions` of EXPIRE.
         """
         engine = self.engine
-        if at_ms <= engine.now_ms and not engine.loading:
+        if at_ms <= engine.now_ms and not engine.replaying:
             self.delete(key)
             self.changed(key, "del")
             engine.propagate_instead(self.index, (self._name_of_expiry(), key))
@@ -440,9 +440,9 @@ class Database:
         return at_ms is not None and at_ms < self.engine.now_ms
 
     def _has_expired(self, key: bytes, shard: Shard | Database) -> bool:
-        """Return whether `key`, which has a time to live, has expired.  If so, remove it, except during CLIENT PAUSE."""
+        """Return whether `key`, which has a time to live, has expired.  If so, remove it, unless expiring is paused."""
         engine = self.engine
-        if shard.expires[key] >= engine.now_ms or engine.loading:
+        if shard.expires[key] >= engine.now_ms or engine.replaying:
             return False
         if engine.expiring_paused:
             return True

@@ -3,7 +3,7 @@
 The engine opens no socket, file, thread or clock.  It is given settings, a `Clock`, a `Random` and a way to set a
 timer.  It leaves its output in two lists for the server (`server.py`):
 
-    pending     commands for the append-only file; `propagate_to` takes them
+    pending     changes as commands; `propagate_to` takes them for the append-only file, `replicate_to` for the replicas
     to_flush    sessions whose output another client or a timer has caused (pub/sub, a served BLPOP)
 
 `call` runs a command on a session's general path, in EXEC and in scripts.  It runs the handler, sees whether anything
@@ -37,6 +37,7 @@ from miniredis.monitoring.slowlog import Slowlog
 from miniredis.monitoring.stats import EXACT_US, Rates, Stats
 from miniredis.persistence.contract import NoPersistence, Persistence
 from miniredis.process.host import Host, NoHost
+from miniredis.replication.roles import Replication
 from miniredis.scripting.functions import Functions
 from miniredis.wire.replies import Status
 from miniredis.wire.requests import Request
@@ -51,9 +52,12 @@ logger = logging.getLogger("miniredis")
 Unit = list[tuple[int, Request]]
 """Commands that take effect together, each with its database.  Several are logged between MULTI and EXEC."""
 
+TO_LOG, TO_REPLICAS = 1, 2
+"""The two targets of a change, as the bits of `redis.set_repl`."""
+
 
 class Timer(Protocol):
-    def cancel(self) -> None: ...
+    def cancel(self) -> object: ...
 
 
 class Engine:
@@ -62,11 +66,11 @@ class Engine:
     # Without slots, CPython reads the attributes of an object more slowly once it has more than 30.
     __slots__ = (
         "__dict__", "__weakref__", "acl", "bucket_seed", "call_later", "clock", "commands", "counting_uses",
-        "cron_paused", "databases", "dirty", "eviction", "expired_keys", "expiring_paused", "expiry", "first_stamp",
+        "cron_paused", "databases", "dirty", "eviction", "expired_keys", "expiry", "first_stamp",
         "functions", "guards", "host", "interrupted", "keyspace_hits", "keyspace_misses", "latency", "loading",
-        "monitors", "next_session_id", "notifications", "notifying", "now_ms", "ordinary_us", "packed_threshold",
+        "monitors", "next_session_id", "notifications", "notifying", "now_ms", "obeying", "ordinary_us", "packed_threshold",
         "pause", "peak_memory", "pending", "persistence", "propagate_to", "pubsub", "random", "rates", "ready",
-        "refresh_at_us", "replaced", "replication_id", "replication_offset", "request", "run_id",
+        "refresh_at_us", "replaced", "replicate_to", "replication", "request", "restricted", "run_id",
         "script_instructions_max", "secret_random", "serve_while_busy", "session", "sessions", "settings", "slowlog",
         "started_ms", "stats", "to_flush", "told_time_us", "touching", "tracked", "tracking", "waiting", "weighing",
         "write_error",
@@ -87,8 +91,7 @@ class Engine:
         self.call_later = call_later  # seconds, callback
         self.bucket_seed = random.getrandbits(63)
         self.run_id = f"{random.getrandbits(160):040x}"
-        self.replication_id = f"{random.getrandbits(160):040x}"
-        self.replication_offset = 0
+        self.replication = Replication(self)
 
         self.now_ms = clock.now_ms()  # does not advance while a command runs
         self.refresh_at_us = 0  # when `now_ms` is a millisecond old
@@ -115,6 +118,11 @@ class Engine:
         self.session: Session | None = None  # whose command is running, on the general path
         self.replaced = False  # the running command has called `propagate_instead`
         self.propagate_to: Callable[[Unit], None] | None = None  # the append-only file, once it is open
+        self.replicate_to: Callable[[Unit], None] | None = None  # the stream of a master, once a replica has come
+        self.restricted: dict[
+            int, int
+        ] = {}  # the places in `pending` that do not go to both targets, and where they go
+        self.obeying = False  # the running command comes from this server's master
 
         # A real server replaces these two.
         self.persistence: Persistence = NoPersistence(self.now_ms)
@@ -138,7 +146,6 @@ class Engine:
         self.loading = False
         self.cron_paused = False  # DEBUG PAUSE-CRON
         self.interrupted = False  # a script takes too long and lets other clients in, in the middle of its unit
-        self.expiring_paused = False  # during CLIENT PAUSE an expired key is hidden, but not removed
         self.guards: set[str] = set()  # the reasons why every command must take the general path
         self.write_error: str | None = None  # why writes are refused: the text of the MISCONF error
         self.touching = True
@@ -156,6 +163,8 @@ class Engine:
         settings.on_change(self.take_settings)
         settings.on_change(lambda _: self.tracking.shrink(), "tracking-table-max-keys")
         settings.on_change(lambda _: self.eviction.configure(), "maxmemory", "maxmemory-policy")
+        settings.on_change(lambda _: self.replication.take_settings())
+        self.replication.start_as_configured()
 
     @cached_property
     def scripts(self) -> Scripts:
@@ -168,6 +177,29 @@ class Engine:
         """End the running script even if it has written, for SHUTDOWN NOSAVE."""
         if self.scripts.running is not None:
             self.scripts.kill_asked = True
+
+    @property
+    def replaying(self) -> bool:
+        """Whether the running command was accepted before, by this server or by its master.  It must be obeyed."""
+        return self.loading or self.obeying
+
+    @property
+    def expiring_paused(self) -> bool:
+        """Whether an expired key is hidden but not removed: during CLIENT PAUSE, and on a replica."""
+        return self.pause.what is not None or not self.replication.is_master
+
+    @property
+    def propagating(self) -> bool:
+        """Whether the log or the replicas are told of changes."""
+        return self.propagate_to is not None or self.replicate_to is not None
+
+    @property
+    def replication_id(self) -> str:
+        return self.replication.history.id
+
+    @property
+    def replication_offset(self) -> int:
+        return self.replication.history.offset
 
     # -- time ---------------------------------------------------------------------------------------------------
 
@@ -212,8 +244,11 @@ class Engine:
             self.tracking.note_read(session.client, command.keys(request))
         if self.monitors and not (session.blocked or command.flags & (Flag.SKIP_MONITOR | Flag.ADMIN)):
             self.feed_monitors(session, command.shown(request))
-        if self.dirty != dirty and not self.replaced and command.writes:
-            self.propagate(database.index, request)
+        if self.dirty != dirty and command.writes:
+            if not self.replaced:
+                self.propagate(database.index, request)
+            if self.replication.replica is not None and not self.replaying:
+                self.replication.note_own_write(database, command.keys(request))
         self.replaced = False
         return reply
 
@@ -225,9 +260,20 @@ class Engine:
         return RedisError(f"ERR internal error in '{command.name}' command")
 
     def propagate(self, database: int, request: Request) -> None:
-        """Queue `request` for the log, as an effect of the running command."""
-        if self.propagate_to is not None and not self.loading:
+        """Queue `request` for the log and the replicas, as an effect of the running command."""
+        if (self.propagate_to or self.replicate_to) and not self.loading:
             self.pending.append((database, request))
+
+    def propagate_to_replicas(self, database: int, request: Request) -> None:
+        """Queue `request` for the replicas alone.  It changes no data, so the log does not need it."""
+        if self.replicate_to is not None:
+            self.pending.append((database, request))
+            self.restrict(len(self.pending) - 1, TO_REPLICAS)
+
+    def restrict(self, first: int, targets: int) -> None:
+        """Let the pending commands from the place `first` on go only to `targets`."""
+        for place in range(first, len(self.pending)):
+            self.restricted[place] = self.restricted.get(place, targets) & targets
 
     def propagate_instead(self, database: int, *requests: Request) -> None:
         """Queue `requests` for the log in place of the running command.  Without any, the command is not logged.
@@ -252,10 +298,19 @@ class Engine:
             self.waiting.serve_ready()
 
     def hand_on(self) -> None:
-        """Pass the pending changes to the log, as one unit."""
-        unit, self.pending = self.pending, []
-        if self.propagate_to is not None:
-            self.propagate_to(unit)
+        """Pass the pending changes to the log and to the replicas, as one unit."""
+        logged = replicated = self.pending
+        self.pending = []
+        if self.restricted:
+            logged, replicated = self._meant_for(TO_LOG, logged), self._meant_for(TO_REPLICAS, replicated)
+            self.restricted.clear()
+        if self.propagate_to is not None and logged:
+            self.propagate_to(logged)
+        if self.replicate_to is not None and replicated:
+            self.replicate_to(replicated)
+
+    def _meant_for(self, target: int, unit: Unit) -> Unit:
+        return [entry for place, entry in enumerate(unit) if self.restricted.get(place, target) & target]
 
     def take_scheduled(self) -> list[Session]:
         """Return the sessions that have something to send at the end of this turn, and begin a new list."""
@@ -267,7 +322,7 @@ class Engine:
     def abandon_unit(self) -> None:
         """Drop the running script's pending changes and log nothing more, because the server is stopping."""
         self.pending = []
-        self.propagate_to = None
+        self.propagate_to = self.replicate_to = None
         for session in list(self.waiting.sessions):  # or they would be handed what the script has written
             self.waiting.leave(session)
         self.stop_scripts()

@@ -40,7 +40,7 @@ GARBAGE_THRESHOLDS = (YOUNG_OBJECTS // 10, YOUNG_LOOKS, MIDDLE_LOOKS * 10)
 
 USAGE = """Usage: mini redis start [redis.conf] [--directive value ...]
 
-A Redis server on one node.  Every directive of redis.conf can be set in a file,
+A Redis master or replica.  Every directive of redis.conf can be set in a file,
 in the environment (MINI_REDIS_PORT=6380) or here; the last one wins.  Without
 any, it listens on port 6379 and keeps its data in memory, with snapshots at the
 default save points; --appendonly yes keeps every write.  Other users of this

@@ -6,6 +6,8 @@ Clients rely on the order of these steps in each turn of the event loop:
     2  the changes are written to the append-only file                             (persistence)
     3  the replies are sent; under `appendfsync always`, only after the fsync      (here)
 
+The stream for the replicas leaves in step 3, like a reply.
+
 Without an append-only file, step 2 does nothing.  With one, all clients of a turn share one write(), and under `always`
 one fsync.  A reply carries the position in the file that it may depend on, and waits at the gate until that position is
 durable.  Replies to reads wait too, because a read may show what another client wrote a moment ago.
@@ -35,6 +37,7 @@ from miniredis.engine import Engine
 from miniredis.persistence.files import FilePersistence, LoadFailed
 from miniredis.persistence.snapshotter import Snapshotter
 from miniredis.process.host import Host, ShutdownWish
+from miniredis.replication.connection import connect
 from miniredis.session import REPLY_BUFFER
 from miniredis.settings.listening import endpoints_of as endpoints_of
 from serving.background import Background
@@ -78,6 +81,7 @@ class Server:
         self.background = background or Background()
         self.endpoints = endpoints
         self.limits = {"normal": Limits(), "pubsub": Limits(), STRANGER: Limits()}
+        self.limits["slave"] = Limits(slow_reader_bytes=0)  # replication/master.py limits the output of replicas
         self.connections = OpenConnections(refusal=b"-ERR max number of clients reached\r\n")
         self.listener = Listener(self.client, backlog=settings.tcp_backlog)
         self.persistence = FilePersistence(engine, disk, snapshotter, on_durable=self._open_gate, on_fatal=self._fail)
@@ -117,6 +121,7 @@ class Server:
             await self.persistence.start()
         except LoadFailed as error:
             raise StartError(str(error)) from error
+        self.engine.replication.dial = lambda replica: self.background.start(connect(self, replica), "connect")
         self.background.every(lambda: 1 / self.settings.hz, self._cron, "cron")
         logger.info("%s", kept_by(self.settings))
 
@@ -125,6 +130,8 @@ class Server:
         if not self.failed and not self.ending and not self.persistence.prepare_stop(ShutdownWish()):
             raise StopRefused("the snapshot could not be written; SHUTDOWN NOSAVE ends without it")
         self.listener.stop_accepting()
+        self.engine.replication.stop()
+        self.flush_sessions()
         await self.persistence.stop()
         self._end_turn()
         await self.connections.stop(self.settings.drain_seconds)
@@ -162,6 +169,7 @@ class Server:
         """Stop the server before another reply is sent, because nothing may be acknowledged any more."""
         logger.critical("%s: exiting", reason)
         self.failed = True
+        self.engine.replication.stop()
         self.gate.clear()
         self.answering.clear()
         if self.rescuing:
@@ -180,8 +188,13 @@ class Server:
         with engine.latency.timed("expire-cycle"):
             engine.expiry.run(period_ms)
         engine.rates.sample(engine.now_ms, engine.stats)
+        engine.replication.tick()
         self.persistence.tick()
-        engine.end_unit()
+        self.after_background_work()
+
+    def after_background_work(self) -> None:
+        """Write the changes and send the output of work that no client's request has caused."""
+        self.engine.end_unit()
         self.flush_sessions()
         self._end_turn_soon()
 
@@ -191,9 +204,7 @@ class Server:
         def fire() -> None:
             self.engine.refresh_time()
             callback()
-            self.engine.end_unit()
-            self.flush_sessions()
-            self._end_turn_soon()
+            self.after_background_work()
 
         return self.loop.call_later(seconds, fire)
 
@@ -202,7 +213,8 @@ class Server:
         settings = self.settings
         self.connections.maximum = settings.maxclients
         self.connections.use_idle_seconds(settings.timeout)
-        for kind, limits in self.limits.items():
+        for kind in ("normal", "pubsub", STRANGER):
+            limits = self.limits[kind]
             hard, soft, seconds = STRANGER_LIMIT if kind == STRANGER else settings.client_output_buffer_limit[kind]
             limits.output_hard_bytes = hard + REPLY_BUFFER if hard else 0
             limits.output_soft_bytes = soft
@@ -277,12 +289,15 @@ class Server:
 
     def _end_turn_soon(self) -> None:
         """Schedule `_end_turn` after background work, whose changes must be written although no reply waits."""
-        if self.persistence.appending and not self.answering:
+        if (self.persistence.appending or self.engine.replication.master.must_flush) and not self.answering:
             self.loop.call_soon(self._end_turn)
 
     def _end_turn(self) -> None:
         """Write the changes of this turn to the log, then send the replies or put them at the gate."""
-        persistence = self.persistence
+        persistence, master = self.persistence, self.engine.replication.master
+        while master.history.active and master.must_flush:
+            master.flush()
+            self.flush_sessions()
         persistence.flush()
         if self.failed:
             return
@@ -307,6 +322,10 @@ class Server:
                 self.gate.append((position, client, data))
             else:
                 self._write(client, data)
+
+    def gated_bytes(self, client: Client) -> int:
+        """Return how much output for `client` waits at the gate."""
+        return sum(len(data) for _, waiting, data in self.gate if waiting is client)
 
     def _open_gate(self) -> None:
         """Send the replies at the gate whose position has become durable."""

@@ -40,6 +40,7 @@ if TYPE_CHECKING:
     from miniredis.clients.tracking import Tracker
     from miniredis.database import Database
     from miniredis.engine import Engine
+    from miniredis.replication.master import ConnectedReplica
 
 OUTPUT_LIMIT = "output buffer limit"
 """The reason for closing a client that has too many unread replies."""
@@ -64,12 +65,54 @@ class Session:
 
     # Without slots, CPython reads the attributes of an object more slowly once it has more than 30.
     __slots__ = (
-        "__dict__", "__weakref__", "account", "authenticated", "blocked", "channels", "closing", "collected",
-        "connection", "created_ms", "database", "encode", "engine", "fast_commands", "fd", "held_pushes", "id",
-        "in_exec", "in_script", "in_transaction", "last_command", "last_used_ms", "library_name", "library_version",
-        "local_address", "log_offset", "measure", "monitoring", "name", "no_evict", "no_touch", "out", "output_limit",
-        "patterns", "paused", "protocol", "queue", "reply_mode", "scheduled", "shard_channels", "shown_to_itself",
-        "tracker", "transaction", "transaction_broken", "transaction_failed", "watched",
+        "__dict__",
+        "__weakref__",
+        "account",
+        "authenticated",
+        "blocked",
+        "channels",
+        "closing",
+        "collected",
+        "connection",
+        "created_ms",
+        "database",
+        "encode",
+        "engine",
+        "fast_commands",
+        "fd",
+        "held_pushes",
+        "id",
+        "in_exec",
+        "in_script",
+        "in_transaction",
+        "last_command",
+        "last_used_ms",
+        "library_name",
+        "library_version",
+        "local_address",
+        "log_offset",
+        "measure",
+        "monitoring",
+        "name",
+        "no_evict",
+        "no_touch",
+        "out",
+        "output_limit",
+        "patterns",
+        "paused",
+        "peer",
+        "protocol",
+        "queue",
+        "replica",
+        "reply_mode",
+        "scheduled",
+        "shard_channels",
+        "shown_to_itself",
+        "tracker",
+        "transaction",
+        "transaction_broken",
+        "transaction_failed",
+        "watched",
     )  # fmt: skip
 
     def __init__(self, engine: Engine, *, address: str = "", local_address: str = "", internal: bool = False) -> None:
@@ -107,6 +150,10 @@ class Session:
         self.channels: dict[bytes, None] = {}
         self.patterns: dict[bytes, None] = {}
         self.shard_channels: dict[bytes, None] = {}
+
+        # Replication.
+        self.peer = ""  # "slave" or "master", if another server is at the other end
+        self.replica: ConnectedReplica | None = None  # from the first REPLCONF or PSYNC on
 
         # What CLIENT and MONITOR set, and what CLIENT LIST shows.
         self.tracker: Tracker | None = None  # after CLIENT TRACKING ON
@@ -184,7 +231,12 @@ class Session:
                 reply = engine.fault(command, error)
 
             # Log what it has changed, and serve the clients that waited for that.
-            if engine.propagate_to is not None and engine.dirty != dirty and command.writes and not engine.replaced:
+            if (
+                (engine.propagate_to or engine.replicate_to)
+                and engine.dirty != dirty
+                and command.writes
+                and not engine.replaced
+            ):
                 engine.pending.append((self.database.index, request))
             engine.replaced = False
             if engine.pending or engine.ready:
@@ -426,8 +478,24 @@ class Session:
 
     @property
     def type(self) -> str:
-        """The class of this client for buffer limits and CLIENT LIST: normal or pubsub."""
-        return "pubsub" if self.subscriptions else "normal"
+        """The class of this client for buffer limits and CLIENT LIST: normal, pubsub, slave or master."""
+        return self.peer or ("pubsub" if self.subscriptions else "normal")
+
+    @property
+    def unsent_bytes(self) -> int:
+        """The bytes of output that the client has not taken yet."""
+        return self.measure()[1] + (sum(map(len, self.out)) if self.connection is not None else 0)
+
+    def become_replica(self) -> None:
+        """Send this client the stream of changes from now on, and nothing else."""
+        self.engine.tracking.stop(self)
+        self._leave_channels()
+        self.peer, self.reply_mode = "slave", "off"
+        self.settle()
+
+    def become_master(self) -> None:
+        """Use this session for the commands of this server's master.  They get no replies, and never wait."""
+        self.peer, self.reply_mode, self.in_exec = "master", "off", True
 
     @property
     def subscriptions(self) -> int:
@@ -435,15 +503,15 @@ class Session:
 
     @property
     def waits_by_right(self) -> bool:
-        """Whether this client is exempt from `timeout`, because it is blocked, subscribed or a monitor."""
-        return self.blocked or self.monitoring or bool(self.subscriptions)
+        """Whether this client is exempt from `timeout`, because it is blocked, subscribed, a monitor or a replica."""
+        return self.blocked or self.monitoring or bool(self.subscriptions or self.peer)
 
     def settle(self) -> None:
         """Decide again which path the commands of this session take, and how many bytes it may leave unread.
 
         Called after its state or a setting has changed.
         """
-        hard_bytes = self.engine.settings.client_output_buffer_limit[self.type][0] if self.id else 0
+        hard_bytes = self.engine.settings.client_output_buffer_limit[self.type][0] if self.id and not self.peer else 0
         self.output_limit = hard_bytes + REPLY_BUFFER if hard_bytes else 0
         self.careful = (  # whether every request of this client takes the general path
             not self.authenticated
@@ -525,6 +593,8 @@ class Session:
         engine.stop_monitor(self)
         engine.tracking.forget(self)
         engine.sessions.pop(self.id, None)
+        if self.replica is not None:
+            engine.replication.master.drop(self.replica, self.closing or "its connection has ended")
 
     def _leave_channels(self) -> None:
         pubsub = self.engine.pubsub

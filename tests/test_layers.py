@@ -68,6 +68,7 @@ SERVING_SEEN_IN_LB = {"lb/leg.py", "lb/frontend.py", "lb/admin/site.py"}
 CONNECTIONS = {
     "minirabbit/client_socket.py",
     "miniredis/client.py",
+    "miniredis/replication/connection.py",
     "kvstore/network/peers.py",
     "kvstore/api/redis_connection.py",
 }

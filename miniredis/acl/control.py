@@ -65,16 +65,27 @@ class AccessControl:
     # -- checking -------------------------------------------------------------------------------------------------
 
     def unchecked_commands(self, user: User) -> CommandTable:
-        """Return the commands that `user` may run with any arguments; none if the user has been removed."""
+        """Return the commands that `user` may run with any arguments; none if the user has been removed.
+
+        On a replica, the commands that write are left out, because they must be checked.
+        """
         if self.users.get(user.name) is not user:
             return {}
         if user.name not in self._tables:
+            is_master = self.engine.replication.is_master
             self._tables[user.name] = {
                 name: row
                 for name, row in self.engine.commands.items()
                 if any(selector.always_allows(row) for selector in user.selectors)
+                and (is_master or not (row.writes or row.runs_program))
             }
         return self._tables[user.name]
+
+    def choose_paths(self) -> None:
+        """Decide again which commands need no check, after the server has changed its role."""
+        self._tables.clear()
+        for session in self.engine.sessions.values():
+            session.settle()
 
     def check(self, session: Session, command: Command, request: Request) -> None:
         """Raise RedisError, and note it in the log, if the user of `session` may not run `request`."""

@@ -36,8 +36,7 @@ CHANNEL_ARGUMENTS = {
 }  # fmt: skip
 
 ABSENT_COMMANDS = {
-    b"asking", b"cluster", b"failover", b"migrate", b"module", b"psync", b"readonly", b"readwrite", b"replconf",
-    b"replicaof", b"restore-asking", b"slaveof", b"sync",
+    b"asking", b"cluster", b"failover", b"migrate", b"module", b"readonly", b"readwrite", b"restore-asking",
 }  # fmt: skip
 """Commands of Redis that this server does not have, or has only in part.  Rules may name them and their subcommands, so
 that the users of a real server can be loaded."""

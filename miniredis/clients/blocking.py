@@ -194,6 +194,7 @@ class Waiting:
             engine.acl.check(session, blocked.command, blocked.request)
             if engine.guards:
                 engine.check_memory_and_disk(session, blocked.command)
+                engine.replication.check(blocked.command.flags)
                 if engine.pause.holds(session, blocked.command):
                     self._hold(session)
                     return

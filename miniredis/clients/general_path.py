@@ -4,7 +4,8 @@ The checks are in Redis's order (`server.c`, processCommand), because the order 
 `Session.run` skips them all if none can apply.  A request takes the general path if
 
   - the client is in a transaction, subscribed, tracking keys or not yet authenticated (`Session.settle` has the list),
-  - the server is loading, has `maxmemory` set or is watched by MONITOR (see `Engine.guards`), or
+  - the server is loading, has `maxmemory` set or is watched by MONITOR (see `Engine.guards`),
+  - the server is a replica and the command may write, or
   - the user's permissions depend on the arguments of the request.
 """
 
@@ -119,6 +120,8 @@ def _check(session: Session, command: Command | None, request: Request) -> None:
     # Does the present state of the server and the session allow it?
     if engine.guards:
         engine.check_memory_and_disk(session, command)
+    if engine.guards or engine.replication.replica is not None:
+        engine.replication.check(session.flags_of(command))
     if session.protocol == 2 and session.subscriptions and command.name not in IN_SUBSCRIPTION:
         raise RedisError(
             f"ERR Can't execute '{command.name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET "
@@ -128,8 +131,10 @@ def _check(session: Session, command: Command | None, request: Request) -> None:
         raise RedisError("LOADING Redis is loading the dataset in memory")
     if "busy" in engine.guards and not flags & Flag.ALLOW_BUSY:
         raise engine.scripts.busy_error()
-    if session.monitoring and flags & (Flag.WRITE | Flag.READONLY | Flag.MAY_REPLICATE):
+    if (session.monitoring or session.peer) and flags & (Flag.WRITE | Flag.READONLY | Flag.MAY_REPLICATE):
         raise RedisError("ERR Replica can't interact with the keyspace")
+    if session.peer and command.name not in ("replconf", "ping", "quit"):  # a reply would damage the stream
+        raise RedisError("ERR Command is not valid when client is a replica.")
 
 
 def _may_debug(session: Session) -> bool:

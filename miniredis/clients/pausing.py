@@ -34,7 +34,6 @@ class Pause:
         self.what = ALL if ALL in (what, self.what) else WRITES
         self.until_ms = max(self.until_ms, engine.now_ms + timeout_ms)
         engine.guards.add("paused")
-        engine.expiring_paused = True
         if self.timer is not None:
             self.timer.cancel()
         self.timer = engine.call_later((self.until_ms - engine.now_ms) / 1000, self.end)
@@ -44,7 +43,6 @@ class Pause:
         engine = self.engine
         self.what, self.until_ms = None, 0
         engine.guards.discard("paused")
-        engine.expiring_paused = False
         if self.timer is not None:
             self.timer.cancel()
             self.timer = None
@@ -61,6 +59,6 @@ class Pause:
 
     def holds(self, session: Session, command: Command) -> bool:
         """Return whether `command` of `session` has to wait."""
-        if self.what is None:
+        if self.what is None or session.peer:
             return False
         return self.what == ALL or bool(session.flags_of(command) & (Flag.WRITE | Flag.MAY_REPLICATE))

@@ -31,6 +31,7 @@ CHAPTERS = (
     "acl",
     "databases",
     "server",
+    "replication",
     "info",
     "config",
     "command_docs",

@@ -168,6 +168,8 @@ def flags_of(session: Session) -> str:
     """Return the flag letters of CLIENT LIST, or N if there are none."""
     letters = (
         ("O", session.monitoring),
+        ("S", session.peer == "slave"),
+        ("M", session.peer == "master"),
         ("P", session.subscriptions),
         ("x", session.in_transaction),
         ("b", session.blocked),

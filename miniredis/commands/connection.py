@@ -163,7 +163,7 @@ def hello(session: Session, *words: bytes) -> dict[bytes, Any]:
         b"proto": session.protocol,
         b"id": session.id,
         b"mode": b"standalone",
-        b"role": b"master",
+        b"role": b"master" if session.engine.replication.is_master else b"replica",
         b"modules": [],
     }
 

@@ -42,8 +42,11 @@ def flushall(db: Database, *how: bytes) -> Status:
     engine, dirty = db.engine, db.engine.dirty
     engine.dirty += sum(map(clear, engine.databases))
     engine.tracking.invalidate_all()
+    if engine.replicate_to is not None:  # the snapshot that is saved next must not claim the offset before this command
+        engine.propagate_instead(db.index, (b"FLUSHALL", *how))
     engine.persistence.everything_removed()
-    _write_down(db, (b"FLUSHALL", *how), dirty)
+    if not engine.replaced:
+        _write_down(db, (b"FLUSHALL", *how), dirty)
     return OK
 
 

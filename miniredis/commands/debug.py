@@ -22,6 +22,7 @@ from miniredis.keyspace import digest
 from miniredis.keyspace.glob import matches
 from miniredis.numbers import INT64_MAX, integer, parse_float, parse_integer
 from miniredis.persistence.dump import FOOTER, dump
+from miniredis.replication.history import NO_ID
 from miniredis.settings.options import memory_size
 from miniredis.values import encoding
 from miniredis.values.lists import List
@@ -242,8 +243,8 @@ def loadaof(session: Session) -> Status:
 @subcommand("CHANGE-REPL-ID")
 def change_repl_id(session: Session) -> Status:
     """Take another replication id, as after a failover."""
-    engine = session.engine
-    engine.replication_id = f"{engine.random.getrandbits(160):040x}"
+    history = session.engine.replication.history
+    history.id, history.second_id, history.second_until = history.new_id(), NO_ID, -1
     return OK
 
 

@@ -75,7 +75,7 @@ def restore(db: Database, key: bytes, ttl: bytes, payload: bytes, *options: byte
         at_ms += db.now_ms
         if at_ms > INT64_MAX:
             at_ms = INT64_MIN  # Redis adds in 64 bits and ends up in the past
-    if at_ms and at_ms <= db.now_ms and not db.engine.loading:
+    if at_ms and at_ms <= db.now_ms and not db.engine.replaying:
         if deleted:
             db.changed(key, "del")
             name = b"UNLINK" if db.engine.settings.lazyfree_lazy_server_del else b"DEL"

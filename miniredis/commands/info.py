@@ -1,7 +1,7 @@
 """INFO: everything a server knows about itself, as `name:value` lines in sections.
 
 Monitoring tools read these lines, so names and order are Redis's.  A field that has no meaning here (an allocator's
-arenas, replicas, clusters) is 0.  Some values are measured differently than in Redis: see `keyspace/eviction.py` for
+arenas, clusters) is 0.  Some values are measured differently than in Redis: see `keyspace/eviction.py` for
 memory and `monitoring/stats.py` for durations.
 
 A section is a function that yields fields.  SECTIONS lists all of them, and DEFAULT those that a plain INFO shows.
@@ -18,6 +18,8 @@ from miniredis import REDIS_VERSION
 from miniredis.command import LOADING, STALE, command
 from miniredis.commands.memory import memory_use
 from miniredis.monitoring.stats import highest_equivalent_ns
+from miniredis.replication.master import ONLINE, SENDING
+from miniredis.replication.replica import CONNECTED, SYNC, Replica
 from miniredis.wire.replies import Verbatim
 
 if TYPE_CHECKING:
@@ -97,7 +99,7 @@ def listeners(settings: Any) -> Fields:
 def clients(engine: Engine) -> Fields:
     measured = [session.measure() for session in engine.sessions.values()]
     waiting = {key for database in engine.databases for key in database.blocked}
-    yield "connected_clients", len(engine.sessions)
+    yield "connected_clients", len(engine.sessions) - len(engine.replication.master.replicas)
     yield "cluster_connections", 0
     yield "maxclients", engine.settings.maxclients
     yield "client_recent_max_input_buffer", max((unread for unread, _ in measured), default=0)
@@ -113,6 +115,7 @@ def memory(engine: Engine) -> Fields:
     use = memory_use(engine)
     limit, system = engine.settings.maxmemory, engine.host.facts.system_memory
     scripts = vars(engine).get("scripts")
+    for_replicas = sum(replica.session.unsent_bytes for replica in engine.replication.master.replicas)
     # The size of the data is an estimate.  The size of the process comes from the operating system.
     yield "used_memory", use.data
     yield "used_memory_human", human(use.data)
@@ -147,7 +150,7 @@ def memory(engine: Engine) -> Fields:
     yield "maxmemory", limit
     yield "maxmemory_human", human(limit)
     yield "maxmemory_policy", engine.settings.maxmemory_policy
-    # Python's allocator reports nothing and there are no replicas, so most of the rest is constant.
+    # Python's allocator reports nothing, so most of the rest is constant.
     yield "allocator_frag_ratio", "1.00"
     yield "allocator_frag_bytes", 0
     yield "allocator_rss_ratio", "1.00"
@@ -157,9 +160,9 @@ def memory(engine: Engine) -> Fields:
     yield "mem_fragmentation_ratio", f"{use.resident / use.data if use.data else 0:.2f}"
     yield "mem_fragmentation_bytes", use.resident - use.data
     yield "mem_not_counted_for_evict", 0
-    yield "mem_replication_backlog", 0
-    yield "mem_total_replication_buffers", 0
-    yield "mem_clients_slaves", 0
+    yield "mem_replication_backlog", len(engine.replication.history.backlog)
+    yield "mem_total_replication_buffers", len(engine.replication.history.backlog) + for_replicas
+    yield "mem_clients_slaves", for_replicas
     yield "mem_clients_normal", use.clients
     yield "mem_cluster_links", 0
     yield "mem_aof_buffer", engine.persistence.state.log_buffered
@@ -171,11 +174,12 @@ def memory(engine: Engine) -> Fields:
 
 def persistence(engine: Engine) -> Fields:
     state, now_ms = engine.persistence.state, engine.clock.now_ms()
-    saving, rewriting = state.child == "rdb", state.child == "aof"
+    saving, rewriting = state.child in ("rdb", "copy"), state.child == "aof"
     running_s = (now_ms - state.child_started_ms) // 1000
     done, total = (state.child_keys_done, state.child_keys_total) if state.child is not None else (0, 0)
     yield "loading", int(engine.loading)
-    yield "async_loading", 0
+    replica = engine.replication.replica
+    yield "async_loading", int(replica is not None and replica.copy is not None and replica.copy.loading)
     # One child at a time writes a snapshot or rewrites the log, so both share the fields for progress.
     yield "current_cow_peak", 0
     yield "current_cow_size", 0
@@ -228,22 +232,22 @@ def persistence(engine: Engine) -> Fields:
 
 def stats(engine: Engine) -> Fields:
     counted, pubsub, rates = engine.stats, engine.pubsub, engine.rates
-    # Connections and traffic.  There are no replicas, so their fields are 0.
+    # Connections and traffic.
     yield "total_connections_received", counted.connections_received
     yield "total_commands_processed", counted.calls
     yield "instantaneous_ops_per_sec", round(rates.commands)
     yield "total_net_input_bytes", counted.input_bytes
     yield "total_net_output_bytes", counted.output_bytes
-    yield "total_net_repl_input_bytes", 0
-    yield "total_net_repl_output_bytes", 0
+    yield "total_net_repl_input_bytes", counted.replication_input_bytes
+    yield "total_net_repl_output_bytes", counted.replication_output_bytes
     yield "instantaneous_input_kbps", f"{rates.input_bytes / 1024:.2f}"
     yield "instantaneous_output_kbps", f"{rates.output_bytes / 1024:.2f}"
     yield "instantaneous_input_repl_kbps", "0.00"
     yield "instantaneous_output_repl_kbps", "0.00"
     yield "rejected_connections", counted.connections_rejected
-    yield "sync_full", 0
-    yield "sync_partial_ok", 0
-    yield "sync_partial_err", 0
+    yield "sync_full", counted.full_copies
+    yield "sync_partial_ok", counted.partial_copies
+    yield "sync_partial_err", counted.partial_copies_refused
     # Expiry, eviction and look-ups.
     yield "expired_keys", engine.expired_keys
     yield "expired_stale_perc", f"{counted.expired_stale_percent:.2f}"
@@ -261,6 +265,8 @@ def stats(engine: Engine) -> Fields:
     yield "pubsubshard_channels", len(pubsub.shard_channels)
     yield "latest_fork_usec", engine.persistence.state.last_fork_us
     yield "total_forks", engine.persistence.state.forks
+    yield "migrate_cached_sockets", 0
+    yield "slave_expires_tracked_keys", len(engine.replication.own_keys)
     for field in NOT_HERE:
         yield field, 0
     yield "tracking_total_keys", len(engine.tracking.readers)
@@ -285,24 +291,62 @@ def stats(engine: Engine) -> Fields:
 
 
 NOT_HERE = (
-    "migrate_cached_sockets", "slave_expires_tracked_keys", "active_defrag_hits", "active_defrag_misses",
-    "active_defrag_key_hits", "active_defrag_key_misses", "total_active_defrag_time", "current_active_defrag_time",
+    "active_defrag_hits", "active_defrag_misses", "active_defrag_key_hits", "active_defrag_key_misses",
+    "total_active_defrag_time", "current_active_defrag_time",
 )  # fmt: skip
 """The fields for features that this server lacks.  They are always 0."""
 
 
 def replication(engine: Engine) -> Fields:
-    yield "role", "master"
-    yield "connected_slaves", 0
+    settings, history = engine.settings, engine.replication.history
+    master, replica = engine.replication.master, engine.replication.replica
+    yield "role", "master" if replica is None else "slave"
+    if replica is not None:
+        yield from link_to_master(replica)
+    yield "connected_slaves", len(master.replicas)
+    if settings.min_replicas_to_write and settings.min_replicas_max_lag:
+        yield "min_slaves_good_slaves", master.good_replicas()
+    for number, each in enumerate(master.replicas):
+        state = {ONLINE: "online", SENDING: "send_bulk"}.get(each.state, "wait_bgsave")
+        offset, lag = max(each.acknowledged, 0), master.lag_s(each) if each.state == ONLINE else 0
+        yield f"slave{number}", f"ip={each.ip},port={each.port},state={state},offset={offset},lag={lag}"
+    # Redis shows the last two offsets as the numbers of bytes, which begin at 1.
     yield "master_failover_state", "no-failover"
-    yield "master_replid", engine.replication_id
-    yield "master_replid2", "0" * 40
-    yield "master_repl_offset", engine.replication_offset
-    yield "second_repl_offset", -1
-    yield "repl_backlog_active", 0
-    yield "repl_backlog_size", engine.settings.repl_backlog_size
-    yield "repl_backlog_first_byte_offset", 0
-    yield "repl_backlog_histlen", 0
+    yield "master_replid", history.id
+    yield "master_replid2", history.second_id
+    yield "master_repl_offset", history.offset
+    yield "second_repl_offset", history.second_until + 1 if history.second_until >= 0 else -1
+    yield "repl_backlog_active", int(history.active)
+    yield "repl_backlog_size", settings.repl_backlog_size
+    yield "repl_backlog_first_byte_offset", history.start + 1 if history.active else 0
+    yield "repl_backlog_histlen", len(history.backlog)
+
+
+def link_to_master(replica: Replica) -> Fields:
+    """Yield the fields that only a replica has.  Sentinel chooses by them which replica to promote."""
+    settings, now_s, is_up = replica.settings, replica.now_s(), replica.state == CONNECTED
+    yield "master_host", replica.host
+    yield "master_port", replica.port
+    yield "master_link_status", "up" if is_up else "down"
+    yield "master_last_io_seconds_ago", int(now_s - replica.heard_s) if is_up else -1
+    yield "master_sync_in_progress", int(replica.state == SYNC)
+    yield "slave_read_repl_offset", replica.history.offset
+    yield "slave_repl_offset", replica.history.offset
+    if (copy := replica.copy) is not None:
+        total = max(copy.announced, 0)
+        yield "master_sync_total_bytes", total
+        yield "master_sync_read_bytes", copy.received
+        yield "master_sync_left_bytes", total - copy.received
+        yield "master_sync_perc", f"{100 * copy.received / total if total else 0:.2f}"
+        yield "master_sync_last_io_seconds_ago", int(now_s - replica.heard_s)
+    if not is_up:
+        yield (
+            "master_link_down_since_seconds",
+            -1 if replica.down_since_s is None else int(now_s - replica.down_since_s),
+        )
+    yield "slave_priority", settings.replica_priority
+    yield "slave_read_only", int(settings.replica_read_only)
+    yield "replica_announced", int(settings.replica_announced)
 
 
 def cpu(engine: Engine) -> Fields:

@@ -27,6 +27,7 @@ from miniredis.errors import RedisError, SyntaxFault
 from miniredis.introspection.help import add_help
 from miniredis.numbers import INT64_MAX, integer
 from miniredis.process.host import ShutdownWish
+from miniredis.replication.replica import CONNECTED
 from miniredis.wire.replies import NO_REPLY, OK, Status, Verbatim
 
 if TYPE_CHECKING:
@@ -46,8 +47,18 @@ def time(session: Session) -> list[bytes]:
 
 @command("ROLE", NOSCRIPT | LOADING | STALE | FAST, since="2.8.12")
 def role(session: Session) -> list[Any]:
-    """Report that this server is a master, with its replication offset and an empty list of replicas.  O(1)."""
-    return [b"master", session.engine.replication_offset, []]
+    """Report the offset and the replicas of a master, or the master and the state of a replica.  O(N) in the replicas."""
+    replication = session.engine.replication
+    offset, replica = replication.history.offset, replication.replica
+    if replica is not None:
+        known = offset if replica.state == CONNECTED else -1
+        return [b"slave", replica.host.encode(), replica.port, replica.state.encode(), known]
+    online = replication.master.online()
+    return [
+        b"master",
+        offset,
+        [[each.ip.encode(), b"%d" % each.port, b"%d" % max(each.acknowledged, 0)] for each in online],
+    ]
 
 
 @command("MONITOR", ADMIN | NOSCRIPT | LOADING | STALE)
@@ -166,12 +177,23 @@ def shutdown(session: Session, *words: bytes) -> Any:
 
 @command("WAIT numreplicas timeout", Flag(0), since="3.0.0", group="generic")
 def wait(session: Session, numreplicas: bytes, timeout: bytes) -> Any:
-    """Wait for replicas to get this client's writes.  There are no replicas, so the count returned is 0.  O(1)."""
+    """Wait until `numreplicas` replicas have all writes made so far, and return how many have them.  O(1)."""
+    if not session.engine.replication.is_master:
+        raise RedisError(
+            "ERR WAIT cannot be used with replica instances. Please also note that since Redis 4.0 if a replica is "
+            "configured to be writable (which is not the default) writes to replicas are just local and are not propagated."
+        )
     needed = integer(numreplicas)
     timeout_ms = milliseconds(session, timeout)
-    if needed <= 0:
-        return 0
-    return Wait((), timeout_ms, timeout_reply=0)
+    master = session.engine.replication.master
+    offset = master.last_write
+
+    def reached() -> int:
+        return sum(replica.acknowledged >= offset for replica in master.online())
+
+    if reached() >= needed or session.in_exec or session.in_script:
+        return reached()
+    return master.wait(session, Wait((), timeout_ms, timeout_reply=reached), lambda: reached() >= needed)
 
 
 @command("WAITAOF numlocal numreplicas timeout", NOSCRIPT, since="7.2.0", group="generic")
@@ -185,6 +207,11 @@ def waitaof(session: Session, numlocal: bytes, numreplicas: bytes, timeout: byte
         raise RedisError("ERR value is out of range, must be positive")
     timeout_ms = milliseconds(session, timeout)
     engine = session.engine
+    if not engine.replication.is_master:
+        raise RedisError(
+            "ERR WAITAOF cannot be used with replica instances. Please also note that writes to replicas are just local "
+            "and are not propagated."
+        )
     if local and not engine.settings.appendonly:
         raise RedisError("ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.")
     persistence = engine.persistence
@@ -192,17 +219,22 @@ def waitaof(session: Session, numlocal: bytes, numreplicas: bytes, timeout: byte
     offset = None if session.out or session.reply_mode != "on" else session.log_offset
     if offset is None:
         offset = persistence.written_offset
+    master = engine.replication.master
+    streamed = master.last_write
 
     def reached() -> list[int]:
         durable = bool(engine.settings.appendonly) and persistence.durable_offset >= offset
-        return [int(durable), 0]
+        return [int(durable), sum(replica.fsynced >= streamed for replica in master.online())]
 
-    if reached()[0] >= local and not replicas:
+    def is_over() -> bool:
+        here, there = reached()
+        return here >= local and there >= replicas
+
+    if is_over() or session.in_exec:
         return reached()
-    waiting = Wait((), timeout_ms, timeout_reply=reached)
-    if not replicas:
-        persistence.when_durable(offset, lambda: engine.waiting.fulfil(session, waiting))
-    return waiting
+    if local:
+        persistence.when_durable(offset, master.end_waits)
+    return master.wait(session, Wait((), timeout_ms, timeout_reply=reached), is_over)
 
 
 @command("MODULE LIST", ADMIN | NOSCRIPT, since="4.0.0", group="server")

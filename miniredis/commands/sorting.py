@@ -126,7 +126,7 @@ def sort_ro(session: Session, key: bytes, *words: bytes) -> list[bytes | None]:
 
 def _check_patterns(session: Session, options: _Options, request: Request) -> None:
     """Raise RedisError if BY or GET would read keys that `request` does not name, and the user may not read every key."""
-    if not options.reading_keys or session.engine.loading:  # a command in the log was allowed when it was written
+    if not options.reading_keys or session.engine.replaying:  # a command in the log was allowed when it was written
         return
     if not session.account.may_read_any_key(COMMANDS[request[0]], request):
         raise RedisError(f"ERR {options.reading_keys[0]} option of SORT denied due to insufficient ACL permissions.")

@@ -68,7 +68,7 @@ def _add_consumer(db: Database, key: bytes, group: Group, name: bytes) -> Consum
 
 def log_delivery(db: Database, key: bytes, group: Group, entry_id: StreamId, delivery: Delivery) -> None:
     """Write to the log that an entry is pending, and the group's last id."""
-    if db.engine.propagate_to is not None:
+    if db.engine.propagating:
         request = (
             b"XCLAIM", key, group.name, delivery.consumer.name, b"0", format_id(entry_id), b"TIME", b"%d" % delivery.at_ms,
             b"RETRYCOUNT", b"%d" % delivery.count, b"FORCE", b"JUSTID", b"LASTID", format_id(group.last_id),
@@ -78,7 +78,7 @@ def log_delivery(db: Database, key: bytes, group: Group, entry_id: StreamId, del
 
 def log_redelivery(db: Database, key: bytes, group: Group, entry_id: StreamId, delivery: Delivery) -> None:
     """Write to the log the new time and count of a pending entry that its consumer has read again."""
-    if db.engine.propagate_to is not None:
+    if db.engine.propagating:
         request = (
             b"XCLAIM", key, group.name, delivery.consumer.name, b"0", format_id(entry_id), b"TIME", b"%d" % delivery.at_ms,
             b"RETRYCOUNT", b"%d" % delivery.count, b"JUSTID",

@@ -138,7 +138,7 @@ def xclaim(db: Database, key: bytes, name: bytes, consumer_name: bytes, min_idle
 
     db.engine.propagate_instead(db.index)
     moves = claim.last_id > group.last_id
-    if moves and db.engine.loading and ids == [claim.last_id]:
+    if moves and db.engine.replaying and ids == [claim.last_id]:
         # This is a logged XREADGROUP: count the entry, so that the lag stays right.
         stream.advance(group, claim.last_id)
     elif moves:

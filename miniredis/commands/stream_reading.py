@@ -237,7 +237,7 @@ def _deliver_new(
     for entry_id in ids:
         stream.advance(group, entry_id)
         group.deliver(entry_id, delivery)
-        if engine.propagate_to is not None:
+        if engine.propagating:
             log_delivery(db, key, group, entry_id, delivery)
     return entries
 

@@ -56,12 +56,12 @@ class Trimming:
             raise RedisError("ERR syntax error, LIMIT cannot be used without specifying a trimming strategy")
         if required and not self.strategy:
             raise RedisError("ERR syntax error, XTRIM must be called with a trimming strategy")
-        if self.limit is not None and self.exact and not db.engine.loading:  # the log has `=` and keeps the LIMIT
+        if self.limit is not None and self.exact and not db.engine.replaying:  # the log has `=` and keeps the LIMIT
             raise RedisError("ERR syntax error, LIMIT cannot be used without the special ~ option")
 
     def apply(self, db: Database, stream: Stream) -> int:
         """Trim `stream`, and return how many entries were removed."""
-        if self.exact or self.limit == 0 or db.engine.loading:
+        if self.exact or self.limit == 0 or db.engine.replaying:
             limit = ALL
         else:  # a hundred blocks by default, so that one command does not hold up the server
             limit = self.limit or min(100 * db.engine.settings.stream_node_max_entries or 10_000, 1_000_000)
@@ -132,7 +132,7 @@ def xadd(db: Database, key: bytes, *words: bytes) -> bytes | None:
     lowest = engine.now_ms << SEQUENCE_BITS
     id_text = stream.append(lowest if lowest > stream.last_id else stream.last_id + 1, fields, size, engine.settings)
     db.changed(key, "xadd")
-    if engine.propagate_to is not None:
+    if engine.propagating:
         engine.propagate_instead(db.index, (b"XADD", key, id_text, *fields))
     if db.blocked:
         db.wake(key)
@@ -171,7 +171,7 @@ def _add_with_options(db: Database, key: bytes, words: tuple[bytes, ...]) -> byt
     db.changed(key, "xadd")
     if options.strategy and options.apply(db, stream):
         db.changed(key, "xtrim", 0)
-    if engine.propagate_to is not None:
+    if engine.propagating:
         logged = options.for_the_log(words, stream)
         if lowest != highest:
             logged[id_at] = id_text
@@ -208,7 +208,7 @@ def xsetid(db: Database, key: bytes, id_text: bytes, *words: bytes) -> Status:
     stream = db.write(key, Stream)
     if stream is None:
         raise NoSuchKey
-    if last_id < stream.max_deleted_id and not db.engine.loading:  # Redis 7.0 allows this, so its log may hold it
+    if last_id < stream.max_deleted_id and not db.engine.replaying:  # Redis 7.0 allows this, so its log may hold it
         raise RedisError("ERR The ID specified in XSETID is smaller than current max_deleted_entry_id")
     if stream.range(last_id + 1, count=1)[0]:
         raise RedisError("ERR The ID specified in XSETID is smaller than the target stream top item")

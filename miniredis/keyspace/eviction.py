@@ -116,7 +116,7 @@ class Eviction:
         weighing = self.limit > 0
         if weighing and not self.engine.weighing:
             self.engine.weighing = True
-            self._weigh_some(self._all_keys())
+            self.weigh_all()
         elif not weighing:
             if self._weigher is not None:
                 self._weigher.cancel()
@@ -132,6 +132,13 @@ class Eviction:
             self._evict_soon()
 
     # -- memory use -----------------------------------------------------------------------------------------------
+
+    def weigh_all(self) -> None:
+        """Weigh the keys that have no weight yet, over the next turns, if `maxmemory` is set."""
+        if self._weigher is not None:
+            self._weigher.cancel()
+        if self.engine.weighing:
+            self._weigh_some(self._all_keys())
 
     def _all_keys(self) -> Iterator[tuple[Database, bytes]]:
         """Yield every key, until all have a weight.  Clients run meanwhile, and SWAPDB can make a walk miss some keys."""
@@ -224,7 +231,8 @@ class Eviction:
     def allowed(self) -> bool:
         """Whether keys may be evicted now.  If not, commands run as if there were room, as in Redis."""
         engine = self.engine
-        return not (engine.loading or engine.interrupted or engine.pause.what)
+        left_to_master = engine.settings.replica_ignore_maxmemory and not engine.replication.is_master
+        return not (engine.loading or engine.interrupted or engine.pause.what or left_to_master)
 
     def make_room(self, session: Session, command: Command) -> None:
         """Evict keys if there is too much data; called before every command of a client while `maxmemory` is set.

@@ -93,6 +93,11 @@ class Stats:
     unexpected_errors: int = 0
     failed_logins: int = 0
     denials: Counter[str] = field(default_factory=Counter)  # by what access control denied: command, key, channel
+    replication_input_bytes: int = 0
+    replication_output_bytes: int = 0
+    full_copies: int = 0
+    partial_copies: int = 0
+    partial_copies_refused: int = 0
 
     @property
     def calls(self) -> int:

@@ -30,14 +30,16 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from durable.appender import Appender
 from durable.disk import File
-from miniredis.engine import Unit
 from miniredis.wire.replies import ARRAY_HEADERS, BULK_HEADERS
 from miniredis.wire.requests import Request
 from serving.clock import Clock
+
+if TYPE_CHECKING:
+    from miniredis.engine import Unit
 
 logger = logging.getLogger("miniredis")
 

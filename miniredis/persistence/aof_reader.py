@@ -21,15 +21,18 @@ import logging
 from collections.abc import Iterator
 from itertools import accumulate
 from posixpath import basename
+from typing import TYPE_CHECKING
 
 from durable.disk import Disk, File
 from miniredis.command import Command, find
-from miniredis.engine import Engine
 from miniredis.errors import RedisError
 from miniredis.numbers import parse_integer
 from miniredis.persistence import rdb
 from miniredis.session import Session
 from miniredis.wire.requests import COUNTS, LENGTHS, Request
+
+if TYPE_CHECKING:
+    from miniredis.engine import Engine
 
 logger = logging.getLogger("miniredis")
 

@@ -7,7 +7,7 @@ it, and snapshotter.py explains how it gets its copy of the data.
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -22,10 +22,15 @@ if TYPE_CHECKING:
 logger = logging.getLogger("miniredis")
 
 RETRY_MS = 5_000  # after a failed snapshot, or the failed rewrite of a log that is broken
+TASKS = {
+    "rdb": "writing a snapshot",
+    "aof": "rewriting the append-only file",
+    "copy": "writing a snapshot for replicas",
+}
 
 
 class Child:
-    """Starts and cancels the child, and keeps its figures for INFO.  Its `kind` is "rdb" or "aof"."""
+    """Starts and cancels the child, and keeps its figures for INFO.  Its `kind` is a key of TASKS."""
 
     def __init__(self, engine: Engine, snapshotter: Snapshotter, state: PersistenceState) -> None:
         self.engine = engine
@@ -38,10 +43,12 @@ class Child:
     def running(self) -> bool:
         return self.copying is not None
 
-    def begin(self, kind: str, path: str, done: Callable[[str | None], None]) -> bool:
+    def begin(
+        self, kind: str, path: str, done: Callable[[str | None], None], parts: Collection[bytes] | None = None
+    ) -> bool:
         """Start a child that writes all data to `path`, and return whether it started.  `done` must call `ended`."""
         state, engine = self.state, self.engine
-        chunks = partial(snapshot_bytes, engine, base=kind == "aof")
+        chunks = partial(snapshot_bytes, engine, base=kind == "aof", parts=parts)
         started_us = engine.clock.monotonic_us()
         try:
             self.copying = self.snapshotter.begin(path, chunks, done)
@@ -54,7 +61,7 @@ class Child:
         state.child, state.child_started_ms = kind, engine.clock.now_ms()
         state.child_keys_done, state.child_keys_total = 0, sum(map(len, engine.databases))
         self.path = path
-        logger.info("a child is %s", "writing a snapshot" if kind == "rdb" else "rewriting the append-only file")
+        logger.info("a child is %s", TASKS[kind])
         return True
 
     def ended(self) -> int:
@@ -71,9 +78,13 @@ class Child:
             self.ended()
 
 
-def snapshot_bytes(engine: Engine, progress: Progress, *, base: bool = False) -> Iterator[bytes]:
+def snapshot_bytes(
+    engine: Engine, progress: Progress, *, base: bool = False, parts: Collection[bytes] | None = None
+) -> Iterator[bytes]:
     """Yield an RDB file of all data, in the configured version.  `base` marks it as the base of a log."""
-    return rdb.snapshot(engine, version=engine.settings.rdb_version, aof_base=base, progress=progress)
+    position = None if base else engine.replication.position()
+    version = engine.settings.rdb_version
+    return rdb.snapshot(engine, version=version, aof_base=base, progress=progress, position=position, parts=parts)
 
 
 def temporary_name(engine: Engine, name: str) -> str:

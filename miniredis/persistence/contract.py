@@ -6,16 +6,21 @@ engine has `NoPersistence`, with which every save fails.  The server replaces it
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from typing import Protocol
+
+from durable.disk import File
+
+CopyWritten = Callable[[Callable[[], File] | None], None]
+"""Gets a function that opens the snapshot, which works only during this call.  It gets None after a failure."""
 
 
 @dataclass(slots=True)
 class PersistenceState:
     """The figures of INFO persistence and LASTSAVE.  Times are in ms since 1970, and sizes in bytes."""
 
-    child: str | None = None  # what a child is writing: rdb, aof
+    child: str | None = None  # what a child is writing: rdb, aof, copy
     child_started_ms: int = 0
     child_keys_done: int = 0
     child_keys_total: int = 0
@@ -62,6 +67,12 @@ class Persistence(Protocol):
     def begin_rewrite(self) -> bool:
         """Start a child that rewrites the append-only file."""
 
+    def begin_copy(self, done: CopyWritten, parts: Collection[bytes] | None = None) -> bool:
+        """Start a child that writes a snapshot for replicas.  `parts` is as in `rdb.snapshot`."""
+
+    def cancel_copy(self) -> None:
+        """Stop the child of `begin_copy`.  Its `done` is not called."""
+
     def everything_removed(self) -> None:
         """Cancel a running snapshot after FLUSHALL.  If there are save points, save an empty snapshot."""
 
@@ -101,6 +112,12 @@ class NoPersistence:
 
     def begin_rewrite(self) -> bool:
         return False
+
+    def begin_copy(self, done: CopyWritten, parts: Collection[bytes] | None = None) -> bool:
+        return False
+
+    def cancel_copy(self) -> None:
+        pass
 
     def everything_removed(self) -> None:
         pass

@@ -23,7 +23,7 @@ import asyncio
 import logging
 from bisect import insort
 from collections import deque
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Collection, Iterator
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -32,7 +32,7 @@ from durable.disk import Disk
 from miniredis.persistence.aof import Log
 from miniredis.persistence.aof_folder import LogFolder
 from miniredis.persistence.child import RETRY_MS, Child, snapshot_bytes
-from miniredis.persistence.contract import PersistenceState
+from miniredis.persistence.contract import CopyWritten, PersistenceState
 from miniredis.persistence.restore import UNREADABLE, Restore, read_again
 from miniredis.persistence.rewriting import REWRITE_DELAY_MAX_MS, REWRITE_FAILURES, Rewriter
 from miniredis.persistence.saving import Saver
@@ -139,9 +139,11 @@ class FilePersistence:
                 steps = restore.from_log(self.folder)
             else:
                 steps = restore.from_snapshot(self.snapshot_path)
-            while self._slice(steps):
+            while self.run_slice(steps):
                 await self.rest()
             engine.refresh_time()
+            if restore.history is not None:
+                engine.replication.resume(restore.history)
             if settings.appendonly:
                 self._open_log(restore.found)
             elif self.folder.exists and not restore.found:
@@ -155,7 +157,7 @@ class FilePersistence:
         engine.dirty = 0
         self.state.last_save_ms = engine.clock.now_ms()
 
-    def _slice(self, steps: Iterator[None]) -> bool:
+    def run_slice(self, steps: Iterator[None]) -> bool:
         """Run one slice of the loading.  Return False when the loading is complete."""
         clock = self.engine.clock
         self.engine.refresh_time()
@@ -325,6 +327,28 @@ class FilePersistence:
         self._child.cancel("rdb")
         if self.settings.save:
             self.save()
+
+    # -- full copies for replication ------------------------------------------------------------------------------
+
+    def begin_copy(self, done: CopyWritten, parts: Collection[bytes] | None = None) -> bool:
+        return self._saver.begin_copy(done, parts)
+
+    def cancel_copy(self) -> None:
+        self._child.cancel("copy")
+
+    @property
+    def keeps_data(self) -> bool:
+        """Whether there is a log, or there are save points."""
+        return self.log.is_open or bool(self.settings.save)
+
+    def start_over_from(self, path: str) -> None:
+        """Let the next start load the durable snapshot at `path`, which is about to replace all data.  Raises OSError."""
+        self._child.cancel("rdb")
+        if self.log.is_open:
+            self._rewriter.adopt(path)
+            self.engine.dirty += 1  # `dbfilename` still holds the old data
+        elif self.settings.save:
+            self._saver.adopt(path)
 
     # -- switching the log on and off -----------------------------------------------------------------------------
 

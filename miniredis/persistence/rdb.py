@@ -10,13 +10,14 @@ on.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import re
+from collections.abc import Collection, Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from miniredis import REDIS_VERSION
 from miniredis.errors import RedisError
-from miniredis.persistence.rdb_format import RdbError
+from miniredis.persistence.rdb_format import Position, RdbError
 from miniredis.persistence.rdb_reader import Aux, Entry, LibraryCode, Notice, RdbReader, TableSizes
 from miniredis.persistence.rdb_writer import Encoding, Keyspace, aux_fields, write
 from miniredis.persistence.snapshotter import Progress
@@ -24,12 +25,19 @@ from miniredis.persistence.snapshotter import Progress
 if TYPE_CHECKING:
     from miniredis.database import Database
     from miniredis.engine import Engine
+    from miniredis.scripting.functions import Functions
 
 __all__ = ["Aux", "Encoding", "Loading", "Notice", "RdbError", "RdbReader", "TableSizes", "snapshot"]
 
 
 def snapshot(
-    engine: Engine, *, version: int = 10, aof_base: bool = False, progress: Progress | None = None
+    engine: Engine,
+    *,
+    version: int = 10,
+    aof_base: bool = False,
+    progress: Progress | None = None,
+    position: Position | None = None,
+    parts: Collection[bytes] | None = None,
 ) -> Iterator[bytes]:
     """Yield an RDB file of all data in `engine`, in chunks of about 64 KiB.
 
@@ -38,15 +46,20 @@ def snapshot(
     version   10, or 11 for servers from 7.2 on
     aof_base  whether the file is the base of an append-only file
     progress  counts the keys as they are written
+    position  where the data is in the stream of replication
+    parts     if given, the keys are left out, and the functions too unless it holds b"functions"
     """
     settings = engine.settings
     progress = progress or Progress()
+    aux = aux_fields(REDIS_VERSION, engine.now_ms, engine.eviction.used(), aof_base=aof_base)
+    if position is not None:
+        aux |= {"repl-stream-db": position.database, "repl-id": position.id, "repl-offset": position.offset}
     return write(
-        [_keyspace(database, progress) for database in engine.databases if database.values],
-        aux=aux_fields(REDIS_VERSION, engine.now_ms, engine.eviction.used(), aof_base=aof_base),
+        [_keyspace(database, progress) for database in engine.databases if database.values and parts is None],
+        aux=aux,
         encoding=Encoding.of(settings)._replace(version=version),
         checksum=settings.rdbchecksum,
-        libraries=engine.functions.codes(),
+        libraries=engine.functions.codes() if parts is None or b"functions" in parts else (),
     )
 
 
@@ -79,11 +92,13 @@ class Loading:
         *,
         keep_expired: bool = False,
         replace: bool = False,
+        beside: tuple[list[Database], Functions] | None = None,
     ) -> None:
         """Prepare the loading.
 
         keep_expired  load expired keys too, because the commands after the base of a log may still use them
         replace       overwrite a key that exists already; otherwise such a key is an error
+        beside        load into these databases and functions, and leave those of the engine as they are
         """
         self.engine = engine
         self.reader = reader
@@ -93,6 +108,18 @@ class Loading:
         self.keys_loaded = 0
         self.keys_expired = 0  # skipped because they had expired
         self.notices: list[str] = []  # lines for the log
+        self._databases, self._functions = beside or (engine.databases, engine.functions)
+        self._weighs = beside is None
+        self._aux: dict[bytes, bytes] = {}
+
+    @property
+    def history(self) -> Position | None:
+        """Where the file is in the stream of replication, or None if it does not say so."""
+        said = b" ".join(self._aux.get(name, b"") for name in (b"repl-id", b"repl-offset", b"repl-stream-db"))
+        found = re.fullmatch(rb"(\w{40}) (\d{1,18}) (\d{1,9})", said)
+        if found is None or int(found[3]) >= len(self._databases):
+            return None
+        return Position(found[1].decode(), int(found[2]), int(found[3]))
 
     @property
     def position(self) -> int:
@@ -101,7 +128,7 @@ class Loading:
 
     def steps(self) -> Iterator[None]:
         """Load one key, or a part of a large one, at each `next`.  Raises RdbError, and keeps what was loaded."""
-        databases, now_ms = self.engine.databases, self.engine.now_ms
+        databases, now_ms = self._databases, self.engine.now_ms
         for event in self.reader.events():
             if type(event) is Entry:
                 expires_at_ms = event.expires_at_ms
@@ -111,11 +138,14 @@ class Loading:
                     self._store(databases[event.database], event)
             elif type(event) is LibraryCode:
                 try:
-                    self.engine.functions.load(event.code, replace=self.replace)
+                    self._functions.load(event.code, replace=self.replace)
                 except RedisError as error:
                     raise RdbError(f"a library of functions cannot be loaded: {error.text}", self.position) from None
             elif type(event) is Notice:
                 self.notices.append(event.text)
+            elif type(event) is Aux and event.name.startswith(b"repl-"):
+                self._aux[event.name] = event.value
+                self.keep_expired |= self.history is not None  # the master deletes them, and tells its replicas
             yield
 
     def _store(self, database: Database, entry: Entry) -> None:
@@ -132,6 +162,6 @@ class Loading:
             database.touched[key] = eviction.stamp_of_frequency(entry.frequency)
         elif entry.idle_seconds is not None and not eviction.frequency:
             database.touched[key] = eviction.stamp_of_idle(entry.idle_seconds)
-        if self.engine.weighing:
+        if self.engine.weighing and self._weighs:
             self.engine.weigh(database, key)
         self.keys_loaded += 1

@@ -28,7 +28,7 @@ The format only grows.  Each version reads all older ones, so a type number is n
 Source: Redis 7.2 `rdb.h` and `rdb.c`; version history in the commits of `rdb.h`.
 """
 
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 MAGIC = b"REDIS"
 VERSION_OLDEST, VERSION_NEWEST = 1, 11
@@ -96,6 +96,14 @@ MODULE_NAME_ALPHABET = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123
 def module_name(number: int) -> str:
     """Return the name in a module's 64-bit number: nine characters of six bits, then ten bits of version."""
     return "".join(MODULE_NAME_ALPHABET[number >> shift & 63] for shift in range(58, 9, -6))
+
+
+class Position(NamedTuple):
+    """Where a snapshot is in the stream of replication: the aux fields `repl-id`, `repl-offset` and `repl-stream-db`."""
+
+    id: str
+    offset: int
+    database: int
 
 
 class RdbError(Exception):

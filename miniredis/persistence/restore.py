@@ -22,6 +22,7 @@ from miniredis.persistence.aof_folder import LogFolder
 from miniredis.persistence.aof_manifest import ManifestError
 from miniredis.persistence.aof_reader import AofError, Replay
 from miniredis.persistence.contract import PersistenceState
+from miniredis.persistence.rdb_format import Position
 
 if TYPE_CHECKING:
     from miniredis.engine import Engine
@@ -41,6 +42,7 @@ class Restore:
         self.state = state
         self.found = False  # whether there was anything to read
         self.reading = ""  # the path of the current file, for error messages
+        self.history: Position | None = None  # where the snapshot is in the stream of replication
 
     def from_log(self, folder: LogFolder) -> Iterator[None]:
         """Read base and increments.  Raises UNREADABLE."""
@@ -80,6 +82,7 @@ class Restore:
                 yield
         finally:
             file.close()
+        self.history = loading.history
         for notice in loading.notices:
             logger.warning("%s: %s", path, notice)
         logger.info("read %s: %d keys, %d had expired", path, loading.keys_loaded, loading.keys_expired)

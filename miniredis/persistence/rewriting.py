@@ -93,6 +93,17 @@ class Rewriter:
             return False
         return True
 
+    def adopt(self, path: str) -> None:
+        """Begin a new log whose base is the durable snapshot at `path`.
+
+        Raises OSError.  Then the old log is still on the disk, and a rewrite completes it if that is necessary.
+        """
+        self._child.cancel("aof")
+        self.log.open_incomplete(self.folder.open_waiting())
+        self.folder.commit(path, kept=0, waiting=True)
+        self.log.completed()
+        self._on_rewritten(self.folder.size())
+
     def _ended(self, is_open: bool, incomplete: bool, error: str | None) -> None:
         """Put the new base in place.  `is_open` and `incomplete` describe the log when the rewrite began."""
         state, path = self.state, self._child.path

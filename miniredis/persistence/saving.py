@@ -9,7 +9,7 @@ Source: Redis 7.2 `rdb.c`.
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from fnmatch import filter as matching
 from posixpath import join
@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any
 from durable.disk import Disk
 from miniredis.persistence.aof_folder import write_all
 from miniredis.persistence.child import RETRY_MS, Child, remove_temporary, snapshot_bytes, temporary_name
+from miniredis.persistence.contract import CopyWritten
 from miniredis.persistence.snapshotter import Progress
 
 if TYPE_CHECKING:
@@ -26,6 +27,7 @@ if TYPE_CHECKING:
 logger = logging.getLogger("miniredis")
 
 UNFINISHED = "temp-{}.rdb"  # with the id of the process
+UNFINISHED_COPY = "temp-copy-{}.rdb"
 
 
 class Saver:
@@ -86,6 +88,24 @@ class Saver:
     def _put_in_place(self, written: str) -> None:
         self.disk.rename(written, self.path)
         self.disk.fsync_dir(self.settings.dir)
+
+    def adopt(self, path: str) -> None:
+        """Make the durable file at `path`, which holds all data, the snapshot.  Raises OSError."""
+        self._put_in_place(path)
+        self.engine.dirty = 0
+
+    def begin_copy(self, done: CopyWritten, parts: Collection[bytes] | None) -> bool:
+        """Start a child that writes a snapshot for replicas.  The file has no name any more while it is sent."""
+        path = join(self.settings.dir, temporary_name(self.engine, UNFINISHED_COPY))
+
+        def ended(error: str | None) -> None:
+            self._child.ended()
+            if error is not None:
+                logger.error("writing a snapshot for replicas failed: %s", error)
+            done(None if error is not None else lambda: self.disk.open(path))
+            remove_temporary(self.disk, path)
+
+        return not self._child.running and self._child.begin("copy", path, ended, parts)
 
     def begin(self) -> bool:
         """Start a child that writes a snapshot."""

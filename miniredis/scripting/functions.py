@@ -153,7 +153,7 @@ class Functions:
 
         sandbox = self.sandbox
         # A library in a file was accepted once.  It must load again, however slow the machine is now.
-        self._deadline_us = None if self.engine.loading else self.engine.clock.monotonic_us() + LOAD_TIMEOUT_US
+        self._deadline_us = None if self.engine.replaying else self.engine.clock.monotonic_us() + LOAD_TIMEOUT_US
         try:
             failure = sandbox.load_library(code[code.index(b"\n") :], register)
         finally:

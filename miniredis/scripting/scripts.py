@@ -174,6 +174,8 @@ class Scripts:
         self.memory_full = "maxmemory" in engine.guards and engine.eviction.full
         if script.declared is not None:
             self._check_declared(script.declared, read_only)
+        elif not engine.replaying:
+            engine.replication.check(Flag(0))
         self.caller = caller
         session.database, session.account = caller.database, caller.account
         self.running = script
@@ -202,6 +204,8 @@ class Scripts:
             return
         if self.engine.write_error is not None:
             raise RedisError(self.engine.write_error)
+        if not self.engine.replaying:
+            self.engine.replication.check_write()
         if read_only:
             raise RedisError("ERR Can not execute a script with write flag using *_ro command.")
         if ALLOW_OOM in flags:
@@ -298,8 +302,8 @@ class Scripts:
         session.protocol = self.protocol
         noted = len(engine.pending)
         reply = session.carry_out(command, request)
-        if self.replicate != REPLICATE_ALL and not self.replicate & REPLICATE_AOF:
-            del engine.pending[noted:]
+        if self.replicate != REPLICATE_ALL:
+            engine.restrict(noted, self.replicate)
         if type(reply) is Wait:  # a script cannot wait, so the command replies as if it had timed out
             reply = reply.reply_at_once()
             session.count(command, request, 0, reply)
@@ -315,13 +319,17 @@ class Scripts:
         refused, changes, grows = _traits(command)
         if refused and not (self.may_debug and b" ".join(request[:2]).upper() in ALLOWED_FOR_DEBUGGING):
             raise RedisError("ERR This Redis command is not allowed from script")
-        if not self.engine.loading:  # the log of an old Redis holds scripts, which were allowed when they were written
+        if not self.engine.replaying:  # an old Redis logs and replicates scripts, which it has allowed before
             self.engine.acl.check(self.session, command, request)
+            if self.engine.replication.is_stale and not command.flags & Flag.STALE:
+                raise RedisError("ERR Can not execute the command on a stale replica")
         if changes and self.read_only:
             raise RedisError("ERR Write commands are not allowed from read-only scripts.")
         if not self.wrote:  # once it has written, a script is not stopped half way
             if command.writes and self.engine.write_error is not None:
                 raise RedisError(self.engine.write_error)
+            if command.writes and not self.engine.replaying:
+                self.engine.replication.check_write()
             if self.memory_full and grows:
                 raise OutOfMemory
             self.wrote = command.writes

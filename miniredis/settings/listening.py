@@ -14,6 +14,7 @@ Source: Redis 7.2 `config.c`, applyBind, updatePort, applyTlsCfg; `server.c`, li
 from __future__ import annotations
 
 import logging
+import ssl
 from typing import Any
 
 from serving.listener import Endpoint, Listener, ListenError, Tcp, Unix, shown, tls_context
@@ -47,6 +48,29 @@ def endpoints_of(settings: Any) -> list[Endpoint]:
     if settings.unixsocket:
         endpoints.append(Unix(settings.unixsocket, settings.unixsocketperm or None))
     return endpoints
+
+
+def outgoing_options(settings: Any) -> dict[str, Any]:
+    """Return the keywords of `create_connection` for a replica.  Raises OSError if the files of TLS cannot be used."""
+    options: dict[str, Any] = {}
+    if settings.bind_source_addr:
+        options["local_addr"] = settings.bind_source_addr, 0
+    if settings.tls_replication:
+        options["ssl"] = context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.check_hostname = (
+            False  # as in Redis, any certificate that one of the authorities has signed is accepted
+        )
+        if settings.tls_protocols.lower().split() == ["tlsv1.3"]:
+            context.minimum_version = ssl.TLSVersion.TLSv1_3
+        if not (settings.tls_ca_cert_file or settings.tls_ca_cert_dir):
+            raise OSError("tls-replication needs tls-ca-cert-file or tls-ca-cert-dir")
+        context.load_verify_locations(settings.tls_ca_cert_file or None, settings.tls_ca_cert_dir or None)
+        if settings.tls_client_cert_file:
+            key, password = settings.tls_client_key_file, settings.tls_client_key_file_pass
+            context.load_cert_chain(settings.tls_client_cert_file, key, password)
+        elif settings.tls_cert_file:
+            context.load_cert_chain(settings.tls_cert_file, settings.tls_key_file, settings.tls_key_file_pass)
+    return options
 
 
 def follow(listener: Listener, settings: Any) -> None:

@@ -131,14 +131,57 @@ class Percentiles(Words):
         return " ".join(f"{percentile:g}" for percentile in value)
 
 
+HOST = re.compile(r"[\w.:%-]{1,255}", re.ASCII)
+"""The characters of a host name or an IP address."""
+
+
 class Address(Words):
     """`host port`, or `no one`."""
 
+    placeholder = "host port"
+
     def parse(self, words: Sequence[str], option: Option) -> tuple[Any, ...]:
         words = super().parse(words, option)
-        if words and len(words) != 2:
+        if not words or [word.lower() for word in words] == ["no", "one"]:
+            return ()
+        if len(words) != 2:
             raise ValueError("wrong number of arguments")
-        return () if [word.lower() for word in words] == ["no", "one"] else tuple(words)
+        if not HOST.fullmatch(words[0]):
+            raise ValueError("Invalid host name or address")
+        if not (words[1].isdecimal() and int(words[1]) <= 65535):
+            raise ValueError("Invalid master port")
+        return tuple(words)
+
+    def lines(self, value: tuple[Any, ...]) -> list[str]:
+        return super().lines(value) if value else []
+
+
+class Relays(Words):
+    """Words such as `127.0.0.1:6379=127.0.0.1:7000`: an address, and the relay through which it is reached."""
+
+    placeholder = "address=relay"
+
+    def parse(self, words: Sequence[str], option: Option) -> tuple[str, ...]:
+        pairs = super().parse(words, option)
+        for pair in pairs:
+            found = re.fullmatch(r"[^\s=]+:(\d+)=[^\s=]+:(\d+)", pair)
+            if not found or max(map(int, found.groups())) > 65535:
+                raise ValueError("write HOST:PORT=HOST:PORT, first the address and then its relay")
+        return pairs
+
+    def repeat(self, before: Any, given: Any) -> Any:
+        return before + given
+
+
+def dialed(relays: Sequence[str], host: str, port: int) -> tuple[str, int]:
+    """Return where to connect in order to reach `host` and `port`.  `relays` is the value of the setting `dial`.
+
+    >>> dialed(["db:6379=127.0.0.1:7000"], "db", 6379), dialed([], "db", 6379)
+    (('127.0.0.1', 7000), ('db', 6379))
+    """
+    relay_of = dict(re.sub(r"[\[\]]", "", pair).split("=") for pair in relays)
+    relay_host, _, relay_port = relay_of.get(f"{host}:{port}", f"{host}:{port}").rpartition(":")
+    return relay_host, int(relay_port)
 
 
 def memory_size(text: str) -> int | None:

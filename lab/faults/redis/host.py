@@ -16,6 +16,7 @@ from functools import partial
 from random import Random
 from typing import Any, cast
 
+from durable.replace_file import replace_file
 from lab.faults.redis.scenario import Plan
 from lab.faults.simulated import stop_request
 from miniredis.errors import RedisError
@@ -23,9 +24,10 @@ from miniredis.persistence.snapshotter import StepSnapshotter
 from miniredis.process.host import NoHost, ShutdownWish
 from miniredis.server import Server
 from miniredis.settings.options import OPTIONS
+from serving.config import Settings
 from serving.connection import Link
 from serving.open_connections import OpenConnections
-from serving.readers import read_arguments
+from serving.readers import read_arguments, read_redis_conf
 from simulation.transport import SimulatedTransport
 from simulation.world import Host
 
@@ -79,6 +81,29 @@ class EndedByClients(NoHost):
         return self._server.shut_down(wish)
 
 
+class WithConfigFile(EndedByClients):
+    """A process whose CONFIG REWRITE writes a file on the simulated disk."""
+
+    def __init__(self, server: Server, path: str) -> None:
+        super().__init__(server)
+        self.facts.config_file = path
+
+    def rewrite_config(self) -> None:
+        disk, path = self._server.persistence.disk, self.facts.config_file
+        replace_file(disk, path, self._server.settings.rewrite(disk.read(path).decode()).encode())
+
+
+async def configured_miniredis(
+    host: Host, path: str = "redis.conf", started: Callable[[Server], object] = lambda server: None
+) -> None:
+    """Run miniredis from the file at `path` on the disk of `host`.  `started` gets the server before it loads its data."""
+    defaults = read_arguments(f"--port {PORT} --bind * --protected-mode no".split()).given
+    server = _server_on(host, OPTIONS.load(defaults, read_redis_conf(host.disk.read(path).decode(), path)))
+    server.use_host(WithConfigFile(server, path))
+    started(server)
+    await _serve(server)
+
+
 async def miniredis(
     host: Host,
     appendfsync: str,
@@ -97,14 +122,22 @@ async def miniredis(
         policy = host.random.choice(("allkeys-lru", "allkeys-lfu", "allkeys-random"))
         directives += f" --maxmemory {maxmemory()} --maxmemory-policy {policy}"
     arguments = [*directives.split(), *more]
-    settings = OPTIONS.load(read_arguments(arguments).given)
-    snapshotter = StepSnapshotter(host.disk, asyncio.get_running_loop().call_later)
-    server = Server(settings, clock=host.clock, random=host.random, disk=host.disk, snapshotter=snapshotter)
+    server = _server_on(host, OPTIONS.load(read_arguments(arguments).given))
     server.use_host(EndedByClients(server))
     if interruption is not None:
         server.persistence.slice_steps = 1
         server.persistence.rest = partial(asyncio.sleep, REST_S)
         make_scripts_busy(server, Random(host.random.getrandbits(64)), interruption)
+    await _serve(server)
+
+
+def _server_on(host: Host, settings: Settings) -> Server:
+    snapshotter = StepSnapshotter(host.disk, asyncio.get_running_loop().call_later)
+    return Server(settings, clock=host.clock, random=host.random, disk=host.disk, snapshotter=snapshotter)
+
+
+async def _serve(server: Server) -> None:
+    """Start `server`, and end the process when it has stopped."""
     server.request_stop, stopping = stop_request()
     await server.start()
     exit_code = await stopping

@@ -16,14 +16,20 @@ SOURCE = Code(
 )
 TABLES = {}
 HARMLESS = {
-    "tls-client-* tls-replication tls-cluster master* repl* rdb-del-sync-files cluster-*": "no other server is dialled",
-    "min-replicas-max-lag": "min-replicas-to-write refuses the start",
+    "tls-cluster cluster-*": "there is no cluster",
+    "repl-diskless-load replica-lazy-flush rdb-del-sync-files": "a replica always makes the most careful choice",
+    "repl-disable-tcp-nodelay": "it would only save packets",
     "tls-session-*": "a resumed session was checked when it began, and a change of TLS ends all of them",
     "active-defrag-* list-max-ziplist-* maxmemory-eviction-tenacity lazyfree-lazy-user-*": "these tune Redis's own code",
     "*-incremental-fsync": "the whole file is made durable before it is used",
     "sanitize-dump-payload": "every payload is checked",
 }
-VALUES = {"oom-score-adj-values": "1 2 3", "cluster-announce-hostname": "other", "replicaof": "master 1"}
+VALUES = {
+    "oom-score-adj-values": "1 2 3",
+    "cluster-announce-hostname": "other",
+    "replicaof": "master 1",
+    "dial": "master:1=relay:2",
+}
 
 
 class FromFile(Redis):

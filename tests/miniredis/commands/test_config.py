@@ -75,10 +75,8 @@ def test_no_log_begins_while_the_data_is_read_in():
 
 
 def test_a_protection_that_is_not_here_cannot_be_switched_on():
-    answer = Redis()("CONFIG", "SET", "min-replicas-to-write", "1")
-    assert answer.startswith(
-        b"-ERR CONFIG SET failed (possibly related to argument 'min-replicas-to-write') - there are no "
-    )
+    answer = Redis()("CONFIG", "SET", "maxmemory-clients", "1")
+    assert answer.startswith(b"-ERR CONFIG SET failed (possibly related to argument 'maxmemory-clients') - the buffers")
 
 
 def test_help_calls_a_renamed_container_by_its_new_name():

@@ -114,10 +114,7 @@ def test_the_file_shipped_with_every_redis_starts_this_server(version):
 @pytest.mark.parametrize(
     ("line", "advice"),
     [
-        ("replicaof 127.0.0.1 6380", "this server cannot be a replica"),
-        ("slaveof 127.0.0.1 6380", "this server cannot be a replica"),
         ("cluster-enabled yes", "leave it at no"),
-        ("min-slaves-to-write 1", "leave it at 0"),
         ("maxmemory-clients 5%", "client-output-buffer-limit"),
         ("loadmodule /usr/lib/redis/modules/rejson.so", "modules cannot be loaded here"),
         ("tls-ciphersuites TLS_CHACHA20_POLY1305_SHA256", "tls-protocols"),
@@ -129,6 +126,21 @@ def test_what_protects_and_is_not_here_refuses_the_start_and_says_what_to_do(lin
     with pytest.raises(SettingError) as refused:
         load(f"port 1\n{line}")
     assert refused.value.where == "redis.conf, line 2" and advice in refused.value.reason
+
+
+@pytest.mark.parametrize(
+    ("line", "reason"),
+    [
+        ("replicaof host", "wrong number"),
+        ("replicaof host port", "Invalid master port"),
+        ('replicaof "a\\nb" 1', "Invalid host"),
+        ("dial host:1", "HOST:PORT=HOST:PORT"),
+        ("dial host:1=relay:70000", "HOST:PORT=HOST:PORT"),
+    ],
+)
+def test_a_wrong_address_refuses_the_start(line, reason):
+    with pytest.raises(SettingError, match=reason):
+        load(line)
 
 
 def test_the_readme_names_every_option_that_may_refuse_the_start():

@@ -1,0 +1,121 @@
+"""Commands of replication: REPLICAOF for operators, and SYNC, PSYNC and REPLCONF for replicas.
+
+They only read their arguments; replication/ does the work.  ROLE, WAIT and WAITAOF are in server.py.
+
+Source: Redis 7.2 `replication.c`.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from miniredis.command import ADMIN, ALLOW_BUSY, LOADING, NO_ASYNC_LOADING, NO_MULTI, NOSCRIPT, STALE, command
+from miniredis.errors import RedisError, SyntaxFault, printed
+from miniredis.numbers import integer, integer_between, parse_integer
+from miniredis.replication.master import ConnectedReplica
+from miniredis.replication.replica import CONNECTED
+from miniredis.settings.option_kinds import HOST
+from miniredis.wire.replies import NO_REPLY, OK, Status
+
+if TYPE_CHECKING:
+    from miniredis.session import Session
+
+COPYING = ADMIN | NOSCRIPT | NO_ASYNC_LOADING | NO_MULTI
+
+
+@command("SLAVEOF host port", ADMIN | NOSCRIPT | STALE | NO_ASYNC_LOADING, group="server")
+@command("REPLICAOF host port", ADMIN | NOSCRIPT | STALE | NO_ASYNC_LOADING, since="5.0.0", group="server")
+def replicaof(session: Session, host: bytes, port: bytes) -> Status:
+    """Make this server a replica of another one, or with NO ONE a master.  O(1)."""
+    replication = session.engine.replication
+    if (host.upper(), port.upper()) == (b"NO", b"ONE"):
+        if not replication.is_master:
+            replication.promote()
+        return OK
+    number = integer_between(port, 0, 65535, "ERR Invalid master port")
+    name, present = checked_host(host), replication.replica
+    if present is not None and (present.host.lower(), present.port) == (name.lower(), number):
+        return Status("OK Already connected to specified master")
+    replication.follow(name, number)
+    return OK
+
+
+def checked_host(word: bytes) -> str:
+    """Return `word` as text.  Raises RedisError if it is not a host name or address, because INFO will show it."""
+    if not HOST.fullmatch(host := word.decode("latin-1")):
+        raise RedisError("ERR Invalid host name or address")
+    return host
+
+
+@command("PSYNC replicationid offset", COPYING, since="2.8.0", group="server", arity=-3)
+def psync(session: Session, replication_id: bytes, offset: bytes, *more: bytes) -> Any:
+    """Become a replica that gets the stream from byte `offset` on, or else a full copy.  O(N) in the bytes sent."""
+    if more and more[0].upper() == b"FAILOVER":
+        raise RedisError("ERR PSYNC FAILOVER is not supported")
+    return _attach(session, replication_id.decode("latin-1").lower(), integer(offset) - 1, old_sync=False)
+
+
+@command("SYNC", COPYING, group="server")
+def sync(session: Session) -> Any:
+    """Become a replica that gets a full copy and then the stream, but no offsets.  O(N) in all keys."""
+    return _attach(session, "?", -1, old_sync=True)
+
+
+def _attach(session: Session, replication_id: str, offset: int, old_sync: bool) -> Any:
+    replication = session.engine.replication
+    if session.peer or session.monitoring:
+        return NO_REPLY
+    if replication.replica is not None and replication.replica.state != CONNECTED:
+        raise RedisError("NOMASTERLINK Can't SYNC while not connected with my master")
+    replica = _introduction(session)
+    replica.old_sync = old_sync
+    replication.master.attach(replica, replication_id, offset)
+    return NO_REPLY
+
+
+def _introduction(session: Session) -> ConnectedReplica:
+    """Return what `session` has said about itself with REPLCONF."""
+    if session.replica is None:
+        session.replica = ConnectedReplica(session, ip=session.address.rpartition(":")[0].strip("[]"))
+    return session.replica
+
+
+@command("REPLCONF [option value ...]", ADMIN | NOSCRIPT | LOADING | STALE | ALLOW_BUSY, since="3.0.0", group="server")
+def replconf(session: Session, *words: bytes) -> Any:
+    """Introduce a replica to its master, acknowledge the stream, or ask for an acknowledgement.  O(1)."""
+    if len(words) % 2:
+        raise SyntaxFault
+    replication = session.engine.replication
+    for at in range(0, len(words), 2):
+        option, value = words[at].lower(), words[at + 1]
+        if option == b"ack":
+            fsynced = words[at + 3] if len(words) > at + 3 and words[at + 2].lower() == b"fack" else b"-1"
+            offset, durable = parse_integer(value), parse_integer(fsynced)
+            if session.type == "slave" and offset is not None and durable is not None:
+                replication.master.acknowledge(_introduction(session), offset, durable)
+            return NO_REPLY
+        if option == b"getack":
+            if replication.replica is not None and replication.replica.state == CONNECTED:
+                replication.replica.acknowledge()
+            return NO_REPLY
+        _introduce(_introduction(session), option, value)
+    return OK
+
+
+def _introduce(replica: ConnectedReplica, option: bytes, value: bytes) -> None:
+    """Note one option of REPLCONF.  Raises RedisError."""
+    if option == b"listening-port":
+        replica.port = integer(value)
+    elif option == b"ip-address":
+        replica.ip = checked_host(value)
+    elif option == b"capa":
+        replica.capabilities |= {value.lower()} & {b"eof", b"psync2"}
+    elif option == b"rdb-only":
+        replica.snapshot_only = bool(integer_between(value, 0, 1, "ERR value is out of range, must be between 0 and 1"))
+    elif option == b"rdb-filter-only":
+        parts = frozenset(value.lower().split())
+        if unknown := parts - {b"functions"}:
+            raise RedisError(f"ERR Unsupported rdb-filter-only option: {printed(min(unknown))}")
+        replica.parts = parts
+    else:
+        raise RedisError(f"ERR Unrecognized REPLCONF option: {printed(option)}")

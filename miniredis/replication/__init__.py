@@ -1,0 +1,9 @@
+"""Replication: a master sends every change to its replicas, and does not wait for them.
+
+history.py      the stream of changes, its id and offset, and the backlog
+master.py       the side that sends: a full or a partial copy, and then the stream
+replica.py      the side that receives: the conversation with the master, as a state machine
+full_copy.py    how a received snapshot replaces the data, wholly or not at all
+roles.py        promotion and demotion, and what each role refuses
+connection.py   the replica's socket
+"""

@@ -1,0 +1,87 @@
+"""The replica's connection to its master: the only socket of replication that is not a client's.
+
+To the server the master is one more client, so its connection takes turns with the others, and an acknowledgement leaves
+like a reply.  But its bytes go to replica.py, and the limits for clients do not apply to it.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from miniredis.client import BLOCKED, Client, shown_address
+from miniredis.replication.replica import CONNECTING, Replica
+from miniredis.session import Session
+from miniredis.settings.listening import outgoing_options
+from miniredis.settings.option_kinds import dialed
+from serving.connection import Limits
+from serving.open_connections import OpenConnections
+
+if TYPE_CHECKING:
+    from miniredis.server import Server
+
+
+async def connect(server: Server, replica: Replica) -> None:
+    """Connect `replica` to its master, or tell it why that failed."""
+    settings = server.settings
+    host, port = dialed(settings.dial, replica.host, replica.port)
+    try:
+        options = outgoing_options(settings)
+        await server.loop.create_connection(lambda: MasterConnection(server, replica), host, port, **options)
+    except (OSError, ValueError) as error:
+        replica.lose(f"there is no connection: {error}")
+
+
+class MasterConnection(Client):
+    """Passes the master's bytes to the replica, and sends what the replica has queued in its session."""
+
+    def __init__(self, server: Server, replica: Replica) -> None:
+        super().__init__(server)
+        self.connections, self.limits = OpenConnections(), Limits()
+        self.replica = replica
+
+    def made(self) -> None:
+        self.engine = engine = self.server.engine
+        self.counted = engine.stats
+        ends = [shown_address(self.transport.get_extra_info(end)) for end in ("peername", "sockname")]
+        self.session = session = Session(engine, address=ends[0], local_address=ends[1])
+        session.connection = self
+        session.become_master()
+        if self.replica.state == CONNECTING:
+            self.replica.connected(session, self.server.persistence)
+            self.server.after_background_work()
+        else:  # the role has changed meanwhile
+            self.abort()
+
+    def data_received(self, data: bytes) -> None:
+        if self.held or len(data) > self.unsliced_bytes:
+            self.receive_in_slices(data)
+        elif self.replica.session is self.session:
+            self.replica.receive(data)
+            if self.session.blocked:
+                self.hold(BLOCKED, deaf=True)  # TCP holds the master back, so the stream piles up there and not here
+            self.server.after_background_work()
+
+    def awaited_bytes(self) -> int:
+        return 0
+
+    def backlog_grew(self, size: int) -> None:
+        self.read_ahead(size)
+
+    def resumed(self) -> None:
+        self.data_received(b"")
+
+    def flush_session(self) -> None:
+        session = self.session
+        session.scheduled = False
+        if session.closing:
+            self.abort(session.closing)
+            return
+        if session.out:
+            self.server.queue_replies(self)
+        if not session.blocked:
+            self.resume(BLOCKED)
+
+    def lost(self, why: Exception | str | None) -> None:
+        if self.replica.session is self.session:
+            self.replica.lose(str(why or "the master has closed the connection"))
+        self.session.end()

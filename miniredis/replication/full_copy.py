@@ -1,0 +1,91 @@
+"""A full copy on the replica: the master's snapshot replaces all data, wholly or not at all.
+
+    1  receive    the bytes go into a temporary file
+    2  load       the file is read into new databases, in slices; clients still read the old ones
+    3  replace    in one step, the file becomes the replica's own snapshot or log, and the new databases replace the old
+
+So a snapshot that is cut off, damaged or too new leaves the data as it was.  The price is memory for both copies during
+step 2.  Redis works like this with `repl-diskless-load swapdb`.  By default it removes its data before it loads.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterator
+from posixpath import join
+from typing import TYPE_CHECKING
+
+from miniredis.database import Database
+from miniredis.persistence import rdb
+from miniredis.persistence.aof_folder import write_all
+from miniredis.persistence.child import remove_temporary, temporary_name
+from miniredis.scripting.functions import Functions
+
+if TYPE_CHECKING:
+    from miniredis.engine import Engine
+    from miniredis.persistence.files import FilePersistence
+
+logger = logging.getLogger("miniredis")
+
+UNFINISHED = "temp-received-{}.rdb"  # with the id of the process
+SYNC_EVERY = 8 * 1024 * 1024  # bytes; one fsync of a large file would stop the server for long
+
+
+class FullCopy:
+    """One snapshot on its way from the socket into the keyspace.  Until `replace_data`, any step may raise OSError."""
+
+    def __init__(self, engine: Engine, files: FilePersistence) -> None:
+        self.engine = engine
+        self.files = files
+        self.announced = -1  # bytes, if the master has named the length
+        self.received = 0
+        self.loading = False
+        self.stream_database = 0  # the database that is selected where the stream continues
+        self._path = join(engine.settings.dir, temporary_name(engine, UNFINISHED))
+        self._file = files.disk.open(self._path, "w")
+        self._databases = [Database(engine, index) for index in range(len(engine.databases))]
+        self._functions = Functions(engine)
+
+    def append(self, data: bytes) -> None:
+        """Write the next bytes of the snapshot to the file."""
+        before = self.received
+        self.received += write_all(self._file, [data])
+        if self.files.keeps_data and before // SYNC_EVERY < self.received // SYNC_EVERY:
+            self._file.fsync_now()
+
+    def load(self) -> Iterator[None]:
+        """Load a few keys at each `next`.  Expired keys are kept, because the master decides.  Raises RdbError."""
+        self.loading = True
+        reader = rdb.RdbReader.of_file(self._file, self.engine.settings)
+        loading = rdb.Loading(self.engine, reader, keep_expired=True, beside=(self._databases, self._functions))
+        yield from loading.steps()
+        for notice in loading.notices:
+            logger.warning("the master's snapshot: %s", notice)
+        if loading.history is not None:
+            self.stream_database = loading.history.database
+
+    def replace_data(self, master: str) -> None:
+        """Put the loaded data in place of the old data.  If OSError is raised, the data is unchanged."""
+        engine = self.engine
+        if self.files.keeps_data:
+            self._file.fsync_now()
+        self.files.start_over_from(self._path)
+        for database, loaded in zip(engine.databases, self._databases, strict=True):
+            database.swap_data(loaded)
+        engine.functions = self._functions
+        engine.tracking.invalidate_all()
+        old, new = sum(map(len, self._databases)), sum(map(len, engine.databases))
+        self.discard()
+        engine.eviction.weigh_all()
+        port = engine.settings.port
+        logger.info("The replica on port %d has loaded %d keys from %s", port, new, master, extra={"event": "copied"})
+        if old:
+            text = "The replica on port %d has thrown its own %d keys away: a write that %s never got is lost"
+            logger.warning(text, port, old, master, extra={"event": "data-discarded"})
+
+    def discard(self) -> None:
+        """Remove the temporary file, and free the databases that are not in use."""
+        self._file.close()
+        remove_temporary(self.files.disk, self._path)
+        for database in self._databases:
+            database.clear_lazily()

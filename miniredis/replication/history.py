@@ -1,0 +1,76 @@
+"""The history of a server's data: a stream of commands, in which an id and an offset name one state.
+
+A master appends each change to the stream, and its replicas append the same bytes to theirs.  The *offset* counts these
+bytes.  So two servers with the same id and offset have the same data, and a replica that was away needs only the bytes
+after its offset.  The *backlog* keeps the newest bytes for that purpose.
+
+A replica that is promoted takes a new id, because the old master may go on writing under the old one.  It keeps the old
+id as its *second id*, which is valid only up to the offset of the promotion:
+
+                                 offset 700
+    id A   ──────────────────────────┬──────────▶ 900     the old master: its 200 bytes will be thrown away
+    id B, second id A up to 700      └─────▶ 800          the promoted replica
+
+Another replica at (A, 650) can continue with the new master.  The old master at (A, 900) needs a full copy.
+
+Source: Redis 7.2 `replication.c`, masterTryPartialResynchronization and shiftReplicationId.
+"""
+
+from random import Random
+
+NO_ID = "0" * 40
+
+
+class History:
+    """The id, the offset and the backlog of one server.
+
+    A server that has no replicas records nothing.  Its history is not `active`, and then its id and offset mean nothing.
+    """
+
+    def __init__(self, random: Random) -> None:
+        self._random = random
+        self.active = False
+        self.id = self.new_id()
+        self.second_id, self.second_until = NO_ID, -1
+        self.start = 0  # the offset at which the backlog begins
+        self.backlog = bytearray()
+        self.database = -1  # the number in the stream's last SELECT; after -1 the next command gets a SELECT
+
+    @property
+    def offset(self) -> int:
+        """The number of bytes in the whole stream."""
+        return self.start + len(self.backlog)
+
+    def new_id(self) -> str:
+        return f"{self._random.getrandbits(160):040x}"
+
+    def begin(self, replication_id: str, offset: int, database: int = -1) -> None:
+        """Forget the past, and record a stream that has reached `offset`."""
+        self.active, self.id, self.start, self.database = True, replication_id, offset, database
+        self.second_id, self.second_until = NO_ID, -1
+        self.backlog.clear()
+
+    def end(self) -> None:
+        """Stop recording.  The id changes, because the data will change while the offset does not."""
+        self.begin(self.new_id(), self.offset)
+        self.active = False
+
+    def branch(self, replication_id: str) -> None:
+        """Go on under a new id, and keep the old one as the second id."""
+        self.second_id, self.second_until = self.id, self.offset
+        self.id = replication_id
+
+    def can_continue(self, replication_id: str, offset: int) -> bool:
+        """Return whether a replica with this id and offset needs only bytes that are in the backlog."""
+        shared = replication_id == self.id or (replication_id == self.second_id and offset <= self.second_until)
+        return self.active and shared and self.start <= offset <= self.offset
+
+    def since(self, offset: int) -> bytes:
+        """Return the bytes after `offset`, which must be in the backlog."""
+        return bytes(self.backlog[offset - self.start :])
+
+    def trim(self, offset: int) -> None:
+        """Drop the bytes before `offset` from the backlog."""
+        if offset > self.start:
+            del self.backlog[: offset - self.start]
+            self.start = offset

@@ -1,0 +1,352 @@
+"""The master's side of replication: each replica gets a copy of the data, and then the stream of changes.
+
+A replica begins as a normal client, and sends PSYNC with its id and offset.  Then it goes through these states:
+
+    PSYNC ──▶ WAITING ──▶ SAVING ──▶ SENDING ──▶ ONLINE     a full copy: a child writes a snapshot, which is sent
+      └────────────────────────────────────────▶ ONLINE     a partial copy: the backlog has all that the replica lacks
+
+The master replies to a write without waiting for any replica.  It learns how far they are from their acknowledgements,
+and only WAIT and `min-replicas-to-write` use that knowledge.
+
+A replica can have replicas of its own.  It serves them with this same class, and passes its master's bytes on unchanged.
+
+Source: Redis 7.2 `replication.c`, syncCommand and replicationCron.  Next: replica.py is the other end.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import partial
+from typing import TYPE_CHECKING
+
+from durable.disk import File
+from miniredis.clients.blocking import Wait
+from miniredis.persistence.aof import EXEC, MULTI, encode, select
+from miniredis.replication.history import History
+from miniredis.session import OUTPUT_LIMIT, Session
+
+if TYPE_CHECKING:
+    from miniredis.engine import Engine, Unit
+
+logger = logging.getLogger("miniredis")
+
+WAITING, SAVING, SENDING, ONLINE = "waiting", "saving", "sending", "online"
+CHUNK = 256 * 1024  # bytes of a snapshot that are sent in one turn
+FULL_SOCKET_S = 0.002  # how long sending rests if the replica has not taken the last chunk
+
+
+@dataclass(eq=False)
+class ConnectedReplica:
+    """What a master knows of one replica.  Times are in seconds of the monotonic clock."""
+
+    session: Session
+    # What it has said with REPLCONF.
+    ip: str
+    port: int = 0
+    capabilities: frozenset[bytes] = frozenset()
+    snapshot_only: bool = False  # it wants no stream, as `redis-cli --rdb`
+    parts: frozenset[bytes] | None = None  # it wants only these parts of a snapshot, as `redis-cli --functions-rdb`
+    # How far it is.
+    state: str = WAITING
+    old_sync: bool = False  # it has sent SYNC, so it knows no offsets and acknowledges nothing
+    snapshot: File | None = None
+    sent: int = 0  # the offset up to which it has been sent the stream, or up to which its snapshot holds it
+    acknowledged: int = -1
+    fsynced: int = -1  # the offset that is durable in its append-only file
+    heard_s: float = 0  # its last sign of life
+    below_soft_limit_s: float = 0  # when it was last below the soft output limit
+
+    @property
+    def name(self) -> str:
+        return f"{self.ip}:{self.port}"
+
+    def send(self, data: bytes) -> None:
+        """Queue `data`.  It leaves like a reply: under `appendfsync always`, only when the master's log is durable."""
+        if not self.session.closing:
+            self.session.out.append(data)
+            self.session.engine.stats.replication_output_bytes += len(data)
+            self.session.schedule()
+
+
+class Master:
+    """Feeds the replicas of one server."""
+
+    def __init__(self, engine: Engine, history: History) -> None:
+        self.engine = engine
+        self.settings = engine.settings
+        self.history = history
+        self.replicas: list[ConnectedReplica] = []
+        self._flushed = 0  # the offset at the last `flush`
+        self._waits: dict[Session, tuple[Wait, Callable[[], bool]]] = {}  # the clients in WAIT or WAITAOF
+        self._after_write = self._after_message = 0  # see `last_write`
+        self._needed_s = self._pinged_s = self._kept_alive_s = self._now_s()
+
+    def _now_s(self) -> float:
+        return self.engine.clock.monotonic_us() / 1e6
+
+    def _event(self, kind: str, text: str, *values: object) -> None:
+        logger.info(f"The server on port %d {text}", self.settings.port, *values, extra={"event": kind}, stacklevel=2)
+
+    # -- the stream -----------------------------------------------------------------------------------------------
+
+    def feed(self, unit: Unit) -> None:
+        """Append the commands of `unit` to the stream.  If there are several, they form a transaction."""
+        history = self.history
+        backlog, several = history.backlog, len(unit) > 1
+        if several:
+            backlog += MULTI
+        for database, request in unit:
+            if database != history.database:
+                backlog += select(database)
+                history.database = database
+            backlog += encode(request)
+        if several:
+            backlog += EXEC
+
+    def _tell(self, *words: bytes) -> None:
+        """Append a message to the stream that changes no data."""
+        self._after_write = self.last_write
+        self.history.backlog += encode(words)
+        self._after_message = self.history.offset
+
+    @property
+    def last_write(self) -> int:
+        """The offset that a replica must reach to have all changes.  Messages at the end of the stream do not count."""
+        return self._after_write if self.history.offset == self._after_message else self.history.offset
+
+    @property
+    def must_flush(self) -> bool:
+        """Whether the stream has grown since the last `flush`."""
+        return self.history.offset != self._flushed
+
+    def flush(self) -> None:
+        """Send each online replica the bytes that it lacks, and trim the backlog.  Called once in a turn."""
+        history = self.history
+        self._flushed = offset = history.offset
+        keep_from = offset - self.settings.repl_backlog_size
+        for replica in self.replicas:
+            if replica.state == ONLINE and replica.sent < offset:
+                replica.send(history.since(replica.sent))
+                replica.sent = offset
+            elif replica.state in (SAVING, SENDING):  # it will need all that follows its snapshot
+                keep_from = min(keep_from, replica.sent)
+        history.trim(keep_from)
+
+    # -- a replica arrives ----------------------------------------------------------------------------------------
+
+    def attach(self, replica: ConnectedReplica, replication_id: str, offset: int) -> None:
+        """Serve a replica that has the stream `replication_id` up to `offset`.  The id "?" means that it has nothing."""
+        history, stats = self.history, self.engine.stats
+        replica.heard_s = replica.below_soft_limit_s = self._now_s()
+        replica.session.become_replica()
+        self.replicas.append(replica)
+        if history.can_continue(replication_id, offset):
+            stats.partial_copies += 1
+            lacking = history.offset - offset
+            self._event("partial-copy", "sends replica %s the %d bytes that it has missed", replica.name, lacking)
+            named = f" {history.id}" if b"psync2" in replica.capabilities else ""
+            replica.send(f"+CONTINUE{named}\r\n".encode())
+            replica.sent = offset
+            self._go_online(replica)
+            return
+        stats.full_copies += 1
+        stats.partial_copies_refused += replication_id != "?"
+        if replication_id == "?":
+            reason = "it is new"
+        elif replication_id == history.id and offset < history.start:
+            reason = "it has missed more than the backlog holds"
+        else:
+            reason = "its data has another history"
+        self._event("full-copy", "will send replica %s a full copy, because %s", replica.name, reason)
+        if not history.active:
+            history.begin(history.new_id(), history.offset)
+            self.engine.replicate_to = self.feed
+        self._begin_copy()
+
+    def _begin_copy(self) -> None:
+        """Start a child that writes one snapshot for all waiting replicas, unless it is too early or a child runs."""
+        engine, history = self.engine, self.history
+        waiting = [replica for replica in self.replicas if replica.state == WAITING]
+        if not waiting or engine.persistence.state.child is not None or self._waits_for_more(waiting):
+            return
+        served = [replica for replica in waiting if replica.parts == waiting[0].parts]
+        # The snapshot and the offset must describe the same moment.  So no command runs between these lines.
+        engine.end_unit()
+        if engine.replication.is_master:
+            history.database = -1
+        for replica in served:
+            replica.state, replica.sent = SAVING, history.offset
+            if not replica.old_sync:
+                replica.send(f"+FULLRESYNC {history.id} {history.offset}\r\n".encode())
+        if not engine.persistence.begin_copy(self._copy_written, waiting[0].parts):
+            self._copy_written(None)
+
+    def _waits_for_more(self, waiting: list[ConnectedReplica]) -> bool:
+        """Return whether `repl-diskless-sync-delay` still lasts, in which more replicas may come to share the snapshot."""
+        settings = self.settings
+        if not settings.repl_diskless_sync or any(b"eof" not in replica.capabilities for replica in waiting):
+            return False
+        enough = 0 < settings.repl_diskless_sync_max_replicas <= len(waiting)
+        return not enough and self._now_s() - waiting[0].heard_s < int(settings.repl_diskless_sync_delay)
+
+    def _copy_written(self, open_snapshot: Callable[[], File] | None) -> None:
+        """Begin to send the snapshot to the replicas for which it was written.  None means that writing has failed."""
+        for replica in [replica for replica in self.replicas if replica.state == SAVING]:
+            try:
+                if open_snapshot is None:
+                    raise OSError("it could not be written")
+                replica.snapshot = open_snapshot()
+                replica.send(b"$%d\r\n" % replica.snapshot.size())
+            except OSError as error:
+                self.drop(replica, f"there is no snapshot for it: {error}")
+                continue
+            replica.state, replica.heard_s = SENDING, self._now_s()
+            self.engine.call_later(0, partial(self._send_snapshot, replica, 0))
+
+    def _send_snapshot(self, replica: ConnectedReplica, position: int) -> None:
+        """Send the chunk at `position` if the replica has taken the one before, and set a timer for the next."""
+        if replica.snapshot is None:
+            return
+        if replica.session.unsent_bytes:
+            self.engine.call_later(FULL_SOCKET_S, partial(self._send_snapshot, replica, position))
+            return
+        try:
+            chunk = replica.snapshot.pread(CHUNK, position)
+        except OSError as error:
+            self.drop(replica, f"its snapshot cannot be read: {error}")
+            return
+        replica.heard_s = self._now_s()
+        if chunk:
+            replica.send(chunk)
+            self.engine.call_later(0, partial(self._send_snapshot, replica, position + len(chunk)))
+        elif replica.snapshot_only:
+            self.drop(replica, "it wanted only the snapshot")
+        else:
+            replica.snapshot.close()
+            replica.snapshot = None
+            self._go_online(replica)
+
+    def _go_online(self, replica: ConnectedReplica) -> None:
+        replica.state = ONLINE
+        self._event("replica-connected", "sends its changes to replica %s from now on", replica.name)
+        self.flush()
+        self.judge_writes()
+
+    # -- a replica leaves -----------------------------------------------------------------------------------------
+
+    def drop(self, replica: ConnectedReplica, reason: str) -> None:
+        """Close the connection of `replica`, and forget it.  It will try to connect again by itself."""
+        if replica not in self.replicas:
+            return
+        self.replicas.remove(replica)
+        self._event("replica-lost", "has lost replica %s: %s", replica.name, reason)
+        if replica.snapshot is not None:
+            replica.snapshot.close()
+            replica.snapshot = None
+        if replica.state == SAVING and not any(other.state == SAVING for other in self.replicas):
+            self.engine.persistence.cancel_copy()
+        if not replica.session.closing:
+            replica.session.close(reason)
+        self.judge_writes()
+
+    def drop_all(self, reason: str) -> None:
+        for replica in list(self.replicas):
+            self.drop(replica, reason)
+
+    # -- acknowledgements -----------------------------------------------------------------------------------------
+
+    def hear(self, replica: ConnectedReplica) -> None:
+        """Note a sign of life.  A replica that loads its snapshot sends empty lines for this purpose."""
+        if replica.state == ONLINE:
+            replica.heard_s = self._now_s()
+
+    def acknowledge(self, replica: ConnectedReplica, offset: int, fsynced: int) -> None:
+        """Note that `replica` has applied the stream up to `offset`, and has it on its disk up to `fsynced`."""
+        replica.acknowledged, replica.fsynced = max(replica.acknowledged, offset), max(replica.fsynced, fsynced)
+        self.hear(replica)
+        self.judge_writes()
+        self.end_waits()
+
+    def online(self) -> list[ConnectedReplica]:
+        return [replica for replica in self.replicas if replica.state == ONLINE]
+
+    def lag_s(self, replica: ConnectedReplica) -> int:
+        """Return the whole seconds since `replica` was last heard."""
+        return int(self._now_s() - replica.heard_s)
+
+    def good_replicas(self) -> int:
+        """Count the replicas that were heard within `min-replicas-max-lag`."""
+        return sum(self.lag_s(replica) <= self.settings.min_replicas_max_lag for replica in self.online())
+
+    def judge_writes(self) -> None:
+        """Refuse writes while there are fewer good replicas than `min-replicas-to-write`, and allow them otherwise."""
+        engine, settings = self.engine, self.settings
+        asked = settings.min_replicas_to_write and settings.min_replicas_max_lag and engine.replication.is_master
+        too_few = asked and self.good_replicas() < settings.min_replicas_to_write
+        (engine.guards.add if too_few else engine.guards.discard)("too few replicas")
+
+    def wait(self, session: Session, wait: Wait, is_over: Callable[[], bool]) -> Wait:
+        """Return `wait`, which will end as soon as `is_over()`.  All replicas are asked to acknowledge at once."""
+        self._waits[session] = wait, is_over
+        if self.replicas:
+            self._tell(b"REPLCONF", b"GETACK", b"*")
+            self.flush()
+        return wait
+
+    def end_waits(self) -> None:
+        """Reply to the waiting clients that have their acknowledgements, and forget those that wait no longer."""
+        waiting = self.engine.waiting
+        for session, (wait, is_over) in list(self._waits.items()):
+            if session not in waiting.sessions or is_over():
+                del self._waits[session]
+                waiting.fulfil(session, wait)
+
+    # -- the regular work -----------------------------------------------------------------------------------------
+
+    def tick(self) -> None:
+        """Drop silent and slow replicas, show the others that this server is alive, and start a copy that is due."""
+        settings, now_s = self.settings, self._now_s()
+        is_master = self.engine.replication.is_master
+        for replica in list(self.replicas):
+            if reason := self._reason_to_drop(replica, now_s):
+                self.drop(replica, reason)
+        if is_master and self.replicas and now_s - self._pinged_s >= settings.repl_ping_replica_period:
+            self._pinged_s = now_s
+            self._tell(b"PING")
+        if now_s - self._kept_alive_s >= 1:
+            self._kept_alive_s = now_s
+            for replica in self.replicas:
+                if replica.state in (WAITING, SAVING):
+                    replica.send(b"\n")
+        if self.replicas or not is_master:
+            self._needed_s = now_s
+        elif self.history.active and 0 < settings.repl_backlog_ttl < now_s - self._needed_s:
+            self.history.end()
+            self.engine.replicate_to = None
+        self._begin_copy()
+        self.flush()
+        self.judge_writes()
+        self.end_waits()
+
+    def _reason_to_drop(self, replica: ConnectedReplica, now_s: float) -> str | None:
+        """Return why `replica` must be dropped, or None.  The master never slows down for a replica."""
+        settings = self.settings
+        must_answer = replica.state == SENDING or (replica.state == ONLINE and not replica.old_sync)
+        if must_answer and now_s - replica.heard_s > settings.repl_timeout:
+            return f"it was silent for {settings.repl_timeout} s"
+        hard, soft, seconds = settings.client_output_buffer_limit["slave"]
+        unsent = self.unsent_bytes(replica)
+        if not soft or unsent < soft:
+            replica.below_soft_limit_s = now_s
+        # A hard limit below the size of the backlog would end every large partial copy.
+        if (hard and unsent > max(hard, settings.repl_backlog_size)) or now_s - replica.below_soft_limit_s > seconds:
+            return OUTPUT_LIMIT
+        return None
+
+    def unsent_bytes(self, replica: ConnectedReplica) -> int:
+        """Return how many bytes of the stream this server holds for `replica`."""
+        if replica.state == ONLINE:
+            return replica.session.unsent_bytes
+        return 0 if replica.state == WAITING else self.history.offset - replica.sent

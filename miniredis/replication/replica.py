@@ -1,0 +1,334 @@
+"""The replica's side of replication: a state machine that talks to the master.  It gets bytes, and opens no socket.
+
+    CONNECT ──▶ CONNECTING ──▶ HANDSHAKE ──▶ SYNC ──▶ CONNECTED          any failure leads back to CONNECT
+                                   └─────────────────────▲
+
+    replica                                      master
+    PING, AUTH, REPLCONF ...               ──▶
+    PSYNC <id> <offset + 1>                ──▶
+                                           ◀──   +CONTINUE <id>, or +FULLRESYNC <id> <offset> and a snapshot
+                                           ◀──   the stream of commands, without end
+    REPLCONF ACK <offset>, every second    ──▶
+
+The conversation is written as a generator, so it reads from top to bottom.  Each `yield` waits for more bytes.
+
+A replica obeys: it checks no permission and no limit, and the master's commands still find a key that has expired.  Only
+the master's DEL removes such a key.  Otherwise the data would depend on the replica's clock.
+
+Source: Redis 7.2 `replication.c`, syncWithMaster and readSyncBulkPayload.  Next: full_copy.py loads the snapshot.
+"""
+
+from __future__ import annotations
+
+import logging
+import re
+from collections import deque
+from collections.abc import Generator
+from typing import TYPE_CHECKING
+
+from miniredis.command import find
+from miniredis.errors import RedisError, printed
+from miniredis.numbers import INT64_MAX
+from miniredis.persistence.aof import encode
+from miniredis.persistence.rdb_format import RdbError
+from miniredis.replication.full_copy import FullCopy
+from miniredis.wire.requests import Request, RequestReader
+
+if TYPE_CHECKING:
+    from miniredis.engine import Engine, Timer
+    from miniredis.persistence.files import FilePersistence
+    from miniredis.session import Session
+
+logger = logging.getLogger("miniredis")
+
+CONNECT, CONNECTING, HANDSHAKE, SYNC, CONNECTED = "connect", "connecting", "handshake", "sync", "connected"
+LINE_MAX = 64 * 1024  # bytes of a reply in the handshake
+
+Steps = Generator[None, None, None]
+
+
+class LinkError(Exception):
+    """The conversation with the master cannot go on.  The text says why."""
+
+
+class Replica:
+    """Follows the master at `host` and `port`.  Times are in seconds of the monotonic clock."""
+
+    files: FilePersistence
+
+    def __init__(self, engine: Engine, host: str, port: int) -> None:
+        self.engine = engine
+        self.settings = engine.settings
+        self.history = engine.replication.history
+        self.host, self.port = host, port
+        self.state = CONNECT
+        self.session: Session | None = None  # the master as a client; its output goes to the master
+        self.copy: FullCopy | None = None  # while a snapshot arrives or is loaded
+        self.heard_s = self._acknowledged_s = self._next_attempt_s = self.now_s()
+        self.down_since_s: float | None = None  # None until the link has been up
+        self._connecting: Timer | None = None
+        self._conversation: Steps | None = None
+        self._input = bytearray()
+        self._failure = ""  # the last one in the log
+        self._fsynced = -1  # the offset that is durable in the append-only file
+        self._unsynced: deque[tuple[int, int]] = deque(maxlen=1000)  # (offset in the log, offset in the stream)
+
+    def now_s(self) -> float:
+        return self.engine.clock.monotonic_us() / 1e6
+
+    # -- what the connection and the clock report -----------------------------------------------------------------
+
+    def tick(self) -> None:
+        """Connect if it is time, give up on a silent master, and acknowledge once a second."""
+        engine, now_s = self.engine, self.now_s()
+        if engine.write_error is not None and not self.settings.replica_ignore_disk_write_errors:
+            self.lose("this replica cannot write to its disk")
+        elif self.state == CONNECT:
+            if now_s >= self._next_attempt_s and engine.replication.dial is not None:
+                self.state, self.heard_s, self._next_attempt_s = CONNECTING, now_s, now_s + 1
+                self._connecting = engine.replication.dial(self)
+        elif self.session is not None and self.session.blocked:  # it is this server that does not read
+            self.heard_s = now_s
+        elif now_s - self.heard_s > self.settings.repl_timeout:
+            self.lose(f"the master was silent for {self.settings.repl_timeout} s")
+        if self.state == CONNECTED and (self._more_is_durable() or now_s - self._acknowledged_s >= 1):
+            self.acknowledge()
+        elif self.state == SYNC and now_s - self._acknowledged_s >= 1:
+            self._acknowledged_s = now_s
+            self._send(b"\n")
+
+    def connected(self, session: Session, files: FilePersistence) -> None:
+        """Begin the conversation on a new connection."""
+        self.state, self.session, self.files, self._connecting = HANDSHAKE, session, files, None
+        self._conversation = self._converse(session)
+        self.receive(b"")
+
+    def receive(self, data: bytes) -> None:
+        """Take bytes from the master, and go on with the conversation as far as they allow."""
+        if data:
+            self._input += data
+            self.heard_s = self.now_s()
+            self.engine.stats.replication_input_bytes += len(data)
+        if self._conversation is None or self.session is None or self.session.blocked or self.session.closing:
+            return
+        try:
+            next(self._conversation, None)
+        except LinkError as error:
+            self.lose(str(error))
+        except (RdbError, OSError) as error:
+            self.lose(f"its snapshot cannot be used: {error}")
+
+    def lose(self, reason: str) -> None:
+        """End the link because of a failure.  The next attempt follows within a second."""
+        names = self.settings.port, self.host, self.port, reason
+        if self.state == CONNECTED:
+            self.down_since_s = self.now_s()
+            logger.warning(
+                "The replica on port %d has lost its master %s:%d: %s", *names, extra={"event": "master-lost"}
+            )
+        elif reason != self._failure or self.copy is not None:
+            logger.warning("The replica on port %d keeps its data as it is, and cannot copy %s:%d: %s", *names)
+        self._failure = reason
+        self.hang_up()
+
+    def hang_up(self) -> None:
+        """Close the connection, and drop a snapshot or a transaction that is not complete."""
+        if self._connecting is not None:
+            self._connecting.cancel()
+        if self.copy is not None:
+            self.copy.discard()
+        if self.session is not None:
+            self.session.close("the link to the master has ended")
+        self.state = CONNECT
+        self.session = self.copy = self._connecting = self._conversation = None
+        self._input = bytearray()
+
+    # -- the conversation -----------------------------------------------------------------------------------------
+
+    def _converse(self, session: Session) -> Steps:
+        """Shake hands, get a full or a partial copy, and then apply the stream.  Raises LinkError."""
+        history = self.history
+        yield from self._shake_hands()
+        position = (history.id, history.offset + 1) if history.active else ("?", -1)
+        reply = yield from self._ask("PSYNC", *position)
+        if full := re.fullmatch(r"\+FULLRESYNC (\w{40}) (\d{1,18})", reply):
+            self.state = SYNC
+            yield from self._copy_fully(session, full[1], int(full[2]))
+        elif history.active and (partial := re.fullmatch(r"\+CONTINUE ?(\w{40})?", reply)):
+            if partial[1] not in (None, history.id):  # the master has been promoted
+                history.branch(partial[1])
+                self.engine.replication.master.drop_all("it must learn the new replication id")
+        else:
+            raise LinkError(f"the master answers PSYNC with {reply!r}")
+        self.state, self._failure = CONNECTED, ""
+        session.select(max(history.database, 0))
+        self.acknowledge()  # after a snapshot with a mark, the master sends nothing before this
+        yield from self._follow(session)
+
+    def _shake_hands(self) -> Steps:
+        """Log in, and tell the master who this replica is.  An old master may refuse REPLCONF, which does no harm."""
+        settings = self.settings
+        reply = yield from self._ask("PING")
+        if not reply.startswith(("+", "-NOAUTH", "-NOPERM")):
+            raise LinkError(f"the master answers PING with {reply!r}")
+        if settings.masterauth:
+            user = [settings.masteruser] if settings.masteruser else []
+            if (reply := (yield from self._ask("AUTH", *user, settings.masterauth))) != "+OK":
+                raise LinkError(f"the master refuses masterauth: {reply!r}")
+        own_port = settings.tls_port if settings.tls_replication and settings.tls_port else settings.port
+        yield from self._ask("REPLCONF", "listening-port", settings.replica_announce_port or own_port)
+        if settings.replica_announce_ip:
+            yield from self._ask("REPLCONF", "ip-address", settings.replica_announce_ip)
+        yield from self._ask("REPLCONF", "capa", "eof", "capa", "psync2")
+
+    def _copy_fully(self, session: Session, replication_id: str, offset: int) -> Steps:
+        """Receive a snapshot and load it beside the data.  Only then replace the data and the history."""
+        engine = self.engine
+        self.copy = copy = FullCopy(engine, self.files)
+        yield from self._receive_snapshot(copy)
+        # Loading takes many turns.  Clients read the old data meanwhile, and the master's stream waits in the socket.
+        steps = copy.load()
+        while self.files.run_slice(steps):
+            session.blocked = True
+            engine.call_later(0, lambda: self._load_more(session))
+            yield
+        copy.replace_data(f"{self.host}:{self.port}")
+        self.history.begin(replication_id, offset, copy.stream_database)
+        engine.replication.master.drop_all("its data is outdated by a full copy")
+        self.copy, self._fsynced = None, -1
+        self._unsynced.clear()
+
+    def _load_more(self, session: Session) -> None:
+        if session is self.session:
+            session.blocked = False
+            self.receive(b"")
+
+    def _receive_snapshot(self, copy: FullCopy) -> Steps:
+        """Receive `$<length>` and that many bytes, or `$EOF:<mark>` and the bytes before the next such mark."""
+        header = yield from self._line()
+        if re.fullmatch(r"\$\d{1,18}", header):
+            copy.announced = int(header[1:])
+            copy.append(self._take(copy.announced))
+            while copy.received < copy.announced:
+                yield
+                copy.append(self._take(copy.announced - copy.received))
+        elif re.fullmatch(r"\$EOF:.{40}", header):
+            mark = header[-40:].encode("latin-1")
+            while (end := self._input.find(mark)) < 0:
+                copy.append(self._take(max(0, len(self._input) - len(mark))))  # the rest may be the start of the mark
+                yield
+            copy.append(self._take(end))
+            self._take(len(mark))
+        else:
+            raise LinkError(f"the master sends {header!r} instead of a snapshot")
+
+    def _follow(self, session: Session) -> Steps:
+        """Apply the stream.  A transaction is applied and counted only when its EXEC has come."""
+        engine = self.engine
+        reader = RequestReader(bulk_max=INT64_MAX)
+        unit: list[Request] = []
+        in_transaction = False
+        while reader.error is None:
+            yield from self._respect_pause(session)
+            engine.refresh_time()
+            session.last_used_ms = engine.now_ms
+            for request in reader.receive(self._take(len(self._input))):
+                unit.append(request)
+                if len(request) == 1:
+                    name = request[0].upper()
+                    in_transaction = name == b"MULTI" or (in_transaction and name != b"EXEC")
+                if not in_transaction:
+                    self._apply(session, unit)
+                    unit.clear()
+                    if session.closing:
+                        return
+            if reader.error is None:
+                yield
+        raise LinkError(f"the stream is damaged: {reader.error}")
+
+    def _respect_pause(self, session: Session) -> Steps:
+        while self.engine.pause.what is not None:  # the data must not change during CLIENT PAUSE
+            self.engine.pause.hold(session)
+            yield
+
+    def _apply(self, session: Session, unit: list[Request]) -> None:
+        """Run one command, or the commands between MULTI and EXEC.  Then add the unit to the history."""
+        engine, history = self.engine, self.history
+        engine.obeying = True
+        try:
+            for request in unit if len(unit) == 1 else unit[1:-1]:
+                self._run(session, request)
+        except LinkError:
+            history.end()  # a part of the unit may have run, so no offset describes the data
+            engine.replication.master.drop_all("this server needs a full copy")
+            raise
+        finally:
+            engine.obeying = False
+        for request in unit:
+            history.backlog += encode(request)
+        history.database = session.database.index
+        engine.end_unit()
+
+    def _run(self, session: Session, request: Request) -> None:
+        """Run a command of the master.  As in Redis, a failure is only logged.  A failed SELECT raises LinkError."""
+        command = self.engine.commands.get(request[0])
+        if command is None or command.subcommands:
+            command = find(request, self.engine.commands) or find(request)
+        if command is None or command.handler is None or not command.accepts(len(request)):
+            reply = RedisError("ERR unknown command, or wrong number of arguments")
+        else:
+            session.last_command = command.name
+            reply = session.carry_out(command, request)
+        if isinstance(reply, RedisError):
+            if request[0].upper() == b"SELECT":
+                raise LinkError("the master uses more databases than this replica has")
+            self.engine.stats.unexpected_errors += 1
+            logger.error("the master's %r failed here, so the data may differ: %s", printed(request[0]), reply.text)
+
+    # -- acknowledgements -----------------------------------------------------------------------------------------
+
+    def acknowledge(self) -> None:
+        """Tell the master up to which offset the stream is applied, and up to which it is in the durable log."""
+        self._acknowledged_s = self.now_s()
+        words = [b"REPLCONF", b"ACK", b"%d" % self.history.offset]
+        if self.settings.appendonly:
+            if not self._unsynced or self._unsynced[-1][1] < self.history.offset:
+                self._unsynced.append((self.files.written_offset, self.history.offset))
+            self._more_is_durable()
+            words += [b"FACK", b"%d" % self._fsynced]
+        self._send(encode(words))
+
+    def _more_is_durable(self) -> bool:
+        """Advance the offset that is durable, and return whether it has moved."""
+        before, log = self._fsynced, self.files.log
+        while self._unsynced and self._unsynced[0][0] <= log.durable_offset and log.is_open and not log.incomplete:
+            _, self._fsynced = self._unsynced.popleft()
+        return self._fsynced > before
+
+    # -- bytes ----------------------------------------------------------------------------------------------------
+
+    def _send(self, data: bytes) -> None:
+        if self.session is not None:
+            self.session.out.append(data)
+            self.session.schedule()
+
+    def _ask(self, *words: object) -> Generator[None, None, str]:
+        """Send a request, and return the line that answers it."""
+        self._send(encode([str(word).encode(errors="surrogateescape") for word in words]))
+        return (yield from self._line())
+
+    def _line(self) -> Generator[None, None, str]:
+        """Return the next line.  Empty lines are skipped: with them the master only shows that it is alive."""
+        while True:
+            while (end := self._input.find(b"\n")) < 0:
+                if len(self._input) > LINE_MAX:
+                    raise LinkError("the master does not speak the protocol of Redis")
+                yield
+            if line := self._take(end + 1).rstrip(b"\r\n"):
+                return line[:200].decode("latin-1")
+
+    def _take(self, count: int) -> bytes:
+        """Remove at most `count` bytes from the input, and return them."""
+        taken = bytes(self._input[:count])
+        del self._input[:count]
+        return taken

@@ -1,0 +1,176 @@
+"""The two roles of a server, the change between them, and what each of them refuses.
+
+    REPLICAOF host port    a master is demoted: it takes no more writes, and its data will become that of its new master
+    REPLICAOF NO ONE       a replica is promoted: it keeps the data that it has, however old, and takes writes
+
+No server changes its role by itself, and no other server is asked.  So two masters can exist at the same time.  Deciding
+who is the master is the job of an operator, or of Sentinel.
+
+Source: Redis 7.2 `replication.c`, replicationSetMaster and replicationUnsetMaster; `server.c`, processCommand.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Iterable
+from itertools import islice
+from typing import TYPE_CHECKING
+
+from miniredis.command import Flag
+from miniredis.errors import RedisError
+from miniredis.persistence.rdb_format import Position
+from miniredis.replication.history import History
+from miniredis.replication.master import Master
+from miniredis.replication.replica import CONNECTED, Replica
+
+if TYPE_CHECKING:
+    from miniredis.database import Database
+    from miniredis.engine import Engine, Timer
+
+logger = logging.getLogger("miniredis")
+
+READONLY = "READONLY You can't write against a read only replica."
+NOREPLICAS = "NOREPLICAS Not enough good replicas to write."
+MASTERDOWN = "MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'."
+UNBLOCKED = "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)"
+OWN_KEYS_PER_TICK = 1000
+
+
+class Replication:
+    """The role of one server.  Every server has a `master` side, and a `replica` side only while it follows another."""
+
+    def __init__(self, engine: Engine) -> None:
+        self.engine = engine
+        self.settings = engine.settings
+        self.history = History(engine.random)
+        self.master = Master(engine, self.history)
+        self.replica: Replica | None = None
+        self.dial: Callable[[Replica], Timer] | None = None  # set by the server: begin to connect to the master
+        self.own_keys: dict[tuple[Database, bytes], None] = {}  # what clients have written to a writable replica
+
+    @property
+    def is_master(self) -> bool:
+        return self.replica is None
+
+    # -- changing the role ----------------------------------------------------------------------------------------
+
+    def follow(self, host: str, port: int) -> None:
+        """Become a replica of the server at `host` and `port`.  The data stays until that server has been reached."""
+        engine, own_port = self.engine, self.settings.port
+        if self.replica is None:
+            text, kind = "The server on port %d takes no more writes, and becomes a replica of %s:%d", "demoted"
+        else:
+            text, kind = "The replica on port %d follows %s:%d from now on", "master-changed"
+        logger.info(text, own_port, host, port, extra={"event": kind})
+        self._take_role(Replica(engine, host, port))
+        for session in list(engine.waiting.sessions):
+            engine.waiting.interrupt(session, RedisError(UNBLOCKED))
+            session.close("the server has become a replica")
+        engine.call_later(0, self.tick)
+
+    def promote(self) -> None:
+        """Become a master.  The writes that the old master had not sent to this server are lost."""
+        self._take_role(None)
+        self._lead()
+        self.master.drop_all("it must learn the new replication id")
+        text = "The replica on port %d is promoted to master, with the writes up to offset %d"
+        logger.info(text, self.settings.port, self.history.offset, extra={"event": "promoted"})
+
+    def _lead(self) -> None:
+        """Continue the history as a master, under a new id."""
+        history = self.history
+        if history.active:
+            history.branch(history.new_id())
+            history.database = -1
+            self.engine.replicate_to = self.master.feed
+
+    def _take_role(self, replica: Replica | None) -> None:
+        if self.replica is not None:
+            self.replica.hang_up()
+        self.replica = replica
+        self.own_keys.clear()
+        self.settings.replicaof = (replica.host, str(replica.port)) if replica else ()  # for CONFIG REWRITE
+        self.engine.acl.choose_paths()
+        self.take_settings()
+
+    def start_as_configured(self) -> None:
+        """Take the role that the setting `replicaof` names.  This happens before the data is loaded."""
+        if self.settings.replicaof:
+            host, port = self.settings.replicaof
+            self._take_role(Replica(self.engine, host, int(port)))
+        self.take_settings()
+
+    def stop(self) -> None:
+        """Hang up on the master for good, because the server is stopping."""
+        self.dial = None
+        if self.replica is not None:
+            self.replica.hang_up()
+
+    # -- the position in a snapshot -------------------------------------------------------------------------------
+
+    def position(self) -> Position | None:
+        """Return the place in the history that a snapshot of this moment has.  In the middle of a unit it has none."""
+        engine, history = self.engine, self.history
+        if not history.active or engine.pending or engine.obeying:
+            return None
+        return Position(history.id, history.offset, max(history.database, 0))
+
+    def resume(self, position: Position) -> None:
+        """Continue the history of the snapshot that was loaded at the start.
+
+        A master may have sent more after it had saved.  So it takes a new id, as a promoted replica does.
+        """
+        self.history.begin(*position)
+        if self.is_master:
+            self._lead()
+
+    # -- what is refused ------------------------------------------------------------------------------------------
+
+    def take_settings(self) -> None:
+        """Decide again whether commands must be checked with `check`.  Writes on a replica always are."""
+        self.master.judge_writes()
+        refuses_reads = self.replica is not None and not self.settings.replica_serve_stale_data
+        (self.engine.guards.add if refuses_reads else self.engine.guards.discard)("no stale data")
+
+    def check(self, flags: Flag) -> None:
+        """Raise RedisError if a client may not run a command with these `flags` now."""
+        if flags & Flag.WRITE:
+            self.check_write()
+        if self.is_stale and not flags & Flag.STALE:
+            raise RedisError(MASTERDOWN)
+
+    def check_write(self) -> None:
+        """Raise RedisError if this is a read-only replica, or a master with too few replicas."""
+        if self.replica is not None and self.settings.replica_read_only:
+            raise RedisError(READONLY)
+        if "too few replicas" in self.engine.guards:
+            raise RedisError(NOREPLICAS)
+
+    @property
+    def is_stale(self) -> bool:
+        """Whether this is a replica that has no link to its master, and may not serve its data without one."""
+        replica = self.replica
+        return replica is not None and replica.state != CONNECTED and not self.settings.replica_serve_stale_data
+
+    # -- the regular work -----------------------------------------------------------------------------------------
+
+    def tick(self) -> None:
+        """Do the periodic work of both sides.  Called `hz` times a second."""
+        if self.replica is not None:
+            # A demoted master stops recording only here.  The transaction that demoted it may have had more writes.
+            self.engine.replicate_to = None
+            self.replica.tick()
+            self._expire_own_keys()
+        self.master.tick()
+
+    def note_own_write(self, database: Database, keys: Iterable[bytes]) -> None:
+        """Remember keys that a client has written to this replica.  The master will not delete them when they expire."""
+        self.own_keys.update(((database, key), None) for key in keys if key in database.expires)
+
+    def _expire_own_keys(self) -> None:
+        for database, key in list(islice(self.own_keys, 0 if self.engine.pause.what else OWN_KEYS_PER_TICK)):
+            del self.own_keys[database, key]
+            if database.peek_expired(key):
+                database.expire(key)
+            else:
+                self.note_own_write(database, [key])
