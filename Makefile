@@ -5,10 +5,9 @@ BIN    := $(VENV)/bin
 SEEDS  ?= 1000
 REAL_KAFKA := .real-kafka
 CREATE_VENV = [ -x $(BIN)/python -a -x $(BIN)/pip ] || $(PYTHON) -m venv $(VENV)
-ROOT   := $(if $(filter 0,$(shell id -u)),,sudo)
 
 .DEFAULT_GOAL := help
-.PHONY: help setup up bytecode test test-quick check test-java test-redis-node test-page test-newest-python bench simulate format peers plots real-kafka record-kafka bench-kafka \
+.PHONY: help setup up bytecode test test-quick check test-java test-redis-node test-page picture test-newest-python bench simulate format peers plots real-kafka record-kafka bench-kafka \
         real-rabbit record-rabbit bench-rabbit bench-kv bench-lb clean
 
 help:           ## list what can be made
@@ -72,10 +71,13 @@ tests/java/%/node_modules: tests/java/%/package.json
 
 # Not a part of `make test` either: a browser is large.
 test-page: setup  ## the pages for people, in a headless Chromium
-	@command -v chromium >/dev/null || { \
-	    $(ROOT) apt-get update -q && $(ROOT) apt-get install -q -y --no-install-recommends chromium; }
+	@lab/install chromium
 	$(BIN)/pip install --quiet --disable-pip-version-check --editable '.[page]'
 	$(BIN)/pytest -q -m page tests/page
+
+picture:        ## run test-page, and keep its picture of the lab's page as docs/page.png
+	@lab/install fonts-inter fonts-jetbrains-mono
+	PAGE_PICTURE=docs/page.png $(MAKE) test-page
 
 # A short test of every server and fixture.  The Python comes from conda-forge, so this needs micromamba.
 NEWEST := $(VENV)/newest-python

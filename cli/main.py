@@ -35,6 +35,7 @@ WORDS = {
     "lb": Word("cli.lb", "lb", "the load balancer: `mini lb start`, `check`, `status`, `drain`"),
     "ratelimit": Word("cli.ratelimit", "ratelimit", "rate limits: `mini ratelimit start`, `check`, `watch`, `plot`"),
     "up": Word("cli.up", "up", "start all servers, or the named ones"),
+    "open": Word("cli.open", "open_page", "open the page that draws them, and breaks them"),
     "wait": Word("cli.up", "wait", "wait until they accept clients"),
     "logs": Word("cli.logs", "logs", "print or follow their logs"),
     "events": Word("cli.events", "events", "tell what has happened, in order of time"),

@@ -15,6 +15,7 @@ from lab.processes.child import POLL_S
 from lab.up import control, detached, finding
 from lab.up.data_folder import move_in
 from lab.up.overview import data_flag, mini, table
+from lab.up.page.address import announcement
 from lab.up.servers import ALL_SERVERS, with_dependencies
 
 if TYPE_CHECKING:
@@ -78,7 +79,7 @@ def require_known(names: Sequence[str], known: Sequence[str]) -> None:
     "ports",
     multiple=True,
     metavar="NAME=PORT",
-    help="Start NAME on PORT, or the next free one; 0 lets the kernel choose.  May be repeated.",
+    help="Start NAME, or the page, on PORT or the next free one; 0 lets the kernel choose.  May be repeated.",
 )
 @click.option("--strict-ports", is_flag=True, help="Fail if a port is taken, instead of using the next free one.")
 @click.option("--no-relays", is_flag=True, help="Let nodes dial each other directly: faster, but no `cut` or `slow`.")
@@ -114,7 +115,7 @@ def up(
 
     # Be the supervisor, ask the one that runs, or start one in the background.
     if not detach:
-        supervise(Supervisor(data, servers, say=say, on_offer=lambda: read_project(file).servers, **how))
+        supervise(Supervisor(data, servers, say=say, on_offer=lambda: read_project(file).servers, page=True, **how))
     if control.is_held(data):
         answer = done(data, "up", [server.name for server in servers], **how)
         click.echo(answer["text"] or f"They run already in {data}.", err=True)
@@ -124,7 +125,7 @@ def up(
     click.echo(err=True)
     show(answer, as_json)
     if not as_json:
-        click.echo(f"\nData and logs: {data}.  To stop: {mini()} down{data_flag(data)}")
+        click.echo(f"\nData and logs: {data}.  To stop: {mini()} down{data_flag(data)}{announcement(data)}")
 
 
 def supervise(supervisor: "Supervisor") -> NoReturn:
@@ -162,12 +163,12 @@ def say(text: str) -> None:
 
 def parsed(ports: tuple[str, ...]) -> dict[str, int]:
     """Return NAME=PORT words as a dict.  Raises click.BadParameter."""
-    wanted = {}
+    wanted, names = {}, [*SERVER_NAMES, "page"]
     for word in ports:
         name, _, number = word.partition("=")
-        if name not in SERVER_NAMES or not number.isdecimal() or int(number) > 65535:
+        if name not in names or not number.isdecimal() or int(number) > 65535:
             raise click.BadParameter(
-                f"{word!r} is not NAME=PORT with NAME one of {', '.join(SERVER_NAMES)}", param_hint="--port"
+                f"{word!r} is not NAME=PORT with NAME one of {', '.join(names)}", param_hint="--port"
             )
         wanted[name] = int(number)
     return wanted

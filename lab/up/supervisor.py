@@ -16,7 +16,7 @@ import asyncio
 import os
 import signal
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import ExitStack, suppress
+from contextlib import AsyncExitStack, suppress
 from pathlib import Path
 from typing import Any
 
@@ -31,6 +31,7 @@ from lab.up.members import Member as Member
 from lab.up.members import ending as ending
 from lab.up.overview import mini, summary
 from lab.up.overview import table as table
+from lab.up.page.address import announcement, serving_page
 from lab.up.project import ProjectError
 from lab.up.requests import carry_out
 from lab.up.servers import SERVERS, Server
@@ -47,6 +48,7 @@ class Supervisor:
 
     ports, strict_ports, relays    how the servers start; see `Start`
     on_offer                       returns all servers that the lab can grow by; may raise ProjectError
+    page                           whether the lab's page is served; its port in `ports` has the name "page"
     """
 
     def __init__(
@@ -59,18 +61,19 @@ class Supervisor:
         strict_ports: bool = False,
         relays: bool = True,
         on_offer: Callable[[], Sequence[Server]] = tuple,
+        page: bool = False,
     ) -> None:
         self.data, self.say = data.absolute(), say
         self.lab = Lab(self.data, say, log_files.new_logger(), on_offer)
         self.members = self.lab.members
-        self._servers = servers
+        self._servers, self._has_page = servers, page
         self._start = Start(self.lab, say, ports or {}, strict_ports, relays)
         self.traffic = Traffic(self.data, self.lab.rows)
         self._hurried = self._started = False
 
     async def run(self) -> int:
         """Start, watch and stop the servers, and return the exit code.  Raises AlreadyRunning, OSError."""
-        with ExitStack() as held:
+        async with AsyncExitStack() as held:
             self._lock = control.hold(self.data)
             held.callback(os.close, self._lock)  # that releases the folder
             held.enter_context(log_files.writing(self.lab.log, self.lab.log_of(SUPERVISOR)))
@@ -82,6 +85,9 @@ class Supervisor:
                 async with self.lab.busy:
                     await self._start.servers(self._servers)
                 if not self.lab.ending.is_set():
+                    if self._has_page:
+                        port, strict = self._start.ports.get("page"), self._start.strict_ports
+                        await held.enter_async_context(serving_page(self.data, self.act, port, strict))
                     self._started = True
                     self.say(self.farewell())
                     await self._watch()
@@ -104,7 +110,7 @@ class Supervisor:
 
     def farewell(self) -> str:
         """Return what is printed when all servers are ready."""
-        return summary(self.lab.rows(), self.data)
+        return summary(self.lab.rows(), self.data) + (announcement(self.data) if self._has_page else "")
 
     def _hear_signals(self) -> None:
         loop = asyncio.get_running_loop()

@@ -1,6 +1,5 @@
 """A browser through the load balancer, and on its admin page."""
 
-import shutil
 from contextlib import asynccontextmanager
 
 import pytest
@@ -8,7 +7,8 @@ import pytest
 from tests.lb.rig import on_sockets
 from tests.lb.test_real_peers import running_site
 from tests.lb.test_server import admin_of
-from tests.page.test_rabbit_page import QUIET, expect
+from tests.page.chromium import LAUNCH
+from tests.page.test_rabbit_page import expect
 
 pytestmark = pytest.mark.page
 
@@ -27,7 +27,7 @@ async def browsing(url):
     from playwright.async_api import async_playwright
 
     async with async_playwright() as playwright:
-        browser = await playwright.chromium.launch(executable_path=shutil.which("chromium"), args=QUIET)
+        browser = await playwright.chromium.launch(**LAUNCH)
         page, errors = await browser.new_page(), []
         page.on("pageerror", lambda error: errors.append(error))
         await page.goto(url)

@@ -1,6 +1,5 @@
 """The page of minirabbit in a real browser: `make test-page` runs this, with the Chromium on the PATH."""
 
-import shutil
 from contextlib import asynccontextmanager
 
 import pytest
@@ -14,17 +13,9 @@ from minirabbit.wire.methods import (
     QueueDeclare,
 )
 from tests.minirabbit.live_server import live_server
+from tests.page.chromium import LAUNCH
 
 pytestmark = pytest.mark.page
-
-QUIET = [
-    "--disable-quic",
-    "--no-first-run",
-    "--disable-background-networking",
-    "--disable-component-update",
-    "--disable-sync",
-]
-"""Chromium speaks to nobody but the page."""
 
 
 def expect(locator):
@@ -44,7 +35,7 @@ async def opened_page():
         await client.call(QueueDeclare(queue="mails", durable=True))
         await client.call(ExchangeDeclare(exchange="news", type="topic", durable=True))
         await client.call(QueueBind(queue="mails", exchange="news", routing_key="eu.*"))
-        browser = await playwright.chromium.launch(executable_path=shutil.which("chromium"), args=QUIET)
+        browser = await playwright.chromium.launch(**LAUNCH)
         page = await browser.new_page()
         troubles = []
         page.on("pageerror", lambda error: troubles.append(str(error)))

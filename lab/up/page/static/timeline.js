@@ -7,9 +7,11 @@
 
 import { count, h, render } from "./dom.js";
 
-const CHART = { width: 560, height: 168, left: 34, right: 552, top: 42, floor: 124, lane: 138 };
-const FLAG_ROWS = [12, 28];
+const CHART = { width: 480, height: 152, left: 26, right: 472, top: 38, floor: 114, lane: 124 };
+const FLAG_ROWS = [12, 26];
 const LISTED_MAX = 300;
+const ALIKE_S = 15;
+const unfolded = new Set();
 
 /** Draw the time line into `element`.  If `sourceLink` is given, it returns the address of an event's source. */
 export function drawTimeline(element, { from, to, events, rates }, sourceLink) {
@@ -27,7 +29,7 @@ export function drawTimeline(element, { from, to, events, rates }, sourceLink) {
         rateBars(rates.filter(({ time }) => time >= from && time + 1 <= to), x),
         faultFlags(shown.filter((event) => event.fault), x),
         eventMarks(shown.filter((event) => !event.fault), x))),
-    eventList(events, sourceLink),
+    eventList(events, sourceLink, () => drawTimeline(element, { from, to, events, rates }, sourceLink)),
   );
 }
 
@@ -47,7 +49,7 @@ function timeAxis(from, to, x) {
   return h("g.axis", {},
     ticks.map((time) => h("g", { key: time, transform: `translate(${x(time)} 0)` },
       h("line", { y1: CHART.top, y2: CHART.lane + 7 }),
-      x(time) < CHART.right - 20 && h("text", { y: CHART.height - 8, "text-anchor": "middle" }, clockTime(time)))),
+      x(time) < CHART.right - 18 && h("text", { y: CHART.height - 8, "text-anchor": "middle" }, clockTime(time)))),
     h("line.floor", { x1: CHART.left, x2: CHART.right, y1: CHART.floor, y2: CHART.floor }));
 }
 
@@ -58,8 +60,8 @@ function rateBars(rates, x) {
     return h("text.quiet", middle, "No traffic in this time");
   }
   const most = Math.max(1, ...rates.map((rate) => rate.acknowledged + rate.failed));
-  const unit = 10 ** Math.floor(Math.log10(most));
-  const top = Math.ceil(most / unit) * unit;
+  const unit = 10 ** Math.floor(Math.log10(most)) * (most < 10 ? 1 : 0.5);
+  const top = (Math.floor(most / unit) + 1) * unit;
   const y = (requests) => CHART.floor - (requests / top) * (CHART.floor - CHART.top);
   const bar = ({ time }, low, high) => `M${x(time)} ${low}V${high}H${x(time + 0.8)}V${low}Z`;
   const good = rates.map((rate) => bar(rate, CHART.floor, y(rate.acknowledged)));
@@ -78,8 +80,9 @@ function rateBars(rates, x) {
 /** Draw a line for each fault.  Its word stands to the left of it, in the first row that has room. */
 function faultFlags(faults, x) {
   const freeUntil = FLAG_ROWS.map(() => Infinity);
-  return h("g.faults", {}, faults.toReversed().map((fault) => {
-    const at = x(fault.time), width = fault.kind.length * 6.5 + 12;
+  const distinct = faults.filter((fault, index) => fault.kind !== faults[index - 1]?.kind || x(fault.time) - x(faults[index - 1].time) > 8);
+  const flags = distinct.reverse().map((fault) => {
+    const at = x(fault.time), width = fault.kind.length * 6.5 + 14;
     const row = at < width ? -1 : freeUntil.findIndex((limit) => at < limit);
     if (row >= 0) freeUntil[row] = at - width;
     const y = FLAG_ROWS[row] ?? CHART.top;
@@ -88,7 +91,8 @@ function faultFlags(faults, x) {
       h("line", { y1: y, y2: CHART.floor }),
       h("path", { d: `M0 ${y - 4}l4 4l-4 4l-4 -4z` }),
       row >= 0 && h("text", { x: -8, y: y + 4, "text-anchor": "end" }, fault.kind));
-  }));
+  });
+  return h("g.faults", {}, flags.reverse()); // a word lies over the lines of earlier faults
 }
 
 function eventMarks(events, x) {
@@ -96,18 +100,44 @@ function eventMarks(events, x) {
   return h("path.marks", { d: [...dots].join("") });
 }
 
-function eventList(events, sourceLink) {
-  const rows = events.slice(-LISTED_MAX).reverse().map((event) => {
-    const file = event.source?.split("/").at(-1);
-    const link = { href: event.source && sourceLink?.(event), title: event.source };
-    return h("li", { key: `${event.time} ${event.node} ${event.text}`, class: event.fault && "fault" },
-      h("time", {}, clockTime(event.time), h("small", {}, (event.time % 1).toFixed(3).slice(1, 3))),
+/** Return the events in groups.  Between two faults, what one line of the source logs again and again is one group. */
+function groupsOf(events) {
+  const groups = [], growing = new Map();
+  for (const event of events) {
+    if (event.fault) growing.clear();
+    const key = `${event.source} ${event.kind}`, group = event.source && growing.get(key);
+    if (group && event.time - group.at(-1).time < ALIKE_S) group.push(event);
+    else growing.set(key, groups[groups.push([event]) - 1]);
+  }
+  return groups;
+}
+
+/** List the first event of each group, with a button that unfolds the others. */
+function eventList(events, sourceLink, redraw) {
+  const row = (event, more) => {
+    const link = { href: event.source ? sourceLink?.(event) : null, title: event.source };
+    return h("li", { key: keyOf(event), class: event.fault && "fault" },
+      h("time", {}, `${clockTime(event.time)}.${Math.floor((event.time % 1) * 10)}`),
       h("b", {}, h(event.fault ? "i.fault" : "i.event"), event.kind),
-      h("span", { title: `logged by ${event.node}` }, event.text),
-      h(link.href ? "a.source" : "span.source", link, file));
+      h("span", { title: `logged by ${event.node}` }, event.text, more),
+      h(link.href ? "a.source" : "span.source", link, event.source?.split("/").at(-1)));
+  };
+  const groups = groupsOf(events);
+  const rows = groups.slice(-LISTED_MAX).reverse().map(([first, ...others]) => {
+    const open = unfolded.has(keyOf(first));
+    const onclick = () => {
+      if (!unfolded.delete(keyOf(first))) unfolded.add(keyOf(first));
+      redraw();
+    };
+    const more = others.length > 0 && h("button", { onclick, "aria-expanded": open }, open ? "fewer" : `${others.length} more`);
+    return [row(first, more), open && others.map((event) => row(event))];
   });
   return h("ol.events", { tabindex: 0, "aria-label": "Events, the newest first" },
     rows,
-    events.length > LISTED_MAX && h("li.quiet", {}, `${count(events.length - LISTED_MAX)} older events are not listed.`),
+    groups.length > LISTED_MAX && h("li.quiet", {}, "Older events are not listed."),
     !rows.length && h("li.quiet", {}, "Nothing has happened yet."));
+}
+
+function keyOf(event) {
+  return `${event.time} ${event.node} ${event.text}`;
 }

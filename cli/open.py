@@ -1,0 +1,29 @@
+"""`mini open` prints the address of the lab's page, and opens it in a browser."""
+
+import os
+import sys
+import webbrowser
+from pathlib import Path
+
+import click
+
+from cli.up import data_option
+from lab.up import control
+from lab.up.overview import mini
+from lab.up.page.address import address_of
+
+
+@click.command("open")
+@data_option
+@click.option("--print", "only_print", is_flag=True, help="Print the address, and open no browser.")
+def open_page(data: Path, only_print: bool) -> None:
+    """Print the address of the lab's page, and open it in a browser.  Whoever has the address can control the lab."""
+    if not control.is_held(data):
+        raise click.ClickException(f"no lab runs in {data}; `{mini()} up` starts one")
+    if not (address := address_of(data)):
+        raise click.ClickException(f"the lab in {data} has no page yet; `{mini()} wait` waits for its start")
+    click.echo(address)
+    # Without a display, Python would start a text browser, which cannot show the page.
+    has_display = sys.platform == "darwin" or any(map(os.environ.get, ("DISPLAY", "WAYLAND_DISPLAY", "BROWSER")))
+    if not only_print and not (has_display and webbrowser.open(address)):
+        click.echo("No browser was opened.  Copy the address into one.", err=True)

@@ -1,0 +1,77 @@
+"""The page's port and its secret address.
+
+The page can kill processes and read data, so its address holds a random token.  The address is printed, and it is kept
+in a file that only its owner can read.  Each start of the lab makes a new token.
+
+The HTTP server is imported when the first browser connects.  Until then, the page costs the lab neither time nor memory.
+"""
+
+import asyncio
+import secrets
+import socket
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager, suppress
+from importlib import import_module
+from pathlib import Path
+
+from lab.up.control import LOCK, Answer
+
+PORT = 8400
+ADDRESS_FILE = "page.url"
+
+Act = Callable[..., Awaitable[Answer]]  # `Supervisor.act`
+
+
+def address_of(data: Path) -> str | None:
+    """Return the address of the page of the lab in `data`, or None if it has none.  Raises PermissionError."""
+    try:
+        return (data / ADDRESS_FILE).read_text().strip()
+    except FileNotFoundError:
+        return None
+
+
+def announcement(data: Path) -> str:
+    """Return the lines with which `mini up` ends, so that the address cannot be missed."""
+    return f"\n\nWatch and break it:  {address}" if (address := address_of(data)) else ""
+
+
+@asynccontextmanager
+async def serving_page(data: Path, act: Act, port: int | None = None, strict: bool = False) -> AsyncIterator[str]:
+    """Serve the page for the length of a block, and yield its address.  Raises OSError.
+
+    If the port is taken, the next free one is used, unless a `port` is given and `strict` is true.
+    """
+    token, file = secrets.token_hex(16), data / ADDRESS_FILE
+    with _listen(PORT if port is None else port, strict and port is not None) as listening:
+        address = f"http://127.0.0.1:{listening.getsockname()[1]}/{token}/"
+        file.unlink(missing_ok=True)  # a file that exists would keep its permissions
+        file.touch(0o600, exist_ok=False)
+        file.write_text(f"{address}\n")
+        serving = asyncio.create_task(_serve_when_asked(listening, token, data, act))
+        try:
+            yield address
+        finally:
+            if address_of(data) == address:  # the folder may belong to another lab by now
+                file.unlink()
+            serving.cancel()
+            with suppress(asyncio.CancelledError):
+                await serving
+
+
+def _listen(port: int, strict: bool) -> socket.socket:
+    for other in () if strict else range(port, min(port + 100, 65536)):
+        with suppress(OSError):
+            return socket.create_server(("127.0.0.1", other))
+    return socket.create_server(("127.0.0.1", port if strict else 0))
+
+
+async def _serve_when_asked(listening: socket.socket, token: str, data: Path, act: Act) -> None:
+    loop, asked = asyncio.get_running_loop(), asyncio.Event()
+    since = (data / LOCK).stat().st_mtime  # the lab has written this file first
+    loop.add_reader(listening, asked.set)
+    try:
+        await asked.wait()
+    finally:
+        loop.remove_reader(listening)
+    routes = await asyncio.to_thread(import_module, "lab.up.page.routes")  # the relays on this loop must not wait
+    await routes.Page(token, data, act, since).serve(listening)

@@ -1,0 +1,119 @@
+"""What one open page is told, as server-sent events.  Nothing is asked of any server while no page is open.
+
+    nodes     the rows of `mini ps`
+    events    what has happened since the last such message
+    traffic   the counters and rates of the traffic
+    status    what one server says of itself (readers.py)
+    clock     the lab's time; a write is also how a closed page is noticed
+
+Each server is read by a task of its own, in a thread.  So a frozen node delays only the picture of its own server.
+"""
+
+import asyncio
+import json
+import logging
+import time
+from collections import deque
+from collections.abc import Awaitable, Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from lab.up.events import SUPERVISOR, Logs
+from lab.up.overview import data_flag, mini
+from lab.up.page.address import Act
+from lab.up.page.readers import READERS, Row
+
+TICK_S = 0.25
+OWN_VIEW_S = 0.5
+"""The pause between two readings of the server whose view is open."""
+FIRST_VIEW_S = 3.0
+"""The same pause for the first view, which reads all servers.  In both views, an event ends the pause."""
+EVENTS_KEPT = 1000
+
+logger = logging.getLogger("lab.page")
+threads = ThreadPoolExecutor(16, "page")  # the loop's own threads stay free for the supervisor
+
+
+class Story:
+    """The newest events since the start of the lab.  All pages share it, so the logs are read only once."""
+
+    def __init__(self, folder: Path, since: float) -> None:
+        self._logs, self._since = Logs(folder), since
+        self._events: deque[dict[str, Any]] = deque(maxlen=EVENTS_KEPT)
+        self._count = 0
+        self._reading = asyncio.Lock()
+
+    async def after(self, number: int) -> list[dict[str, Any]]:
+        """Return the events whose `number` is higher than the given one.  The first event has the number 1."""
+        async with self._reading:
+            for event in await asyncio.get_running_loop().run_in_executor(threads, self._logs.new_events):
+                if event.time >= self._since:
+                    self._count += 1
+                    self._events.append(event._asdict() | {"number": self._count, "fault": event.node == SUPERVISOR})
+        return [event for event in self._events if event["number"] > number]
+
+
+class Feed:
+    """The messages for one page.  `write` sends bytes to it."""
+
+    def __init__(self, data: Path, act: Act, story: Story, write: Callable[[bytes], Awaitable[None]]) -> None:
+        self._data, self._act, self._story, self._write = data, act, story, write
+        self._rows: list[Row] = []
+        self._sent: dict[str, Any] = {}
+        self._changed: dict[str, asyncio.Event] = {}  # for each server that is being read
+
+    async def run(self, view: str, about: str) -> None:
+        """Send messages until `write` fails.  `about` is what the user has typed or chosen in the view."""
+        await self._send("hello", {"program": mini(), "where": data_flag(self._data), "views": list(READERS)})
+        last_event = 0
+        async with asyncio.TaskGroup() as tasks:
+            while True:
+                self._rows = (await self._act("ps", ""))["servers"]
+                servers = {row["name"]: row["server"] for row in self._rows}
+                await self._send_if_new("nodes", self._rows)
+                await self._send_if_new("traffic", (await self._act("traffic", "status")).get("traffic"))
+                if events := await self._story.after(last_event):
+                    last_event = events[-1]["number"]
+                    await self._send("events", events)
+                await self._send_if_new("clock", int(time.time()))
+
+                # A lab can grow, so a server may be new.  A fault can concern any server.
+                for server in {*servers.values()} & ({view} if view in READERS else {*READERS}):
+                    if server not in self._changed:
+                        self._changed[server] = asyncio.Event()
+                        tasks.create_task(self._follow(server, about if server == view else None))
+                    elif any(event["fault"] or servers.get(event["node"]) == server for event in events):
+                        self._changed[server].set()
+                await asyncio.sleep(TICK_S)
+
+    async def _follow(self, server: str, about: str | None) -> None:
+        """Read and send the status of one server again and again.  It is None if none of its nodes answers."""
+        loop, changed = asyncio.get_running_loop(), self._changed[server]
+        while True:
+            changed.clear()
+            rows = [row for row in self._rows if row["server"] == server and row["state"] == "running"]
+            # Until the user chooses something else, a view is about the traffic's topic or bucket.
+            subject = (self._sent.get("traffic") or {}).get("name") or "" if about == "" else about
+            status = await loop.run_in_executor(threads, _status_of, server, rows, subject) if rows else None
+            await self._send("status", {"server": server, "time": time.time(), "status": status})
+            with suppress(TimeoutError):
+                async with asyncio.timeout(FIRST_VIEW_S if about is None else OWN_VIEW_S):
+                    await changed.wait()
+
+    async def _send_if_new(self, kind: str, content: Any) -> None:
+        if self._sent.get(kind) != content:
+            self._sent[kind] = content
+            await self._send(kind, content)
+
+    async def _send(self, kind: str, content: Any) -> None:
+        await self._write(f"event: {kind}\ndata: {json.dumps(content, separators=(',', ':'))}\n\n".encode())
+
+
+def _status_of(server: str, rows: list[Row], about: str | None) -> dict[str, Any] | None:
+    try:
+        return READERS[server](rows, about)
+    except Exception:  # a node can die in the middle of any response, and the page must go on
+        logger.debug("%s cannot be read", server, exc_info=True)
+        return None

@@ -1,0 +1,64 @@
+"""The table of views.  For each server it has a function that reads what static/views/SERVER.js draws.
+
+A reader gets the rows of the server's running nodes, and what the view is about, such as a topic or a key.  That is None
+in the first view, which needs only a summary.  A reader may block, and it raises an exception if no node answers.
+"""
+
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from lab.status import kafka, kv, lb, rabbit, ratelimit, redis
+
+Row = dict[str, Any]
+Status = dict[str, Any]
+Reader = Callable[[Sequence[Row], str | None], Status]
+
+PATIENCE_S = 0.4
+PARTITIONS_DRAWN = 6
+TOPICS_LISTED = 60
+RECORDS_DRAWN = 8
+
+
+def addresses(rows: Sequence[Row], port: str = "") -> list[str]:
+    """Return the address of each node: its main one, or the one of its other ports that has the name `port`."""
+    return [f"127.0.0.1:{row['other_ports'][port]}" if port else row["address"] for row in rows]
+
+
+def read_kafka(rows: Sequence[Row], topic: str | None) -> Status:
+    """Return the cluster, with the first partitions and the last records of `topic`, or else of the first topic."""
+    brokers = addresses(rows)
+    status = kafka.read(brokers, PATIENCE_S, limit=0 if topic is None else TOPICS_LISTED)
+    if not (names := [each["name"] for each in status["topics"]]):
+        return status
+    topic = str(topic if topic in names else names[0])
+    if len(names) > 1:
+        status["partitions"] = kafka.read(brokers, PATIENCE_S, PARTITIONS_DRAWN, topic)["partitions"]
+    records = kafka.last_records(brokers, topic, RECORDS_DRAWN, PATIENCE_S)
+    return status | {"topic": topic, "partitions": status["partitions"][:PARTITIONS_DRAWN], "records": records}
+
+
+def read_kv(rows: Sequence[Row], about: str | None) -> Status:
+    """Return the store, and the copies of the key that `about` names as BUCKET/KEY."""
+    status = kv.read(addresses(rows), PATIENCE_S, limit=0)
+    answering = [node["address"] for node in status["nodes"] if node["answers"]]
+    if not answering:
+        raise ConnectionError("no node answers")
+    if about is None:
+        return status
+    bucket, _, key = about.partition("/")
+    bucket, key = bucket or "carts", key or "cart-0"
+    try:
+        found = kv.locate(answering, bucket, key, patience_s=PATIENCE_S)
+    except ValueError:  # the nodes refuse such a name
+        found = None
+    return status | {"about": f"{bucket}/{key}", "key": found}
+
+
+READERS: dict[str, Reader] = {
+    "kafka": read_kafka,
+    "kv": read_kv,
+    "lb": lambda rows, _: lb.read(addresses(rows, "admin"), PATIENCE_S, limit=5),
+    "rabbit": lambda rows, _: rabbit.read(addresses(rows, "management"), PATIENCE_S),
+    "redis": lambda rows, _: redis.read(addresses(rows), PATIENCE_S),
+    "ratelimit": lambda rows, _: ratelimit.read(addresses(rows), PATIENCE_S, limit=3),
+}

@@ -1,0 +1,122 @@
+"""The page's HTTP routes, and the guards before them.
+
+    GET  /TOKEN/              the page; its modules and style sheets are beside it
+    GET  /TOKEN/feed?view=    server-sent events (feed.py)
+    GET  /TOKEN/source/FILE   one of our Python files, as text
+    POST /TOKEN/act           {"do": "kill", "name": "kafka-2"}, as on the control socket
+
+The token is in the path and not in a cookie, because a browser sends a cookie of 127.0.0.1 to all its ports.  Files are
+looked up in lists that are made at the start, so no path in a request ever reaches the file system.
+"""
+
+import asyncio
+import json
+import secrets
+import socket
+from contextlib import suppress
+from pathlib import Path
+
+from aiohttp import web
+
+from lab.up.page.address import Act
+from lab.up.page.feed import Feed, Story
+from mini_infra.our_packages import NAMES
+from serving.logs import ROOT
+from serving.site import Guard, Request, Site, host_of, is_from_another_site
+
+STATIC = Path(__file__).parent / "static"
+TYPES = {
+    ".html": "text/html",
+    ".js": "text/javascript",
+    ".css": "text/css",
+    ".svg": "image/svg+xml",
+    ".py": "text/plain",
+}
+ACTIONS = ("kill", "pause", "resume", "start", "cut", "slow", "heal", "traffic")
+FEEDS_MAX = 8
+HEADERS = {
+    # The browser loads nothing from elsewhere, shows the page in no frame, and refuses to turn a string into markup.
+    "Content-Security-Policy": "default-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; "
+    "require-trusted-types-for 'script'",
+    "X-Frame-Options": "DENY",
+    "X-Content-Type-Options": "nosniff",
+    "Referrer-Policy": "same-origin",
+    "Cache-Control": "no-store",
+}
+
+
+def plain(status: int, text: str) -> web.Response:
+    return web.Response(status=status, text=f"{text}\n", headers=HEADERS)
+
+
+def served_files() -> dict[str, Path]:
+    """Return the files that may be fetched, by their paths after the token."""
+    files = {path.relative_to(STATIC).as_posix(): path for path in STATIC.rglob("*") if path.suffix in TYPES}
+    sources = (path for package in NAMES for path in (ROOT / package).rglob("*.py"))
+    return files | {"": STATIC / "index.html"} | {f"source/{path.relative_to(ROOT)}": path for path in sources}
+
+
+class Page:
+    """The site of one lab.  `since` is the time at which the lab was started."""
+
+    def __init__(self, token: str, data: Path, act: Act, since: float) -> None:
+        self._token, self._data, self._act = token, data, act
+        self._story = Story(data / "logs", since)
+        self._files = served_files()
+        self._feeds = 0
+
+    async def serve(self, listening: socket.socket) -> None:
+        """Answer requests until the task is cancelled."""
+        site = Site(self._answer, Guard(refusal=lambda reason: plain(403, reason)), drain_seconds=0.05)
+        try:
+            await site.start_on(listening)
+            await asyncio.Future()
+        finally:
+            await site.stop()
+
+    async def _answer(self, request: Request) -> web.StreamResponse:
+        token, slash, path = request.path.removeprefix("/").partition("/")
+        # The site's own guard checks only browsers, and lets them read.  These rules hold for every request.
+        if host_of(request) not in ("127.0.0.1", "localhost") or is_from_another_site(request):
+            return plain(403, "The page answers only to itself, at 127.0.0.1 or localhost.")
+        if not secrets.compare_digest(token.encode(errors="replace"), self._token.encode()):
+            return plain(403, "This address lacks the lab's token.  `mini open` prints and opens the right one.")
+        if not slash:
+            return web.Response(status=302, headers=HEADERS | {"Location": f"/{token}/"})
+        match request.method, path:
+            case "POST", "act":
+                return await self._carry_out(request)
+            case "GET", "feed":
+                return await self._stream(request)
+            case "GET", _ if file := self._files.get(path):
+                body = await asyncio.to_thread(file.read_bytes)
+                return web.Response(body=body, content_type=TYPES[file.suffix], charset="utf-8", headers=HEADERS)
+        return plain(404, "There is nothing here.")
+
+    async def _carry_out(self, request: Request) -> web.Response:
+        wish = None
+        with suppress(ValueError, RecursionError):
+            wish = json.loads(await request.read())
+        match wish:
+            case {"do": "slow", "name": str(name), "delay_ms": int(delay_ms)}:
+                answer = await self._act("slow", name, delay_ms=delay_ms)
+            case {"do": action, "name": str(name)} if action in ACTIONS:
+                answer = await self._act(action, name)
+            case _:
+                return plain(400, f'Send {{"do": ACTION, "name": NAMES}}.  The actions are: {", ".join(ACTIONS)}.')
+        return web.json_response({"ok": answer["ok"], "text": answer["text"]}, headers=HEADERS)
+
+    async def _stream(self, request: Request) -> web.StreamResponse:
+        if self._feeds >= FEEDS_MAX:
+            return plain(503, f"{FEEDS_MAX} pages are open already.")
+        response = web.StreamResponse(headers=HEADERS | {"Content-Type": "text/event-stream"})
+        feed = Feed(self._data, self._act, self._story, response.write)
+        self._feeds += 1
+        try:
+            await response.prepare(request)
+            await feed.run(request.query.get("view", ""), request.query.get("about", ""))
+        except* ConnectionError:
+            pass  # the page was closed
+        finally:
+            self._feeds -= 1
+        return response

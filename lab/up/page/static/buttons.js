@@ -1,0 +1,52 @@
+// The buttons that break and restore nodes.  Each shows the command that does the same in a terminal.
+
+import { h } from "./dom.js";
+import { act, lab, nodesOf, wordsOf } from "./lab.js";
+import { conditionOf } from "./nodes.js";
+
+export const SLOW_MS = 200;
+
+/** Describe a button that carries out `wishes`, one after the other.  It is disabled if there are none. */
+export function actButton(selector, wishes, ...content) {
+  const disabled = !wishes.length || wishes.some((wish) => lab.busy.has(wordsOf(wish))) || Boolean(lab.trouble);
+  const onclick = async () => {
+    if (!disabled) for (const wish of wishes) await act(wish);
+  };
+  return h(selector, { onclick, "aria-disabled": disabled }, content);
+}
+
+/** Describe a button with a word, and under it the command. */
+export function commandButton(word, wish, enabled = true) {
+  const command = `mini ${wordsOf(wish)}`;
+  return actButton("button.command", enabled ? [wish] : [], h("span", {}, word), h("code", { title: command }, command));
+}
+
+/** Describe the buttons for the selected nodes.  Where a fault is in force, its button ends it. */
+export function nodeButtons() {
+  const nodes = lab.nodes.filter((node) => lab.selected.includes(node.name));
+  const name = nodes.map((node) => node.name).join(" ") || "NODE";
+  const all = (test) => nodes.length > 0 && nodes.every(test);
+  const alive = all((node) => node.state !== "stopped");
+  const linked = all((node) => nodesOf(node.server).length > 1); // a server of one node has no links
+  const button = (word, enabled, more) => commandButton(word, { do: word.toLowerCase(), name, ...more }, enabled);
+  const details = nodes.length > 1 ? nodes.map((node) => conditionOf(node).words).join(", ")
+    : nodes.length ? `${conditionOf(nodes[0]).words} · port ${nodes[0].port}` : "Shift adds another";
+  return h("div.buttons", { role: "group", "aria-label": "Selected nodes" },
+    h("p", {}, h("b", {}, nodes.length ? name : "Select a node"), h("span.quiet", {}, details)),
+    button("Kill", alive),
+    button(all((node) => node.state === "paused") ? "Resume" : "Pause", alive),
+    all((node) => node.cut) ? button("Heal", true) : button("Cut", linked),
+    all((node) => node.slow_ms) ? button("Heal", true) : button("Slow", linked, { delay_ms: SLOW_MS }),
+    button("Start", all((node) => node.state === "stopped")));
+}
+
+/** Describe the button that ends every fault. */
+export function restoreButton() {
+  const names = (test) => lab.nodes.filter(test).map((node) => node.name).join(" ");
+  const wishes = [
+    { do: "heal", name: names((node) => node.cut || node.slow_ms) },
+    { do: "resume", name: names((node) => node.state === "paused") },
+    { do: "start", name: names((node) => node.state === "stopped") },
+  ];
+  return actButton("button.restore", wishes.filter((wish) => wish.name), "Restore all");
+}

@@ -1,0 +1,100 @@
+// What the page knows of the lab, and the two ways in which it talks to it: the feed, and requests to act.
+
+const EVENTS_KEPT = 1000;
+const RECONNECT_MS = 1000;
+
+export const lab = {
+  // The feed fills these in.  feed.py says what each message holds.
+  hello: { program: "mini", where: "", views: [] },
+  nodes: [],
+  events: [],
+  traffic: null,
+  clock: Date.now() / 1000,
+  readings: {}, // for each server: {status, time, old}, and in `earlier` a reading of some seconds ago
+  trouble: "", // why the feed is silent
+
+  // The user decides these.
+  view: "stack",
+  about: {}, // for each view, what was typed or chosen in it
+  selected: [], // names of nodes
+  outcome: null, // the last command: {command, text, ok}
+  busy: new Set(), // the commands that are under way
+};
+
+/** The page listens here for "change". */
+export const changes = new EventTarget();
+
+export function change(fields = {}) {
+  Object.assign(lab, fields);
+  changes.dispatchEvent(new Event("change"));
+}
+
+export function nodesOf(server) {
+  return lab.nodes.filter((node) => node.server === server);
+}
+
+/** Return how fast a counter in the status of a server grows, per second.  `counter` picks it from a status. */
+export function perSecond(server, counter) {
+  const { status, time, earlier, old } = lab.readings[server];
+  return earlier && !old ? Math.max(0, counter(status) - counter(earlier.status)) / (time - earlier.time) : 0;
+}
+
+const RECEIVERS = {
+  hello: (hello) => ({ hello, trouble: "" }),
+  nodes: (nodes) => ({ nodes }),
+  traffic: (traffic) => ({ traffic }),
+  clock: (clock) => ({ clock }),
+  events(events) {
+    const known = new Set(lab.events.map((event) => event.number));
+    const all = [...lab.events, ...events.filter((event) => !known.has(event.number))];
+    return { events: all.sort((one, other) => one.time - other.time).slice(-EVENTS_KEPT) };
+  },
+  status({ server, time, status }) {
+    const last = lab.readings[server];
+    const history = [...(last?.history ?? []).filter((each) => each.time > time - 4), { status, time }];
+    if (status) lab.readings[server] = { status, time, history, earlier: history.length > 1 && history[0] };
+    else if (last) last.old = true;
+  },
+};
+
+let feed, reconnecting;
+
+/** Open the feed for the current view.  A hidden page has no feed, so it costs the lab nothing. */
+export function listen() {
+  feed?.close();
+  clearTimeout(reconnecting);
+  if (document.hidden) return;
+  feed = new EventSource(`feed?${new URLSearchParams({ view: lab.view, about: lab.about[lab.view] ?? "" })}`);
+  for (const [kind, receive] of Object.entries(RECEIVERS)) {
+    feed.addEventListener(kind, (message) => change(receive(JSON.parse(message.data))));
+  }
+  feed.onerror = () => {
+    const refused = feed.readyState === EventSource.CLOSED;
+    change({ trouble: refused ? "The lab refuses this page. “mini open” opens a new one." : "The lab does not answer." });
+    feed.close();
+    reconnecting = setTimeout(listen, RECONNECT_MS);
+  };
+}
+
+/** Tell the lab what the current view is about, such as a key or a topic. */
+export function ask(about) {
+  change({ about: { ...lab.about, [lab.view]: about } });
+  listen();
+}
+
+/** Return the words after `mini` that do the same as a wish such as {do: "kill", name: "kafka-2"}. */
+export function wordsOf(wish) {
+  return [wish.do, wish.name, wish.delay_ms && `${wish.delay_ms}ms`].filter(Boolean).join(" ");
+}
+
+/** Ask the lab to carry out a wish, and show its answer. */
+export async function act(wish) {
+  const words = wordsOf(wish), command = `${lab.hello.program} ${words}${lab.hello.where}`;
+  lab.busy.add(words);
+  change({ outcome: { command, text: "…", ok: true } });
+  const answer = await fetch("act", { method: "POST", body: JSON.stringify(wish) })
+    .then((response) => response.json())
+    .catch(() => ({ ok: false, text: "The lab does not answer." }));
+  lab.busy.delete(words);
+  change({ outcome: { command, ...answer } });
+}

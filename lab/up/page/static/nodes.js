@@ -1,0 +1,80 @@
+// Draws a node.  Its condition is told three times: by a shape, by a word and by a colour.
+
+import { h } from "./dom.js";
+import { change, lab } from "./lab.js";
+import { at, label, onCircle } from "./shapes.js";
+
+const SHAPES = {
+  running: "M-4.5 .5l3 3l6 -7",
+  killed: "M-4 -4l8 8M4 -4l-8 8",
+  stopped: "M-3.5 -3.5h7v7h-7z",
+  paused: "M-2.5 -4v8M2.5 -4v8",
+  starting: "M-5 0h0M0 0h0M5 0h0",
+  cut: "M-7 0h3M4 0h3M2 -5.5l-4 11",
+  slow: "M-4 -5h8l-8 10h8z",
+};
+
+/** Return the shape and the words for a row of `mini ps`. */
+export function conditionOf(node) {
+  const shape = node.state === "stopped" && node.killed ? "killed" : node.state;
+  if (shape !== "running") return { shape, words: shape };
+  if (node.cut) return { shape: "cut", words: "cut off" };
+  return node.slow_ms ? { shape: "slow", words: `slow, ${node.slow_ms} ms` } : { shape, words: shape };
+}
+
+export function glyph(shape) {
+  return h("path.glyph", { d: SHAPES[shape], class: shape });
+}
+
+/** Draw a shape for a line of text. */
+export function icon({ shape, words }) {
+  return h("svg.icon", { viewBox: "-8 -8 16 16", role: "img", "aria-label": words }, glyph(shape));
+}
+
+/**
+ * Draw a node as a button that selects it.  With Shift, it joins the selection.
+ * `role` stands under the name of a healthy node, `leads` fills the node, and `side` is where its name stands.
+ */
+export function drawNode(node, x, y, { role = "", leads = false, side = "below" } = {}) {
+  const { shape, words } = conditionOf(node), selected = lab.selected.includes(node.name);
+  const select = (event) => {
+    const others = event.shiftKey ? lab.selected.filter((name) => name !== node.name) : [];
+    change({ selected: event.shiftKey && selected ? others : [...others, node.name] });
+  };
+  const onkeydown = (event) => {
+    if (event.key !== "Enter" && event.key !== " ") return;
+    event.preventDefault();
+    select(event);
+  };
+  const note = shape === "running" ? role || words : words;
+  const [dx, dy, anchor] = { below: [0, 31, "middle"], above: [0, -35, "middle"], right: [24, -2, ""], left: [-24, -2, "end"] }[side];
+  const button = { role: "button", tabindex: 0, "aria-label": `${node.name}, ${note}`, "aria-pressed": selected };
+  const style = ["node", shape, leads && node.state === "running" && "leads"];
+  return at(x, y, { key: node.name, class: style, onclick: select, onkeydown, ...button },
+    h("circle.halo", { r: 19.5 }),
+    h("circle.body", { r: 15 }),
+    glyph(shape),
+    label(dx, dy, node.name, `bold ${anchor}`, 16),
+    label(dx, dy + 13, note, `note small ${anchor}`, 24));
+}
+
+/** Return the places of `count` nodes on a circle around the origin. */
+export function placesOnCircle(count, radius) {
+  return Array.from({ length: count }, (_, index) => onCircle(index / count, count > 1 ? radius : 0));
+}
+
+/** Draw the link between each two nodes, and an island under the nodes that were cut off together. */
+export function drawLinks(nodes, places) {
+  const sides = new Set(nodes.map((node) => node.side).filter(Boolean));
+  const islands = [...sides].map((side) => {
+    const corners = places.filter((_, index) => nodes[index].side === side);
+    return h("path.island", { key: side, d: `M${corners.join("L")}Z` });
+  });
+  const links = nodes.flatMap((one, first) => nodes.slice(0, first).map((other, second) => {
+    const [[x1, y1], [x2, y2]] = [places[first], places[second]];
+    const style = one.state !== "running" || other.state !== "running" ? "dead"
+      : one.side !== other.side ? "cut" : (one.slow_ms || other.slow_ms) && "slow";
+    return h("line.link", { x1, y1, x2, y2, class: style });
+  }));
+  return [islands, links];
+}

@@ -1,0 +1,107 @@
+// The page as a whole.  After each change of `lab`, every part is described again, and dom.js applies the difference.
+//
+// The view of a server is the module views/SERVER.js.  README.md says what such a module exports.
+
+import { nodeButtons, restoreButton } from "./buttons.js";
+import { h, render } from "./dom.js";
+import { experiments } from "./experiments.js";
+import { change, changes, lab, listen, nodesOf } from "./lab.js";
+import { conditionOf, icon } from "./nodes.js";
+import { HEIGHT, WIDTH, label } from "./shapes.js";
+import { showSource } from "./source.js";
+import { drawTimeline } from "./timeline.js";
+import { ratesOf, trafficPanel } from "./traffic.js";
+import * as stack from "./views/stack.js";
+
+const TIMELINE_S = 60;
+const views = { stack };
+const part = (selector) => document.querySelector(selector);
+
+async function loadViews() {
+  for (const name of lab.hello.views) views[name] ??= await import(`./views/${name}.js`);
+}
+
+async function draw() {
+  await loadViews();
+  const name = lab.hello.views.includes(lab.view) ? lab.view : "stack";
+  const view = views[name], reading = lab.readings[name];
+  const servers = view === stack ? lab.nodes.map((node) => node.server) : [name, ...(view.beside ?? [])];
+  const nodes = lab.nodes.filter((node) => servers.includes(node.server));
+  document.title = `${view.title} · mini lab`;
+  document.body.classList.toggle("silent", Boolean(lab.trouble));
+  render(part("header"), header(name));
+  render(part("main"), heading(view, reading), picture(view, reading, nodes), outcome(), nodeButtons());
+  render(part("#traffic"), trafficPanel(view === stack ? null : name));
+  render(part("#experiments"), experiments(name, nodes.length ? view.experiments(reading?.status) : []));
+
+  const namesIn = (event) => (event.fault ? event.text.split(/[ ,]+/) : [event.node]);
+  const concerns = (event) => nodes.some((node) => namesIn(event).includes(node.name));
+  const events = view === stack ? lab.events : lab.events.filter(concerns);
+  const times = { from: lab.clock + 1 - TIMELINE_S, to: lab.clock + 1 };
+  drawTimeline(part("#timeline"), { ...times, events, rates: ratesOf(servers) }, (event) => `source/${event.source.split(":")[0]}`);
+}
+
+function header(current) {
+  const tab = (name) => {
+    const troubled = [name, ...(views[name].beside ?? [])].flatMap(nodesOf).map(conditionOf).find((condition) => condition.shape !== "running");
+    return h("a", { key: name, href: `#${name}`, "aria-current": name === current ? "page" : null },
+      name !== "stack" && icon(troubled ?? conditionOf(nodesOf(name)[0])), views[name].title);
+  };
+  return [
+    h("strong", {}, h("img", { src: "icon.svg", alt: "" }), "mini", h("span", {}, "lab")),
+    h("nav", { "aria-label": "Views" }, tab("stack"), lab.hello.views.filter((name) => nodesOf(name).length).map(tab)),
+    restoreButton(),
+    h("button.theme", { onclick: switchTheme, "aria-label": "Switch between light and dark" }),
+  ];
+}
+
+function heading(view, reading) {
+  const age = reading?.old && `Old: the last answer came ${Math.max(0, Math.round(lab.clock - reading.time))} s ago.`;
+  return h("div.heading", {},
+    h("h1", {}, view.title),
+    lab.trouble || age ? h("p.old", { role: "alert" }, lab.trouble || age) : h("p.quiet", {}, view.idea),
+    reading && view.controls?.(reading.status));
+}
+
+/** Draw the view.  Until a server has answered once, only its nodes are drawn, so that they can be started. */
+function picture(view, reading, nodes) {
+  const waiting = () => [
+    stack.cluster(nodes, WIDTH / 2, HEIGHT / 2 - 20),
+    label(WIDTH / 2, HEIGHT - 50, nodes.length ? "No answer yet." : "This server is not in the lab.", "soft middle"),
+  ];
+  return h("svg.picture", { key: view.title, viewBox: `0 0 ${WIDTH} ${HEIGHT}`, class: reading?.old && "old", role: "group" },
+    view === stack ? stack.draw(views) : reading ? view.draw(reading.status) : waiting());
+}
+
+function outcome() {
+  const { command, text, ok } = lab.outcome ?? {};
+  return h("p.outcome", { role: "status", class: ok === false && "refused" },
+    command && [h("code", {}, `$ ${command}`), h("span", { title: text }, `${ok ? "" : "Refused: "}${text.replaceAll("\n", " · ")}`)]);
+}
+
+function switchTheme() {
+  const root = document.documentElement;
+  const dark = root.dataset.theme ? root.dataset.theme === "dark" : matchMedia("(prefers-color-scheme: dark)").matches;
+  root.dataset.theme = localStorage.theme = dark ? "light" : "dark";
+}
+
+function followAddress() {
+  change({ view: location.hash.slice(1) || "stack", selected: [] });
+  listen();
+}
+
+// Many messages arrive together, and are drawn once.
+let frame;
+changes.addEventListener("change", () => {
+  cancelAnimationFrame(frame);
+  frame = requestAnimationFrame(draw);
+});
+part("#timeline").addEventListener("click", (click) => {
+  if (!click.target.matches("a.source")) return;
+  click.preventDefault();
+  showSource(part("dialog"), click.target.title);
+});
+if (localStorage.theme) document.documentElement.dataset.theme = localStorage.theme;
+addEventListener("hashchange", followAddress);
+document.addEventListener("visibilitychange", listen);
+followAddress();

@@ -1,0 +1,147 @@
+// Kafka: a column for each broker and a row for each partition.  Where they cross is a replica, drawn as the end of its log.
+
+import { count, h } from "../dom.js";
+import { ask, nodesOf } from "../lab.js";
+import { drawNode } from "../nodes.js";
+import { at, box, caption, label, partOf, several } from "../shapes.js";
+
+export const title = "Kafka";
+export const idea = "A record counts when every replica in sync has it.";
+
+const GRID = { left: 128, right: 672, top: 54, bottom: 302 };
+const SIDE = { x: 696, width: 228 };
+const RECORDS_IN_VIEW = 20; // of each log, unless a replica is further behind
+const GROUPS_DRAWN = 3;
+
+const idOf = (node) => Number(node.name.split("-").at(-1));
+const nameOf = (id) => (id ? `kafka-${id}` : "");
+
+/** The last log end that each drawn replica has told.  It is shown as old while its broker does not answer. */
+let lastEnds = new Map();
+
+export function summary({ totals }) {
+  const trouble = totals.leaderless ? `${count(totals.leaderless)} without a leader`
+    : totals.under_replicated ? `${count(totals.under_replicated)} under-replicated` : several(totals.groups, "group");
+  return `${several(totals.partitions, "partition")} · ${trouble}`;
+}
+
+export function roleOf(node, status) {
+  const broker = status.brokers.find((each) => each.id === idOf(node));
+  const leads = status.controller?.id === idOf(node);
+  const role = !broker?.answers ? "no answer" : broker.fenced ? "fenced" : `leads ${count(broker.leads)}`;
+  return { leads, role: leads ? `controller, ${role}` : role };
+}
+
+export function controls({ topics, topic, totals }) {
+  return topics.length > 0 && h("label", {}, "topic",
+    h("select", { onchange: (event) => ask(event.target.value) },
+      topics.map(({ name }) => h("option", { key: name, selected: name === topic ? "" : null }, name)),
+      topics.length < totals.topics && h("option", { disabled: "" }, partOf(topics.length, totals.topics, "topic"))));
+}
+
+export function draw(status) {
+  const nodes = nodesOf("kafka"), { partitions } = status;
+  const width = (GRID.right - GRID.left) / nodes.length;
+  const height = Math.min(82, (GRID.bottom - GRID.top) / partitions.length);
+  const left = (node) => GRID.left + nodes.indexOf(node) * width;
+  const total = status.topics.find(({ name }) => name === status.topic)?.partitions ?? 0;
+  const remembered = lastEnds;
+  if (partitions.length) lastEnds = new Map();
+  return [
+    nodes.map((node) => box(left(node), 4, width - 8, GRID.bottom, "panel", 8)),
+    nodes.map((node) => drawNode(node, left(node) + 26, 30, { ...roleOf(node, status), side: "right" })),
+    partitions.map((partition, row) => at(0, GRID.top + (row + 0.5) * height, { key: `${partition.topic} ${partition.index}` },
+      label(16, -2, `Partition ${partition.index}`, "bold"),
+      partition.leader === null ? label(16, 12, "no leader", "small bold bad")
+        : label(16, 12, `watermark ${partition.high_watermark === null ? "?" : count(partition.high_watermark)}`, "small soft"),
+      height > 60 && label(16, 26, `leader epoch ${partition.leader_epoch}`, "small soft"),
+      replicas(partition, nodes, remembered).map((each) => replica(each, left(each.node) + 11, width - 30, height > 60)))),
+    !status.totals.topics && label((GRID.left + GRID.right) / 2, 170, "No topic yet. “Start traffic” creates one.", "soft middle"),
+    legend(partOf(partitions.length, total, "partition")),
+    groups(status),
+    records(status.records ?? []),
+  ];
+}
+
+/** Return what is known of each replica of a partition.  All are drawn to one scale, which shows the shortest log too. */
+function replicas(partition, nodes, remembered) {
+  const found = partition.replicas.map((id, index) => {
+    const key = `${partition.topic} ${partition.index} ${id}`, told = partition.log_ends[index];
+    const end = told ?? remembered.get(key) ?? null;
+    lastEnds.set(key, end);
+    const role = id === partition.leader ? "leader" : partition.isr.includes(id) ? "in sync" : "out of sync";
+    return { node: nodes.find((node) => idOf(node) === id), role, end, old: told === null, partition };
+  });
+  const ends = found.map(({ end }) => end).filter((end) => end !== null), longest = Math.max(0, ...ends);
+  const span = Math.max(RECORDS_IN_VIEW, 1.5 * (longest - Math.min(longest, ...ends)));
+  const start = Math.max(0, longest - 0.85 * span); // the rest is room for the next records
+  const share = (offset) => Math.max(0, Math.min(1, (offset - start) / span));
+  return found.filter(({ node }) => node).map((each) => ({ ...each, share, behind: longest - each.end }));
+}
+
+function replica({ node, role, end, old, behind, share, partition }, x, width, roomy) {
+  const [text, fill] = { leader: ["bold accent", "accent"], "in sync": ["soft", "half"], "out of sync": ["bold warn", "hollow"] }[role];
+  const height = roomy ? 18 : 12, watermark = partition.high_watermark;
+  const offset = end === null ? "?" : old ? `was ${count(end)}` : count(end);
+  return at(x, roomy ? -2 : 2, { key: node.name, "data-replica": `${node.name} ${role}` },
+    h("title", {}, `${role} in epoch ${partition.leader_epoch}, ${several(behind, "record")} behind`),
+    label(0, -6, role, `small ${text}`),
+    label(width, -6, offset, "small soft end"),
+    box(0, 0, width, height, "track", 2),
+    box(0, 0, width * share(end), height, [fill, old && role !== "out of sync" && "old"].filter(Boolean).join(" "), 2),
+    role !== "out of sync" && h("line.records", { x2: width, y1: height / 2, y2: height / 2, pathLength: RECORDS_IN_VIEW, "stroke-width": height }),
+    watermark !== null && end !== null && at(width * share(watermark), height, { key: "watermark" }, watermarkSign()));
+}
+
+function watermarkSign() {
+  return h("path.watermark", { d: "M0 1l4 6h-8z" });
+}
+
+function legend(shown) {
+  return at(0, 323, { key: "legend" },
+    label(16, 0, shown, "small soft"),
+    label(GRID.right - 262, 0, "A bar is the end of a log.", "small soft end"),
+    at(GRID.right - 244, -8, {}, watermarkSign()),
+    label(GRID.right - 236, 0, "Consumers read to the high watermark.", "small soft"));
+}
+
+function groups({ groups, totals }) {
+  const shown = groups.toSorted((one, other) => other.lag - one.lag).slice(0, GROUPS_DRAWN);
+  return at(SIDE.x, 18, { key: "groups" },
+    caption(0, 0, SIDE.width, "Consumer groups", shown.length < totals.groups ? partOf(shown.length, totals.groups, "group") : "lag"),
+    !shown.length && label(0, 26, "No group yet.", "small soft"),
+    shown.map((group, row) => at(0, 25 + row * 33, { key: group.name },
+      label(0, 0, group.name, "mono", 24),
+      label(0, 13, `${group.state} · ${several(group.members, "member")}`, "small soft"),
+      label(SIDE.width, 7, group.lag === null ? "?" : count(group.lag), "bold end"))));
+}
+
+function records(list) {
+  return at(SIDE.x, 152, { key: "records" },
+    caption(0, 0, SIDE.width, "Last records", "partition:offset"),
+    !list.length && label(0, 26, "No record yet.", "small soft"),
+    list.toReversed().map((record, row) => h("g", {},
+      label(0, 25 + row * 18, [record.key, record.value ?? "null"].filter((part) => part !== null).join(" "), "mono", 23),
+      label(SIDE.width, 25 + row * 18, `${record.partition}:${record.offset}`, "mono soft end"))));
+}
+
+export function experiments(status) {
+  const leader = nameOf(status?.partitions[0]?.leader);
+  return [
+    {
+      title: "Kill the leader of partition 0",
+      expect: "Writes wait until the controller fences the broker. Then a replica in sync leads, and nothing is lost.",
+      wish: { do: "kill", name: leader },
+    },
+    {
+      title: "Cut that leader off",
+      expect: "It still takes records, but cannot commit them. After “Restore all” it drops them, and follows.",
+      wish: { do: "cut", name: leader },
+    },
+    {
+      title: "Freeze the controller",
+      expect: "The other two elect a new controller with Raft, which then fences the frozen broker.",
+      wish: { do: "pause", name: nameOf(status?.controller?.id) },
+    },
+  ];
+}

@@ -1,0 +1,85 @@
+// The load balancer: one stream of requests that parts into one for each backend.  A stream is as wide as its share.
+
+import { SLOW_MS } from "../buttons.js";
+import { count, h } from "../dom.js";
+import { lab, nodesOf, perSecond } from "../lab.js";
+import { drawNode } from "../nodes.js";
+import { at, caption, figure, label, partOf, several, wire } from "../shapes.js";
+
+export const title = "Load balancer";
+export const idea = "Requests go only to the backends that pass their health checks.";
+export const beside = ["demo"];
+
+const BALANCER = { x: 170, y: 176 };
+const BACKENDS_X = 480;
+const STREAM_WIDTH = 27;
+
+const backendsOf = (status) => status.pools[0]?.backends ?? [];
+const nodeOf = (backend) => lab.nodes.find((node) => node.address === backend.address);
+
+export function summary(status) {
+  const backends = backendsOf(status), serving = backends.filter((backend) => backend.serving).length;
+  return `${status.pools[0]?.algorithm.replaceAll("_", " ")} · ${serving} of ${several(backends.length, "backend")} serving`;
+}
+
+export function roleOf(node, status) {
+  const backend = backendsOf(status).find((each) => each.address === node.address);
+  return { role: backend?.serving ? "serving" : backend?.state };
+}
+
+export function draw(status) {
+  const [pool] = status.pools, backends = backendsOf(status);
+  const requestsOf = (address) => (each) => backendsOf(each).find((backend) => backend.address === address)?.requests ?? 0;
+  const rates = backends.map(({ address }) => perSecond("lb", requestsOf(address)));
+  const total = rates.reduce((sum, rate) => sum + rate, 0);
+  const y = (index) => BALANCER.y + (index - (backends.length - 1) / 2) * Math.min(92, 280 / backends.length);
+  const shares = rates.map((rate) => rate / (total || 1));
+  const pools = status.pools.length > 1 ? `, the first of ${status.pools.length}` : "";
+  return [
+    caption(16, 18, 428, `Pool ${pool?.name.slice(0, 24)}${pools}`, pool?.algorithm.replaceAll("_", " ")),
+    caption(BACKENDS_X - 16, 18, 460, partOf(backends.length, pool?.totals.backends, "backend"), "as the balancer sees them"),
+    wire([16, BALANCER.y], [BALANCER.x, BALANCER.y], total ? "stream" : "", total && STREAM_WIDTH),
+    figure(16, BALANCER.y - 48, count(total), "requests / s"),
+    figure(16, BALANCER.y + 50, count(pool?.retries ?? 0), "sent again"),
+    backends.map((backend, index) => {
+      const above = shares.slice(0, index).reduce((sum, share) => sum + share, 0);
+      const start = BALANCER.y + (total && (above + shares[index] / 2 - 0.5) * STREAM_WIDTH);
+      const style = shares[index] ? "stream" : backend.serving ? "" : "dead";
+      return wire([BALANCER.x, start], [BACKENDS_X, y(index)], style, shares[index] * STREAM_WIDTH || null);
+    }),
+    drawNode(nodesOf("lb")[0], BALANCER.x, BALANCER.y),
+    backends.map((backend, index) => figures(backend, total ? shares[index] : null, y(index))),
+    backends.map((backend, index) => (nodeOf(backend)
+      ? drawNode(nodeOf(backend), BACKENDS_X, y(index), { side: "right" })
+      : label(BACKENDS_X + 6, y(index) + 4, backend.address, "mono", 17))),
+  ];
+}
+
+function figures(backend, share, y) {
+  return at(610, y, { key: backend.address },
+    h("title", {}, backend.last_failure || ""),
+    figure(0, 0, backend.state, backend.serving ? "serving" : "not serving", backend.serving ? "" : "bad"),
+    figure(156, 0, share === null ? "–" : `${Math.round(share * 100)}%`, "share", "end"),
+    figure(244, 0, backend.recent_ms === null ? "–" : count(backend.recent_ms), "ms to answer", "end"),
+    figure(314, 0, count(backend.failures), "failures", "end"));
+}
+
+export function experiments() {
+  return [
+    {
+      title: "Kill a backend",
+      expect: "Start traffic first. A refused request goes to the next backend, so clients notice nothing.",
+      wish: { do: "kill", name: "demo-2" },
+    },
+    {
+      title: "Freeze a backend",
+      expect: "This is worse than a crash: requests hang until two health checks have timed out.",
+      wish: { do: "pause", name: "demo-1" },
+    },
+    {
+      title: "Slow a backend down",
+      expect: "Round robin still gives it a full share, so every third request is slow.",
+      wish: { do: "slow", name: "demo-3", delay_ms: SLOW_MS },
+    },
+  ];
+}

@@ -1,0 +1,113 @@
+// The first view: clusters above the clients' line, single servers under it, and every node with its condition.
+
+import { SLOW_MS } from "../buttons.js";
+import { h } from "../dom.js";
+import { lab, nodesOf } from "../lab.js";
+import { drawLinks, drawNode, placesOnCircle } from "../nodes.js";
+import { HEIGHT, WIDTH, at, box, label, wire } from "../shapes.js";
+import { flowTo } from "../traffic.js";
+
+export const title = "Stack";
+export const idea = "Each circle is a real process on this machine. Select one, and break it.";
+
+const MARGIN = 16, GAP = 12;
+const CLUSTERS = { y: 4, height: 222 };
+const SINGLES = { y: 258, height: HEIGHT - 262 };
+const CLIENTS_Y = 242;
+
+export function draw(views) {
+  // Some servers, such as the demo backends, are drawn in the panel of another.  A server needs no view to be drawn.
+  const servers = [...new Set([...lab.hello.views, ...lab.nodes.map((node) => node.server)])];
+  const hosts = servers.filter((server) => nodesOf(server).length).map((server) => {
+    const view = views[server] ?? { title: server };
+    return { server, view, nodes: nodesOf(server), behind: (view.beside ?? []).flatMap(nodesOf) };
+  });
+  const panels = hosts.filter(({ nodes }) => !hosts.some(({ behind }) => behind.includes(nodes[0])));
+  const isCluster = (panel) => panel.nodes.length + panel.behind.length > 1;
+  const upper = spread(panels.filter(isCluster), CLUSTERS), lower = spread(panels.filter((panel) => !isCluster(panel)), SINGLES);
+  return [clients([...upper, ...lower]), upper.map(clusterPanel), lower.map(singlePanel)];
+}
+
+/** Give the panels of a row their places. */
+function spread(panels, row) {
+  const step = (WIDTH - 2 * MARGIN + GAP) / panels.length;
+  return panels.map((panel, index) => ({ ...panel, ...row, x: MARGIN + index * step, width: step - GAP }));
+}
+
+function clients(panels) {
+  const end = Math.max(90, ...panels.map((panel) => panel.x + panel.width / 2));
+  return h("g.clients", {},
+    label(MARGIN + 14, CLIENTS_Y + 4, lab.traffic?.running ? "Traffic" : "No traffic", "small soft"),
+    wire([MARGIN + 78, CLIENTS_Y], [end, CLIENTS_Y], lab.traffic?.running && "flowing"),
+    panels.map(({ server, x, y, width, height }) => at(x + width / 2, CLIENTS_Y, { key: server },
+      h("path.wire", { d: `M0 0V${(y < CLIENTS_Y ? y + height : y) - CLIENTS_Y}`, class: flowTo(server) && "strong" }),
+      h("circle.chip", { r: 4 }))));
+}
+
+/** Draw the frame of a panel, with a link to the server's view and one line about its state. */
+function frame({ server, view, width, height }, lineY) {
+  const reading = lab.readings[server];
+  const line = reading ? view.summary(reading.status) : "";
+  return [
+    box(0, 0, width, height, "panel", 8),
+    view.draw ? h("a", { href: `#${server}` }, label(14, lineY - 16, `${view.title} ›`, "bold")) : label(14, lineY - 16, server, "bold"),
+    flowTo(server) === "failing" && label(width - (height > 100 ? 14 : 124), lineY - 16, "failing", "small bold bad end"),
+    label(14, lineY, reading?.old ? `old: ${line}` : line, "small soft", Math.floor((width - (height > 100 ? 28 : 120)) / 5.6)),
+  ];
+}
+
+function roles({ server, view }) {
+  const reading = lab.readings[server];
+  return (node) => (reading && !reading.old && view.roleOf?.(node, reading.status)) || {};
+}
+
+function singlePanel(panel) {
+  return at(panel.x, panel.y, { key: panel.server },
+    frame(panel, 46), drawNode(panel.nodes[0], panel.width - 100, panel.height / 2, { side: "right" }));
+}
+
+function clusterPanel(panel) {
+  const draw = panel.behind.length ? fan : cluster;
+  return at(panel.x, panel.y, { key: panel.server },
+    frame(panel, 38), draw([...panel.nodes, ...panel.behind], panel.width / 2, 132, roles(panel), panel.width));
+}
+
+/** Draw nodes on a circle, each linked to each other.  In a narrow panel, the names stand under the nodes. */
+export function cluster(nodes, x, y, roleOf = () => ({}), width = WIDTH) {
+  const places = placesOnCircle(nodes.length, nodes.length > 3 ? 62 : 58);
+  const sideOf = ([across, down]) => (down < -50 || width > 260 && nodes.length > 3 ? (across < -1 ? "left" : "right") : "below");
+  return at(x, y + (nodes.length > 3 ? 4 : 0), { key: "cluster" },
+    drawLinks(nodes, places),
+    nodes.map((node, index) => drawNode(node, ...places[index], { ...roleOf(node), side: sideOf(places[index]) })));
+}
+
+/** Draw the first node before all the others, as a balancer stands before its backends. */
+function fan([front, ...others], x, y, roleOf) {
+  const places = others.map((_, index) => [25, (index - (others.length - 1) / 2) * 52]);
+  const styleOf = (node) => (node.state !== "running" || node.cut || front.state !== "running" ? "dead" : flowTo(front.server));
+  return at(x, y, { key: "fan" },
+    others.map((node, index) => wire([-75, 0], places[index], styleOf(node))),
+    drawNode(front, -75, 0),
+    others.map((node, index) => drawNode(node, ...places[index], { ...roleOf(node), side: "right" })));
+}
+
+export function experiments() {
+  const names = (server, from, to) => nodesOf(server).slice(from, to).map((node) => node.name).join(" ");
+  return [
+    {
+      title: "Crash Redis",
+      expect: "Start traffic first. Redis is alone, so its clients fail. Restore it and check: its file has every write.",
+      wish: { do: "kill", name: names("redis") },
+    },
+    {
+      title: "Crash one node of the store",
+      expect: "Almost no request fails, because each key is on three nodes and two are enough.",
+      wish: { do: "kill", name: names("kv", 2, 3) },
+    },
+    {
+      title: "Slow a broker down",
+      expect: "Each write waits for the slow broker, so Kafka’s rate falls. Nothing fails.",
+      wish: { do: "slow", name: names("kafka", 1, 2), delay_ms: SLOW_MS },
+    },
+  ].filter(({ wish }) => wish.name);
+}

@@ -1,0 +1,17 @@
+"""How the tests start the Chromium on the PATH."""
+
+import os
+import shutil
+
+LAUNCH = {
+    "executable_path": shutil.which("chromium"),
+    "chromium_sandbox": os.geteuid() != 0,  # Chromium refuses to use its sandbox as root
+    # Chromium speaks to nobody but the page.
+    "args": [
+        "--disable-quic",
+        "--no-first-run",
+        "--disable-background-networking",
+        "--disable-component-update",
+        "--disable-sync",
+    ],
+}
