@@ -3,6 +3,8 @@
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import cache
+from importlib import import_module
 from importlib.util import find_spec
 from types import ModuleType
 
@@ -37,3 +39,10 @@ def our_packages() -> Iterator[None]:
         sys.path.remove(str(PARTS))
         _hidden.update(take_out())
         sys.modules.update(theirs)
+
+
+@cache
+def our_module(name: str) -> ModuleType:
+    """Import one of our modules by its bare name, and return it."""
+    with our_packages():
+        return import_module(name)

@@ -232,6 +232,21 @@ def names_stay_with_their_owners():
     assert [path.name for path in temporary.iterdir() if not path.name.startswith("pytest-")] == []
 
 
+def test_clusters_links_and_real_engines_need_no_client_and_leave_the_projects_lab_alone(from_git, project):
+    (project / "serving.py").write_text("whose = 'the project'\n")
+    program = """
+import lab
+from mini_infra.testing import KafkaCluster, KeyValueCluster, Redis
+with KafkaCluster(1) as kafka, KeyValueCluster(2) as kv, Redis(link=True, real=True) as redis:
+    kv.cut(kv.leader_of("carts", "ann"))
+    redis.link.reset()
+    import cli, serving, lab as after
+    print(len(kafka.status()["brokers"]), cli.whose, serving.whose, after is lab)
+"""
+    ran = run(from_git, project, program)
+    assert ran.stdout.endswith("1 the project the project True\n"), ran.stderr
+
+
 def test_uvx_runs_mini_without_an_installation(wheel, tmp_path):
     uvx = Path(sysconfig.get_path("scripts"), "uvx")
     command = [uvx, "--native-tls", "--python", sys.executable, "--from", wheel, "mini", "kafka", "start", "--version"]

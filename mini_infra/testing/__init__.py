@@ -1,4 +1,4 @@
-"""Servers for tests and scripts.
+"""Servers and clusters for tests and scripts.
 
     with Redis() as redis:
         connect(redis.url)
@@ -9,7 +9,21 @@ Importing this package imports none of our other packages, so it works beside a 
 docs/testing.md is the manual.
 """
 
+from mini_infra.testing.cluster import Cluster
+from mini_infra.testing.clusters import KafkaCluster, KeyValueCluster
 from mini_infra.testing.server import Server, ServerError
 from mini_infra.testing.servers import Kafka, KeyValueStore, LoadBalancer, Rabbit, RateLimiter, Redis
 
-__all__ = ["Kafka", "KeyValueStore", "LoadBalancer", "Rabbit", "RateLimiter", "Redis", "Server", "ServerError"]
+__all__ = [
+    "Cluster",
+    "Kafka",
+    "KafkaCluster",
+    "KeyValueCluster",
+    "KeyValueStore",
+    "LoadBalancer",
+    "Rabbit",
+    "RateLimiter",
+    "Redis",
+    "Server",
+    "ServerError",
+]

@@ -9,29 +9,31 @@ The launcher also cleans up.  When the test process ends, even by SIGKILL, it ki
 
 import ctypes
 import gc
-import json
 import os
-import select
 import shutil
 import signal
 import sys
 import tempfile
 import time
 import traceback
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from contextlib import suppress
 from importlib import import_module
 from pathlib import Path
-from typing import Any, NoReturn
+from typing import NoReturn
+
+from mini_infra.testing.remote import OWNER_POLL_S as OWNER_POLL_S
+from mini_infra.testing.remote import answer_requests
 
 PR_SET_PDEATHSIG = 1
 DEADLINE_S = 60.0
 POLL_S = 0.001
-OWNER_POLL_S = 0.5
 
 
 class Launcher:
     """Runs `main` in at most one child at a time.  The test process calls the public methods by name."""
+
+    deadline_s = DEADLINE_S
 
     def __init__(self, main: Callable[[list[str]], int], root: Path) -> None:
         self._main, self._root = main, root
@@ -69,8 +71,9 @@ class Launcher:
         ready = self._root / "ready"
         self._wait_for(ready.exists)
         if not ready.exists():
+            too_late = f" within {self.deadline_s:g} s" if self.pid() else ""
             self.kill()
-            raise OSError("the server did not start")
+            raise OSError(f"the server did not start{too_late}")
 
     def pid(self) -> int | None:
         """Return the process id of the server, or None if it has ended."""
@@ -119,7 +122,7 @@ class Launcher:
 
     def _wait_for(self, condition: Callable[[], bool]) -> None:
         """Wait until `condition` holds, the server ends, or the deadline passes."""
-        deadline = time.monotonic() + DEADLINE_S
+        deadline = time.monotonic() + self.deadline_s
         while not condition() and self.pid() and time.monotonic() < deadline:
             time.sleep(POLL_S)
 
@@ -139,33 +142,15 @@ class Launcher:
             os._exit(1)
 
 
-def requests_of(owner: int) -> Iterator[list[Any]]:
-    """Yield the requests on the standard input until the process `owner` is gone.
-
-    The end of the input is not enough as a sign, because a fork of the owner may hold the pipe open.
-    """
-    with open(0, "rb", buffering=0) as requests:
-        while os.getppid() == owner:
-            if select.select([requests], [], [], OWNER_POLL_S)[0]:
-                if not (line := requests.readline()):
-                    return
-                yield json.loads(line)
-
-
 def serve(launcher: Launcher, owner: int) -> None:
-    """Answer requests until the process `owner` is gone."""
-    for number, node, method, *arguments in requests_of(owner):
-        try:
-            answer = [number, getattr(launcher.node(node), method)(*arguments), None]
-        except OSError as error:
-            answer = [number, None, str(error)]
-        print(json.dumps(answer), flush=True)
+    """Answer requests until the process `owner` is gone.  A request names a node, and a method of its launcher."""
+    answer_requests(owner, lambda node, method, *arguments: getattr(launcher.node(node), method)(*arguments))
 
 
 def launch(program: Callable[[list[str]], int], package: str, owner: int) -> None:
     """Fork `program` whenever the process `owner` asks for it.  In the end, kill the servers and remove their folders."""
     signal.signal(signal.SIGTERM, lambda *_: sys.exit())
-    with tempfile.TemporaryDirectory(prefix=f"{package}-") as root, suppress(BrokenPipeError):
+    with tempfile.TemporaryDirectory(prefix=f"{package}-") as root:
         launcher = Launcher(program, Path(root))
         try:
             serve(launcher, owner)

@@ -12,10 +12,12 @@ from typing import Any
 import pytest
 
 from mini_infra.servers import FIXTURES
+from mini_infra.testing.cluster import Cluster
+from mini_infra.testing.clusters import CLUSTERS
 from mini_infra.testing.server import Server, Settings
 from mini_infra.testing.servers import Kafka, KeyValueStore, LoadBalancer, Rabbit, RateLimiter, Redis
 
-STARTED = pytest.StashKey[list[Server]]()
+STARTED = pytest.StashKey[list[Server | Cluster[Any]]]()
 Start = Callable[..., Any]
 
 
@@ -26,6 +28,10 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         help="start throw-away redis-server, Apache Kafka and RabbitMQ in place of mini's servers; "
         "tests whose engine is not installed are skipped",
     )
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line("markers", "mini_link: put a relay in front of the test's servers; `server.link` breaks it")
 
 
 def pytest_report_header(config: pytest.Config) -> list[str]:
@@ -61,34 +67,41 @@ def ratelimit_rules() -> str | None:
     return None
 
 
-@pytest.fixture(scope="session")
-def _mini_servers(pytestconfig: pytest.Config) -> Iterator[dict[str, Server]]:
+def _servers(pytestconfig: pytest.Config) -> Iterator[dict[str, Any]]:
+    """Yield an object for each kind of server and cluster.  Each keeps its launcher from one test to the next."""
+    kinds: dict[str, Any] = {**FIXTURES, **{f"{name}_cluster": kind for name, kind in CLUSTERS.items()}}
     with ExitStack() as stack:
         real = pytestconfig.option.mini_real
-        yield {name: stack.enter_context(closing(kind(real=real))) for name, kind in FIXTURES.items()}
+        yield {name: stack.enter_context(closing(kind(real=real))) for name, kind in kinds.items()}
 
 
-@pytest.fixture(scope="session")
-def _mini_servers_session(pytestconfig: pytest.Config) -> Iterator[dict[str, Server]]:
-    yield from inspect.unwrap(_mini_servers)(pytestconfig)
+_mini_servers = pytest.fixture(_servers, scope="session", name="_mini_servers")
+_mini_servers_session = pytest.fixture(_servers, scope="session", name="_mini_servers_session")
 
 
 @_in_both_scopes
 def _mini_start(
-    request: pytest.FixtureRequest, _mini_servers: dict[str, Server], mini_settings: dict[str, Settings]
+    request: pytest.FixtureRequest, _mini_servers: dict[str, Any], mini_settings: dict[str, Settings]
 ) -> Start:
-    if unknown := mini_settings.keys() - _mini_servers.keys():
-        pytest.fail(f"mini_settings names {sorted(unknown)}, but the servers are {list(_mini_servers)}", pytrace=False)
+    if unknown := mini_settings.keys() - FIXTURES.keys():
+        pytest.fail(f"the settings name {sorted(unknown)}, but the servers are {list(FIXTURES)}", pytrace=False)
 
-    def start(name: str, **settings: object) -> Server:
+    def start(name: str, **settings: object) -> Any:
         server = _mini_servers[name]
-        server.settings = {**mini_settings.get(name, {}), **settings}
+        server.settings = {**mini_settings.get(name.removesuffix("_cluster"), {}), **settings}
+        server.has_link = request.node.get_closest_marker("mini_link") is not None
+        request.addfinalizer(lambda: _kill(server))
         server.reset()
         request.node.stash.setdefault(STARTED, []).append(server)
-        request.addfinalizer(server.kill)
         return server
 
     return start
+
+
+def _kill(server: Server | Cluster[Any]) -> None:
+    for node in server.nodes if isinstance(server, Cluster) else [server]:
+        if node.pid:
+            node.kill()
 
 
 @pytest.hookimpl(hookwrapper=True)
@@ -141,7 +154,24 @@ def mini_lb(_mini_start: Start) -> Callable[..., LoadBalancer]:
     return lambda *backends: _mini_start("lb", backend=backends)
 
 
-# -- their addresses --------------------------------------------------------------------------------------------------
+# -- clusters ---------------------------------------------------------------------------------------------------------
+
+
+@_in_both_scopes
+def mini_kafka_cluster(request: pytest.FixtureRequest, _mini_start: Start, _mini_servers: dict[str, Any]) -> Any:
+    """Three new Kafka brokers, with leader_of(), kill(), pause(), cut(), slow() and heal().  A parameter is their number."""
+    _mini_servers["kafka_cluster"].size = getattr(request, "param", None)
+    return _mini_start("kafka_cluster")
+
+
+@_in_both_scopes
+def mini_kv_cluster(request: pytest.FixtureRequest, _mini_start: Start, _mini_servers: dict[str, Any]) -> Any:
+    """Five new kv nodes, with leader_of(), kill(), pause(), cut(), slow() and heal().  A parameter is their number."""
+    _mini_servers["kv_cluster"].size = getattr(request, "param", None)
+    return _mini_start("kv_cluster")
+
+
+# -- addresses --------------------------------------------------------------------------------------------------------
 
 
 @_in_both_scopes

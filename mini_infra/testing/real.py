@@ -9,6 +9,7 @@ temporary folder.  Nothing here connects to a server that somebody else has star
 
 import os
 import shutil
+import socket
 import subprocess
 import sys
 import tempfile
@@ -22,7 +23,7 @@ from unittest import SkipTest
 from lab.processes import kafka, rabbit, redis
 from lab.processes.child import POLL_S
 from lab.processes.peer import PeerMissing
-from mini_infra.testing.launcher import launch
+from mini_infra.testing.launcher import Launcher, launch
 
 Pairs = list[tuple[str, str]]
 """The names and values of settings.  A name may occur several times."""
@@ -95,18 +96,21 @@ def skip_if_missing(package: str) -> None:
 def run(engine: Engine, arguments: list[str]) -> NoReturn:
     """Turn this process into `engine`.  `arguments` are its `host:port`, and then pairs of `--name` and value."""
     address, *words, _, ready_file = arguments
-    host, _, port = address.rpartition(":")
+    host, _, port = address.replace("[", "").replace("]", "").rpartition(":")
+    # If the settings name a port that is taken, this raises OSError.  The watcher would take that server for ours.
+    socket.create_server((host, int(port)), family=socket.AF_INET6 if ":" in host else socket.AF_INET).close()
     settings = [(name[2:], value) for name, value in zip(words[::2], words[1::2], strict=True)]
     # The watcher is a grandchild, because an engine would be surprised by a child that it has not started.
     if child := os.fork():
         os.waitpid(child, 0)
         engine.become([(name, value) for name, value in settings if name != "drain-seconds"])
     if not os.fork():
-        while not engine.answers(int(port), host.strip("[]")):
+        while not engine.answers(int(port), host):
             time.sleep(POLL_S)
         Path(ready_file).touch()
     os._exit(0)
 
 
 if __name__ == "__main__":
+    Launcher.deadline_s = rabbit.START_DEADLINE_S  # a JVM or an Erlang node starts far more slowly than a fork
     launch(partial(run, ENGINES[sys.argv[2]]), sys.argv[2], int(sys.argv[1]))

@@ -1,6 +1,6 @@
 """A program that works for the test process, and whose methods the test calls by name.
 
-    test process ── [number, node, method, arguments ...] ──▶ program
+    test process ── [number, method, arguments ...] ──▶ program
                  ◀── [number, result, error] ──
 
 Each message is a line of JSON on a pipe.  Such a program runs in a process of its own for two reasons: it can clean up
@@ -10,14 +10,18 @@ after a test run that was killed, and it can import our `lab` although the proje
 import itertools
 import json
 import os
+import select
 import subprocess
 import sys
 import threading
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 from mini_infra import PARTS, REAL_SERVERS_VARIABLES
+
+OWNER_POLL_S = 0.5
 
 
 class Remote:
@@ -55,14 +59,14 @@ class Remote:
             process.terminate()
             process.communicate()
 
-    def ask(self, node: str, method: str, *arguments: object) -> Any:
-        """Call a method of the program for one node, and return its result.  Raises OSError."""
+    def ask(self, *request: object) -> Any:
+        """Send a request to the program, and return its result.  Raises OSError."""
         if self._process is None:
             raise OSError("it has no process: start it with `with`")
         assert self._process.stdin and self._process.stdout
         with self._lock, suppress(BrokenPipeError):
             asked = next(self._numbers)
-            self._process.stdin.write(json.dumps([asked, node, method, *arguments]).encode() + b"\n")
+            self._process.stdin.write(json.dumps([asked, *request]).encode() + b"\n")
             self._process.stdin.flush()
             for number, result, error in map(json.loads, self._process.stdout):
                 if number != asked:
@@ -71,3 +75,21 @@ class Remote:
                     raise OSError(error)
                 return result
         raise OSError(f"{self._program.name} has ended with exit code {self._process.wait()}")
+
+
+def answer_requests(owner: int, call: Callable[..., object]) -> None:
+    """In the program: pass each request to `call` and send back its result or its OSError, until `owner` is gone.
+
+    The end of the input is not enough as a sign, because a fork of the owner may hold the pipe open.
+    """
+    with open(0, "rb", buffering=0) as requests, suppress(BrokenPipeError):
+        while os.getppid() == owner:
+            if select.select([requests], [], [], OWNER_POLL_S)[0]:
+                if not (line := requests.readline()):
+                    return
+                number, *request = json.loads(line)
+                try:
+                    answer = [number, call(*request), None]
+                except OSError as error:
+                    answer = [number, None, str(error)]
+                print(json.dumps(answer), flush=True)

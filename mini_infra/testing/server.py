@@ -12,7 +12,8 @@ from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import Any, ClassVar, Self
 
-from mini_infra.our_packages import our_packages
+from mini_infra.our_packages import our_module
+from mini_infra.testing.link import Link
 from mini_infra.testing.remote import Remote
 
 Settings = Mapping[str, object]
@@ -30,6 +31,7 @@ class Server(ABC):
 
     `with` starts it, and in the end kills it and removes its data.  The address stays the same across restarts.
 
+    link    put a relay between the server and its clients, so that `link` can break their connections
     real    run the real engine in place of ours, if this kind of server has one.  If the engine is not installed, the
             start raises unittest.SkipTest, so that pytest and unittest skip the test
     """
@@ -42,15 +44,18 @@ class Server(ABC):
     preloaded: ClassVar[tuple[str, ...]] = ()  # modules that the server would import during each start
     folder: Path  # holds the server's data, from the start on
 
-    def __init__(self, settings: Settings | None = None, *, real: bool = False) -> None:
-        self.settings = dict(settings or {})
+    def __init__(self, settings: Settings | None = None, *, link: bool = False, real: bool = False) -> None:
+        self.settings, self.has_link = dict(settings or {}), link
         self.real = real and bool(self.engine)
         self.name = self.engine if self.real else self.package
         self._reserved: dict[str, int] = {}
         self._holding: list[socket.socket] = []
-        self._launcher = (
-            Remote("real.py", self.package) if self.real else Remote("launcher.py", self.package, *self.preloaded)
-        )
+        program = ("real.py", self.package) if self.real else ("launcher.py", self.package, *self.preloaded)
+        self._launcher, self._network = Remote(*program), Remote("network.py")
+        self._is_in_cluster = False
+
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} {self.name}>"
 
     @property
     def port(self) -> int:
@@ -60,7 +65,8 @@ class Server(ABC):
     @property
     def address(self) -> str:
         """The host and the port, as in `127.0.0.1:40123`."""
-        return self._resolved(self._given_address(), "clients")
+        given = self._given_address()
+        return self._resolved(given.rpartition(":")[2] if self.has_link else given, "clients")  # a relay is on `host`
 
     @property
     def url(self) -> str:
@@ -78,6 +84,15 @@ class Server(ABC):
         with suppress(AttributeError, OSError):
             return self.folder.with_name("log").read_text(errors="replace")
         return ""
+
+    @property
+    def link(self) -> Link:
+        """The link between the server and its clients, to break it.  Raises ServerError if it was not asked for."""
+        if not self.has_link:
+            raise ServerError(
+                f"{self.name} has no relay: mark the test with `pytest.mark.mini_link`, or pass link=True"
+            )
+        return Link(self.name, self._ask_network)
 
     # -- starting and ending ------------------------------------------------------------------------------------------
 
@@ -100,6 +115,7 @@ class Server(ABC):
     def close(self) -> None:
         """Kill the server, remove its data, and release its ports."""
         self._launcher.close()
+        self._network.close()
         self._release_ports()
 
     @asynccontextmanager
@@ -110,8 +126,8 @@ class Server(ABC):
         """
         from mini_infra.testing.embedded import running
 
-        if self.real:
-            raise ServerError(f"{self.name} cannot run in this process")
+        if self.real or self.has_link:
+            raise ServerError(f"{self.name} cannot run in this process with `real` or `link`")
         try:
             with tempfile.TemporaryDirectory(prefix=f"{self.package}-") as folder:
                 self.folder = Path(folder, "data")
@@ -126,16 +142,18 @@ class Server(ABC):
     def kill(self) -> None:
         """End the server with SIGKILL.  Its connections break, and new ones are refused."""
         self._ask("kill")
+        self._set_running(False)
 
     def stop(self) -> None:
         """End the server in order, with SIGTERM."""
         self._ask("stop")
+        self._set_running(False)
 
     def restart(self) -> None:
         """Kill the server if it runs, and start it again with its data and its `settings`.  Raises ServerError."""
         self.kill()
         self._fork()
-        self._ask("wait_ready")
+        self._wait_ready()
 
     def pause(self) -> None:
         """Freeze the server with SIGSTOP.  Its connections stay open, but nothing is answered."""
@@ -145,7 +163,7 @@ class Server(ABC):
         """Let a paused server continue."""
         self._ask("resume")
 
-    # -- ports, arguments and the launcher ----------------------------------------------------------------------------
+    # -- ports and arguments ------------------------------------------------------------------------------------------
 
     @abstractmethod
     def _defaults(self) -> Settings:
@@ -155,6 +173,14 @@ class Server(ABC):
         """Return the address for clients as the test's `settings` give it: `host:port`, a part of it, or ""."""
         return ""
 
+    def _moved_to(self, port: int) -> Settings:
+        """Return the settings that make the server listen on `port`, while its clients go to the relay at `address`."""
+        raise ServerError(f"{self.name} cannot be put behind a relay")
+
+    def _own_port(self) -> int:
+        """Return the port on which the server itself listens for clients."""
+        return self._port("behind the relay") if self.has_link else self.port
+
     def _resolved(self, given: object, purpose: str) -> str:
         """Return the `host:port` that reaches the address `given`.  If that has no port, ours for `purpose` is taken."""
         host, _, port = str(given).rpartition(":")
@@ -163,23 +189,10 @@ class Server(ABC):
             raise ServerError(f"{self.name} has no address for {purpose}, because its settings give the port {port}")
         return f"{host}:{port or self._port(purpose)}"
 
-    def _clear(self) -> None:
-        """Kill the server, and give it an empty folder."""
-        if self.real:
-            with our_packages():
-                from mini_infra.testing.real import skip_if_missing
-            skip_if_missing(self.package)
-        self._launcher.open()
-        self.folder = Path(self._ask("clear"))
-
-    def _fork(self) -> None:
-        """Start the server, without waiting until it is ready."""
-        self._ask("fork", *([self.address] if self.real else []), *self._arguments())
-
     def _arguments(self) -> list[str]:
         """Return the command line of the server.  A setting whose value is a list is repeated for each item."""
-        words = []
-        for name, value in {"drain-seconds": 0, **self._defaults(), **self.settings}.items():
+        words, moved = [], self._moved_to(self._own_port()) if self.has_link else {}
+        for name, value in {"drain-seconds": 0, **self._defaults(), **self.settings, **moved}.items():
             for item in value if isinstance(value, list | tuple) else [value]:
                 words += [f"--{name}", self.booleans[item] if isinstance(item, bool) else str(item)]
         return words
@@ -206,9 +219,58 @@ class Server(ABC):
         while self._holding:
             self._holding.pop().close()
 
+    # -- the launcher and the network ---------------------------------------------------------------------------------
+
+    def _join(self, name: str, owner: "Server") -> None:
+        """Become the node `name` of a cluster, which uses the launcher and the network of `owner`."""
+        self.name, self._launcher, self._network, self._is_in_cluster = name, owner._launcher, owner._network, True
+
+    def _open(self, network: bool) -> None:
+        """Start the launcher, and the network if it is wanted.  Raises SkipTest if a real engine is missing."""
+        if self.real:
+            our_module("mini_infra.testing.real").skip_if_missing(self.package)
+        self._launcher.open()
+        if network:
+            self._network.open()
+
+    def _clear(self) -> None:
+        """Kill the server, remove its relay, and give it an empty folder."""
+        self._open(network=self.has_link)
+        self.folder = Path(self._ask("clear"))
+        if self._network.is_open:
+            self._ask_network("remove_relay", self.name)
+
+    def _fork(self) -> None:
+        """Start the server, without waiting until it is ready."""
+        if self.has_link:
+            self._ask_network("add_relay", self.name, self.port, self._own_port())
+        self._set_running(True)
+        arguments = self._arguments()
+        if self.real:  # real.py must know where to ask whether the engine is ready
+            arguments.insert(0, f"{self.host}:{self._own_port()}" if self.has_link else self.address)
+        self._ask("fork", *arguments)
+
+    def _wait_ready(self) -> None:
+        try:
+            self._ask("wait_ready")
+        except ServerError:
+            self._set_running(False)
+            raise
+
+    def _set_running(self, running: bool) -> None:
+        if self._network.is_open:
+            self._ask_network("set_running", self.name, running)
+
     def _ask(self, method: str, *arguments: str) -> Any:
         """Call a method of the launcher, and return its result.  Raises ServerError."""
         try:
             return self._launcher.ask(self.name, method, *arguments)
         except OSError as error:
             raise ServerError("\n".join([f"{self.name}: {error}", *self.log.splitlines()[-10:]])) from None
+
+    def _ask_network(self, method: str, *arguments: object) -> Any:
+        """Call a method of the network, and return its result.  Raises ServerError."""
+        try:
+            return self._network.ask(method, *arguments)
+        except OSError as error:
+            raise ServerError(f"the relays of {self.name}: {error}") from None

@@ -40,6 +40,9 @@ class Redis(Server):
         host = str(self.settings.get("bind", "")).partition(" ")[0].removeprefix("-")
         return f"{host}:{self.settings.get(self._port_setting(), '')}"
 
+    def _moved_to(self, port: int) -> Settings:
+        return {"bind": self.host, self._port_setting(): port}
+
     def _defaults(self) -> Settings:
         return {"bind": self.host, "port": self._port("clients"), "dir": self.folder, "save": "", "appendonly": "yes"}
 
@@ -53,22 +56,35 @@ class Kafka(Server):
 
     def reset(self) -> None:
         """Start a new cluster on new ports.  On the old ones, forgotten clients would create their topics again."""
-        self._release_ports()
+        if not self._is_in_cluster:
+            self._release_ports()
         super().reset()
 
-    def _listeners(self) -> list[str]:
-        """Return the listeners for clients and brokers, each as `NAME://host:port`."""
-        controllers = str(self.settings.get("controller.listener.names", "CONTROLLER")).replace(" ", "").split(",")
-        listeners = str(self.settings.get("listeners", f"PLAINTEXT://{self.host}:{self._port('clients')}"))
-        return [each for each in listeners.replace(" ", "").split(",") if each.partition(":")[0] not in controllers]
+    def _listeners(self) -> tuple[list[str], list[str]]:
+        """Return the broker's listeners and the controller's, each as `NAME://host:port`.  Clients get the first."""
+        names = str(self.settings.get("controller.listener.names", "CONTROLLER")).replace(" ", "").split(",")
+        listeners = str(self.settings.get("listeners") or self._usual_listeners()).replace(" ", "").split(",")
+        controllers = [each for each in listeners if each.partition(":")[0] in names]
+        return [each for each in listeners if each not in controllers] or [""], controllers
+
+    def _usual_listeners(self) -> str:
+        return f"PLAINTEXT://{self.host}:{self._port('clients')},CONTROLLER://{self.host}:{self._port('controller')}"
 
     def _given_address(self) -> str:
-        return next((listener.partition("://")[2] for listener in self._listeners()), "")
+        return self._listeners()[0][0].partition("://")[2]
+
+    def _moved_to(self, port: int) -> Settings:
+        """Move the first listener, and advertise the relay, because a client goes wherever the metadata sends it."""
+        (first, *others), controllers = self._listeners()
+        name = first.partition(":")[0]
+        return {
+            "listeners": ",".join([f"{name}://{self.host}:{port}", *others, *controllers]),
+            "advertised.listeners": ",".join([f"{name}://{self.address}", *others]),
+        }
 
     def _defaults(self) -> Settings:
-        clients, controller = (f"{self.host}:{self._port(purpose)}" for purpose in ("clients", "controller"))
         return {
-            "listeners": f"PLAINTEXT://{clients},CONTROLLER://{controller}",
+            "listeners": self._usual_listeners(),
             "log.dirs": self.folder,
             "group.initial.rebalance.delay.ms": 0,  # Kafka's default makes each new group wait 3 seconds
             "offsets.topic.num.partitions": 1,
@@ -101,6 +117,9 @@ class Rabbit(Server):
     def _given_address(self) -> str:
         return str(self.settings.get("port", self.settings.get("listeners.tcp.default", "")))
 
+    def _moved_to(self, port: int) -> Settings:
+        return {"port": port}
+
     def _defaults(self) -> Settings:
         return {
             "listeners.tcp.default": f"{self.host}:{self._port('clients')}",
@@ -124,6 +143,9 @@ class KeyValueStore(Server):
     def _given_address(self) -> str:
         return str(self.settings.get("http", ""))
 
+    def _moved_to(self, port: int) -> Settings:
+        return {"http": port}
+
     def _defaults(self) -> Settings:
         return {
             "http": self._port("clients"),
@@ -146,6 +168,9 @@ class RateLimiter(Server):
     def _given_address(self) -> str:
         return f"{self.settings.get('bind', '')}:{self.settings.get('port', '')}"
 
+    def _moved_to(self, port: int) -> Settings:
+        return {"bind": self.host, "port": port}
+
     def _defaults(self) -> Settings:
         return {"port": self._port("clients")}
 
@@ -162,6 +187,9 @@ class LoadBalancer(Server):
 
     def _given_address(self) -> str:
         return str(self.settings.get("listen", ""))
+
+    def _moved_to(self, port: int) -> Settings:
+        return {"listen": f"{self.host}:{port}"}
 
     def _defaults(self) -> Settings:
         return {"listen": f"{self.host}:{self._port('clients')}", "admin-port": 0}

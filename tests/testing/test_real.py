@@ -1,8 +1,11 @@
 """`pytest --mini-real` on redis-server.
 
-To try Apache Kafka and RabbitMQ too, run `pytest tests/testing --mini-real`.
+To try Apache Kafka and RabbitMQ too, run `pytest --mini-real` on test_fixtures.py, test_link.py and the examples.
 """
 
+import pytest
+
+from mini_infra.testing import Redis, ServerError
 from tests.testing.test_server import pytest_in
 
 SUITE = """
@@ -41,3 +44,8 @@ def test_a_suite_runs_on_the_real_redis_and_skips_what_is_not_installed(tmp_path
     ran = pytest_in(tmp_path, "--mini-real", "-rs")
     assert "4 passed, 1 skipped" in ran.stdout, ran.stdout
     assert "holds no Apache Kafka" in ran.stdout or "java is not here" in ran.stdout
+
+
+def test_a_server_that_has_the_port_already_is_not_taken_for_the_engine(mini_redis):
+    with pytest.raises(ServerError, match="already in use"), Redis({"port": mini_redis.port}, real=True):
+        pass

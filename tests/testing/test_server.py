@@ -6,6 +6,7 @@ import signal
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -54,14 +55,21 @@ def test_a_server_that_has_stopped_says_so(mini_redis):
 
 OWNER = """
 import os, sys
-from mini_infra.testing import Redis
-with Redis() as server:
-    server.pause()
+from mini_infra.testing import KeyValueCluster
+with KeyValueCluster(2, link=True) as cluster:
+    cluster.pause("kv-1")
     if os.fork():  # the fork keeps the launcher's pipe open, as a worker of multiprocessing would
-        print(server.pid, flush=True)
+        print(*(node.pid for node in cluster.nodes), cluster._owner._network._process.pid, flush=True)
     sys.stdin.read()
     os._exit(0)
 """
+
+
+def runs(pid):
+    """Return whether a process exists and is no zombie.  In a container, nobody may collect an orphan."""
+    with suppress(OSError):
+        return ") Z " not in Path(f"/proc/{pid}/stat").read_text()
+    return False
 
 
 @pytest.mark.parametrize("kill", [os.kill, os.killpg])
@@ -69,10 +77,10 @@ def test_a_killed_test_run_leaves_neither_process_nor_folder(tmp_path, kill):
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
     environment = os.environ | {"TMPDIR": str(tmp_path)}
     with subprocess.Popen([sys.executable, "-c", OWNER], env=environment, start_new_session=True, **pipes) as owner:
-        process = Path(f"/proc/{int(owner.stdout.readline())}")
-        assert process.exists() and list(tmp_path.iterdir())
+        pids = [int(word) for word in owner.stdout.readline().split()]
+        assert len(pids) == 3 and all(map(runs, pids)) and list(tmp_path.iterdir())
         kill(owner.pid, signal.SIGKILL)
-        until(lambda: not process.exists() and not list(tmp_path.iterdir()))
+        until(lambda: not any(map(runs, pids)) and not list(tmp_path.iterdir()))
 
 
 def test_a_failed_test_shows_the_log_of_its_server(tmp_path):
@@ -82,7 +90,7 @@ def test_a_failed_test_shows_the_log_of_its_server(tmp_path):
 
 def test_the_examples_pass(tmp_path):
     ran = pytest_in(tmp_path, ROOT / "docs/examples")
-    assert ran.returncode == 0 and "7 passed" in ran.stdout, ran.stdout
+    assert ran.returncode == 0 and "8 passed" in ran.stdout, ran.stdout
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,89 @@
+"""The clusters for tests.  The lab knows how their nodes find each other, and how to read their state."""
+
+from contextlib import suppress
+from typing import Any
+
+from mini_infra.our_packages import our_module
+from mini_infra.testing.cluster import DEADLINE_S, Cluster, Dial
+from mini_infra.testing.server import Settings
+from mini_infra.testing.servers import Kafka, KeyValueStore
+
+
+class KafkaCluster(Cluster[Kafka]):
+    """Brokers that are also controllers.  A partition has three replicas, and acks=all needs two of them."""
+
+    kind, name, usual_size = Kafka, "kafka", 3
+
+    @property
+    def url(self) -> str:
+        """The value for `bootstrap.servers`, which names all brokers."""
+        return ",".join(node.address for node in self.nodes)
+
+    def leader_of(self, topic: str, partition: int = 0, *, timeout_s: float = DEADLINE_S) -> Kafka:
+        """Return the broker that leads a partition.  Raises ServerError if there is none after `timeout_s`.
+
+        If the leader is dead, paused or cut off from the majority, wait until another one is elected.
+        """
+
+        def leader() -> Kafka | None:
+            sides = self._owner._ask_network("sides")
+            with suppress(ConnectionError):
+                status = self.status(topic=topic, limit=partition + 1)
+                answering = {broker["id"] for broker in status["brokers"] if broker["answers"]}
+                for row in status["partitions"]:
+                    if row["index"] == partition and row["leader"] in answering:
+                        node: Kafka = self.nodes[row["leader"] - 1]
+                        its_side = [other for other in self.nodes if sides.get(other.name) == sides.get(node.name)]
+                        return node if 2 * len(its_side) > len(self.nodes) else None
+            return None
+
+        return self._until(leader, f"partition {partition} of {topic!r} does not exist or has no leader", timeout_s)
+
+    def _ports_of(self, node: Kafka) -> dict[str, int]:
+        return {"port": node._own_port(), "port+1": node._port("controller")}
+
+    def _settings_of(self, number: int, dial: Dial) -> Settings:
+        lab, size = our_module("lab.processes.kafka_nodes"), len(self.nodes)
+        settings = lab.properties_of(0, number, size, self.nodes[number - 1].folder) | lab.dialling(number, size, dial)
+        del settings["listeners"]  # the lab's are on neighbouring ports
+        dialled = [f"{name}={settings.pop(name)}" for name in list(settings) if name.startswith("mini.dial.")]
+        return {**settings, "override": dialled}
+
+    def _is_formed(self) -> bool:
+        brokers_alive = our_module("lab.processes.kafka").brokers_alive
+        return all(brokers_alive(node.port) == len(self.nodes) for node in self.nodes)
+
+
+class KeyValueCluster(Cluster[KeyValueStore]):
+    """Nodes of kvstore on one ring.  Each key is on three of them, and any node takes any request."""
+
+    kind, name, usual_size = KeyValueStore, "kv", 5
+
+    def owners_of(self, bucket: str, key: str) -> list[KeyValueStore]:
+        """Return the nodes that own a key, dead or alive, in the order of the ring.  Raises ServerError."""
+        return self._find(self._locate(bucket, key)["owners"])
+
+    def leader_of(self, bucket: str, key: str) -> KeyValueStore:
+        """Return the first node in a key's preference list that answers.  That is all that Dynamo has of a leader."""
+        return self._find([node["name"] for node in self._locate(bucket, key)["nodes"] if node["answers"]])[0]
+
+    def _locate(self, bucket: str, key: str) -> Any:
+        locate, addresses = our_module("lab.status.kv").locate, [node.address for node in self.nodes]
+        return self._until(lambda: locate(addresses, bucket, key), "no node answers")
+
+    def _ports_of(self, node: KeyValueStore) -> dict[str, int]:
+        return {"peer": node._port("peer")}
+
+    def _settings_of(self, number: int, dial: Dial) -> Settings:
+        settings: dict[str, list[str]] = {"name": [self.nodes[number - 1].name]}
+        for word in our_module("lab.processes.kv").dialling(number, len(self.nodes), dial):
+            name, _, value = word.removeprefix("--").partition("=")
+            settings.setdefault(name, []).append(value)
+        return settings
+
+    def _is_formed(self) -> bool:
+        stats = [our_module("lab.processes.kv").stats_at(node.port) for node in self.nodes]
+        return all(each and each["ring_stable"] and len(each["up"]) == len(self.nodes) for each in stats)
+
+
+CLUSTERS: dict[str, type[Cluster[Any]]] = {kind.name: kind for kind in (KafkaCluster, KeyValueCluster)}

@@ -1,0 +1,79 @@
+"""The process that holds the relays of one server or cluster.  It starts only for tests that ask for relays.
+
+    client ──▶ relay ──▶ node ──▶ relay ──▶ another node
+             (link.py)          (lab/processes/links.py)
+
+The relays are not threads of the test, so they go on while it computes, stands in a debugger, or fakes the clock.
+"""
+
+import asyncio
+import sys
+import threading
+from typing import Any
+
+from lab.processes.links import Links
+from lab.processes.relays import Relay
+from mini_infra.testing.remote import answer_requests
+
+
+class Network:
+    """The test process calls the public methods by name."""
+
+    def __init__(self) -> None:
+        self._links = Links()
+        self._for_clients: dict[str, Relay] = {}
+
+    def clear(self, relayed: bool) -> None:
+        """Close the relays between nodes.  If `relayed` is false, the next nodes will dial each other directly."""
+        self._links.close()
+        self._links = Links(relayed)
+
+    def links(self, method: str, *arguments: object) -> Any:
+        """Call a method of the links between the nodes."""
+        return getattr(self._links, method)(*arguments)
+
+    def sides(self) -> dict[str, int]:
+        """Return the nodes that are cut off.  Those with the same number reach each other."""
+        return self._links.sides
+
+    def set_running(self, node: str, running: bool) -> None:
+        """Let the relays to a node accept connections if it runs, and refuse them otherwise."""
+        self._links.set_running(node, running)
+        if relay := self._for_clients.get(node):
+            relay.listen() if running else relay.refuse()
+
+    def add_relay(self, node: str, port: int, target_port: int) -> None:
+        """Put a relay for clients on `port`, unless it is there already.  Raises OSError."""
+        if node not in self._for_clients or self._for_clients[node].port != port:
+            self.remove_relay(node)
+            relay = Relay(target_port)
+            relay.port = port
+            relay.bind()
+            self._for_clients[node] = relay
+
+    def remove_relay(self, node: str) -> None:
+        if relay := self._for_clients.pop(node, None):
+            relay.close()
+
+    def delay(self, node: str, delay_ms: float) -> None:
+        self._for_clients[node].delay_s = delay_ms / 1000
+
+    def relay(self, node: str, *methods: str) -> None:
+        """Call these methods of the relay between a node and its clients."""
+        for method in methods:
+            getattr(self._for_clients[node], method)()
+
+
+def main(owner: str) -> None:
+    """Run the relays on a thread, and answer requests until the process `owner` is gone."""
+    network, loop = Network(), asyncio.new_event_loop()
+    threading.Thread(target=loop.run_forever, daemon=True).start()
+
+    async def call(method: str, *arguments: object) -> Any:
+        return getattr(network, method)(*arguments)
+
+    answer_requests(int(owner), lambda *request: asyncio.run_coroutine_threadsafe(call(*request), loop).result())
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])

@@ -1,0 +1,84 @@
+"""Clusters as fixtures.  docs/examples/test_failover.py kills a leader under a producer."""
+
+import time
+
+import pytest
+
+from lab.processes.child import free_port
+from mini_infra.testing import KafkaCluster, KeyValueCluster, ServerError
+from tests.lab.waiting import until
+from tests.testing.test_fixtures import add_to_kafka, http
+
+KEY = "/buckets/carts/keys/ann"
+
+
+@pytest.fixture
+def mini_settings():
+    return {"kv": {"allow-mult": True, "failure-timeout": 1, "gossip-interval": 0.1, "hint-interval": 0.2}}
+
+
+async def test_kafka_replaces_a_leader_that_is_cut_off_or_paused(mini_kafka_cluster):
+    """This is a coroutine, because `leader_of` must also work while the test's event loop runs."""
+    kafka = mini_kafka_cluster
+    assert [node.name for node in kafka.nodes] == ["kafka-1", "kafka-2", "kafka-3"]
+    assert add_to_kafka(kafka.url) == 1
+
+    kafka.cut(first := kafka.leader_of("topic"))
+    second = kafka.leader_of("topic")
+    assert second is not first
+    kafka.heal()
+    until(lambda: len(kafka.status()["partitions"][0]["isr"]) == 3, deadline_s=60)
+
+    kafka.pause(second.name)
+    assert kafka.leader_of("topic") is not second
+    kafka.resume()
+    assert add_to_kafka(kafka.url) == 2
+
+    with pytest.raises(ServerError, match="partition 7 of 'topic' does not exist"):
+        kafka.leader_of("topic", 7, timeout_s=0)
+    with pytest.raises(ValueError, match="'kafka-4' is no node of this cluster"):
+        kafka.kill("kafka-1", "kafka-4")
+    assert all(node.pid for node in kafka.nodes)
+
+
+def test_kv_takes_writes_on_both_sides_of_a_cut_and_keeps_both(mini_kv_cluster):
+    kv = mini_kv_cluster
+    one, other, _ = kv.owners_of("carts", "ann")
+    assert len(kv.nodes) == 5 and kv.leader_of("carts", "ann") is one
+
+    kv.cut(one)
+    assert http(one.url, "PUT", f"{KEY}?w=1&dw=1", b"milk")[0] == 204
+    assert http(other.url, "PUT", KEY, b"eggs")[0] == 204
+    kv.heal()
+
+    def has_both():
+        body = http(other.url, "GET", f"{KEY}?r=all", headers={"Accept": "multipart/mixed"})[1]
+        return b"milk" in body and b"eggs" in body
+
+    until(has_both, deadline_s=60)
+    kv.kill(one)
+    assert kv.leader_of("carts", "ann") is other
+    kv.start()
+    assert kv.leader_of("carts", "ann") is one
+
+
+@pytest.mark.parametrize("mini_kv_cluster", [2], indirect=True)
+def test_the_next_cluster_has_the_size_that_is_asked_for_no_data_and_links_to_slow_down(mini_kv_cluster):
+    one, other = mini_kv_cluster.nodes
+    mini_kv_cluster.slow(other, delay_ms=50)
+    since = time.monotonic()
+    assert http(one.url, "GET", f"{KEY}?r=all")[0] == 404
+    assert time.monotonic() - since >= 0.1
+
+
+@pytest.mark.parametrize(
+    ("cluster", "error", "text"),
+    [
+        (KafkaCluster(0), ValueError, "a cluster has 1 to 15 nodes"),
+        (KeyValueCluster(2, {"http": free_port()}), ValueError, "cannot name a port"),
+        (KafkaCluster(2, {"num.partitions": "many"}), ServerError, "(?s)kafka-1: .*num.partitions"),
+    ],
+)
+def test_a_cluster_that_cannot_start_says_why(cluster, error, text):
+    with pytest.raises(error, match=text), cluster:
+        pass
