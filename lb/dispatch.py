@@ -121,6 +121,8 @@ class Dispatch(ABC, Generic[Connection]):
 
     def _take(self, backend: Backend, now: float) -> None:
         self.backend, self.began = backend, now
+        if self.tried:
+            self.pool.retries += 1
         self.tried += (backend,)
         backend.active += 1
         backend.requests += 1

@@ -81,6 +81,7 @@ class Pool:
         self.algorithm = ALGORITHMS[self.algorithm_name]((), random)
         self.sessions: CookieSessions | TableSessions | None = None
         self.queue, self.budget = Queue(soon), RetryBudget()
+        self.retries = 0  # attempts at a further backend, also after a failed connect, which costs no budget
         self.requests = 0
         self.capacity = 0  # of each backend; 0 means no limit
         self.failed_over = False  # whether the standbys come before the primaries
@@ -141,15 +142,15 @@ class Pool:
             backend.ejection.end(now)
         else:
             backend.close_idle()
-        logger.info("%s/%s is %s by the operator's command", self.name, backend.name, mode)
+        kind = "drained" if mode == "draining" else mode
+        logger.info("%s/%s is %s by the operator's command", self.name, backend.name, mode, extra={"event": kind})
         self._sort_into_tiers(now)
 
     def fail_over(self, to_standbys: bool, now: float) -> None:
         """Put the standbys first, or the primaries again."""
         self.failed_over = to_standbys
-        logger.info(
-            "%s prefers its %s by the operator's command", self.name, "standbys" if to_standbys else "primaries"
-        )
+        preferred = "standbys" if to_standbys else "primaries"
+        logger.info("%s prefers its %s by the operator's command", self.name, preferred, extra={"event": "failover"})
         self._sort_into_tiers(now)
 
     # Choosing
@@ -268,16 +269,15 @@ class Pool:
         # A passing check ends an ejection, if it could have seen the failure.  A frozen process passes a TCP check.
         could_see = check.path is not None or not (ejection.silent or check.port)
         if trouble is None and could_see and ejection.since < began and now < ejection.until and backend.health.up:
-            logger.info("%s/%s is back, since it has passed a check", self.name, backend.name)
             self.readmit(backend, now)
 
         if not backend.health.record(trouble is None, check):
             return
         if trouble is None:
-            logger.info("%s/%s is up", self.name, backend.name)
+            logger.info("%s/%s is up", self.name, backend.name, extra={"event": "healthy"})
             backend.ejection.end(now)
         else:
-            logger.warning("%s/%s is down: %s", self.name, backend.name, trouble)
+            logger.warning("%s/%s is down: %s", self.name, backend.name, trouble, extra={"event": "unhealthy"})
             backend.last_failure = f"check: {trouble}"
             backend.close_idle()
 
@@ -293,9 +293,8 @@ class Pool:
         was_suspected = backend.is_suspected(now)
         backend.ejection.confirmed |= confirmed
         if backend.ejection.failed(self.settings.ejection, now):
-            logger.warning(
-                "%s/%s is ejected for %.3g s: %s", self.name, backend.name, backend.ejection.until - now, reason
-            )
+            text, seconds = "%s/%s is ejected for %.3g s: %s", backend.ejection.until - now
+            logger.warning(text, self.name, backend.name, seconds, reason, extra={"event": "ejected"})
             backend.close_idle()
             self._sort_into_tiers(now)
         elif confirmed and was_suspected:
@@ -303,6 +302,7 @@ class Pool:
 
     def readmit(self, backend: Backend, now: float) -> None:
         """End the ejection of a backend that has answered a later request or check."""
+        logger.info("%s/%s is back, since it has answered", self.name, backend.name, extra={"event": "returned"})
         backend.ejection.end(now)
         self._sort_into_tiers(now)
 
@@ -324,7 +324,8 @@ class Pool:
         else:
             breaker.end(number, succeeded, int(now * 1000))
         if breaker.state is not before:
-            logger.warning("The circuit of %s/%s is %s", self.name, backend.name, breaker.state.value)
+            text = "The circuit of %s/%s is %s"
+            logger.warning(text, self.name, backend.name, breaker.state.value, extra={"event": "circuit"})
         if breaker.state is not before or before is State.HALF_OPEN:
             self._sort_into_tiers(now)
 

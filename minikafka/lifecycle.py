@@ -78,6 +78,7 @@ class Lifecycle:
         self.wants_fence = False
         self.wants_shut_down = False
         self._beat = asyncio.Event()
+        self._reaches_controller = True
 
     @property
     def epoch(self) -> int:
@@ -130,7 +131,12 @@ class Lifecycle:
         try:
             response = await self.channel.call(request, 2 * ANSWER_S, try_s=ANSWER_S)
         except ControllerUnavailable:
+            if self._reaches_controller:
+                text = "Broker %d reaches no active controller, so it learns of no new leaders or in-sync sets"
+                logger.warning(text, self.me, extra={"event": "no controller"})
+            self._reaches_controller = False
             return
+        self._reaches_controller = True
         error = error_named(response.error_code)
         if error in (ErrorCode.STALE_BROKER_EPOCH, ErrorCode.BROKER_ID_NOT_REGISTERED):
             logger.warning("The controller does not know our epoch %d: registering again", self.standing.epoch)

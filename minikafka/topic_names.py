@@ -1,4 +1,4 @@
-"""What a topic may be called.
+"""What a topic may be called, and how the log names partitions.
 
 Directories and metrics are named after a topic.  So only some characters are allowed, and the length is limited.
 
@@ -27,3 +27,11 @@ def check_name(name: str) -> None:
         raise refused(f"the length of '{name}' is longer than the max allowed length {NAME_LENGTH_MAX}")
     if not LEGAL_NAME.fullmatch(name):
         raise refused(f"'{name}' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'")
+
+
+def some_of(partitions: list[str]) -> str:
+    """Return up to three partitions and the number of the others, for a line of the log.  Internal ones are only counted."""
+    named = sorted(name for name in partitions if not name.startswith("__"))[:3]
+    others = len(partitions) - len(named)
+    counted = f"{others} {'more' if named else 'internal'} partition{'s' * (others > 1)}"
+    return " and ".join(filter(None, [", ".join(named), counted if others else ""]))

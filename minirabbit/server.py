@@ -15,6 +15,7 @@ from __future__ import annotations
 import asyncio
 import errno
 import logging
+from collections import Counter
 from collections.abc import Callable, Sequence
 from random import Random
 from typing import Any
@@ -44,6 +45,9 @@ from serving.open_connections import OpenConnections
 from serving.program import StartError
 
 logger = logging.getLogger("minirabbit")
+
+DEAD_LETTER_CHECKS = 10
+"""The log tells of dead letters at every tenth check, which is every five seconds."""
 
 FORCED = "broker forced connection closure with reason 'shutdown'"
 CLOSE_OK_SECONDS = 0.5
@@ -104,6 +108,8 @@ class Server:
         self._timer: asyncio.TimerHandle | None = None
         self._timer_ms = 0  # the time at which the timer fires
         self._checks = 0
+        self._blocked = 0  # this count and the next are those that the log has told
+        self._dead_letters: Counter[tuple[str, str]] = Counter()  # by virtual host and queue
         self._empty: asyncio.Future[None] | None = None  # done when the last client has gone, during `stop`
         self._progressed = asyncio.Event()  # set when more batches are durable, or when none will be any more
         # The engine and its files.
@@ -312,8 +318,23 @@ class Server:
                 session.tick()
         if each_second:
             self._check_resources()
+            self._tell_counts()
         if self._folder is not None and not self.over:
             self._folder.stamp()
+
+    def _tell_counts(self) -> None:
+        """Log how many publishers an alarm holds, and from time to time how many messages were dead-lettered."""
+        blocked = sum(session.blocked for session in self.clients) if self.broker.alarms else 0
+        if blocked > self._blocked:
+            logger.warning("Connections that the alarm blocks: %d", blocked, extra={"event": "blocked"})
+        self._blocked = blocked
+        if self._checks % DEAD_LETTER_CHECKS == 0:
+            queues = (queue for queue in self.broker.all_queues() if queue.dead_lettered)
+            counts = Counter({(queue.host.name, queue.name): queue.dead_lettered for queue in queues})
+            news, self._dead_letters = counts - self._dead_letters, counts
+            if news:
+                text, (_, name) = "Messages dead-lettered: %d, most of them by the queue %r", news.most_common(1)[0][0]
+                logger.info(text, news.total(), name, extra={"event": "dead-lettered"})
 
     def _check_resources(self) -> None:
         """Compare memory and disk with their limits; an alarm stops publishers, and its end lets them go on."""
@@ -332,9 +353,9 @@ class Server:
         if not broker.look_at_alarms(broker.memory_bytes() + unread, disk_free):
             return
         if broker.alarms:
-            logger.warning("Alarm: low on %s; publishers wait", " and ".join(broker.alarms))
+            logger.warning("Alarm: low on %s; publishers wait", " and ".join(broker.alarms), extra={"event": "alarm"})
             return
-        logger.info("No alarm any more; publishers go on")
+        logger.info("No alarm any more; publishers go on", extra={"event": "alarm ended"})
         for session, client in list(self.clients.items()):
             if not session.blocked:
                 client.resume(ALARM)

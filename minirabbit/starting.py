@@ -65,6 +65,10 @@ def restore_broker(broker: Broker, disk: Disk, folder: DataFolder | None) -> Non
                 f"These users exist now: {', '.join(broker.users.by_name) or 'none'}"
             )
         folder.pair(broker.random)
+    if folder is not None and folder.had_identity:
+        queues = list(broker.all_queues())
+        text = "Recovered from the disk: queues %d, messages %d"
+        logger.info(text, len(queues), sum(queue.ready for queue in queues), extra={"event": "recovered"})
     for line in [*warnings, *start_warnings(broker)]:
         logger.warning("%s", line)
 

@@ -43,7 +43,7 @@ def metrics_of(server: Server) -> list[Metric]:
         Metric("access_log_lost", "counter", "Lines that could not be written.", lambda: shared.log.lost),
         of_pools("requests", "counter", "Requests, connections and sessions.", lambda each: each.requests),
         of_pools("queued", "gauge", "Requests that wait for room.", lambda each: len(each.queue.waiters)),
-        of_pools("retries", "counter", "Requests sent to a further backend.", lambda each: each.budget.spent),
+        of_pools("retries", "counter", "Requests sent to a further backend.", lambda each: each.retries),
         of_pools("retries_denied", "counter", "Retries that the budget refused.", lambda each: each.budget.denied),
         of_backends("up", "gauge", "1 if it is healthy and enabled.", lambda each: each.state(shared.now()) == "up"),
         of_backends("active", "gauge", "Requests or connections in flight.", lambda each: each.active),

@@ -31,7 +31,7 @@ def _pool(pool: Pool, now: float) -> dict[str, Any]:
         "algorithm": pool.algorithm_name,
         "failed_over": pool.failed_over,
         "queued": len(pool.queue.waiters),
-        "retries": pool.budget.spent,
+        "retries": pool.retries,
         "backends": [_backend(backend, backend in serving, now) for backend in pool.backends.values()],
     }
 

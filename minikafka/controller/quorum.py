@@ -30,6 +30,7 @@ from typing import Any
 from durable.disk import Disk
 from minikafka.controller.controller import Controller
 from minikafka.controller.describe_quorum import describe_quorum
+from minikafka.controller.events import tell
 from minikafka.controller.image import MetadataImage, ResourceType
 from minikafka.controller.sessions import Overheard
 from minikafka.controller.state import ControllerSettings, Decision
@@ -182,7 +183,9 @@ class Quorum:
         epoch = int.from_bytes(data[:EPOCH_BYTES], "big")
         records, waiting = data[EPOCH_BYTES:], self._responses.pop(index, [])
         own = waiting[0][0].records if waiting else ()  # our own decision need not be decoded again
-        self.image.apply(own or decode_records(records), index, epoch)
+        delta = self.image.apply(own or decode_records(records), index, epoch)
+        if own:
+            tell(delta, self.image)
         self.recent.append(Written(index, epoch, records))
         self.recent_bytes += len(records)
         while self.recent_bytes > self.settings.metadata_log_max_record_bytes_between_snapshots:
@@ -221,13 +224,13 @@ class Quorum:
         self.elections += 1
         self._last_proposed = self.image.offset
         self.mind = Controller(self.image, self.controller_settings, self.random)
-        logger.info("Active controller of term %d, at offset %d", term, self.image.offset)
+        logger.info("Node %d is the active controller of term %d", self.me, term, extra={"event": "controller elected"})
         for decision in self.mind.activate(self.now_ms(), self.settings.cluster_id, self._overheard):
             self._carry_out(decision)
 
     def _resign(self) -> None:
         if self.mind is not None:
-            logger.info("No longer the active controller")
+            logger.info("Node %d is no longer the active controller", self.me, extra={"event": "controller resigned"})
         self.mind = None
         self._resigned.set()
         responses, self._responses = self._responses, {}

@@ -18,6 +18,7 @@ Source: Kafka `GroupMetadataManager.java` (its "classic" half); KIP-62, KIP-134 
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Mapping
 from random import Random
 from uuid import UUID
@@ -36,6 +37,8 @@ from minikafka.wire.messages.groups import (
     SyncGroupRequest,
     SyncGroupResponse,
 )
+
+logger = logging.getLogger("minikafka.groups")
 
 NEW_MEMBER_JOIN_TIMEOUT_MS = 5 * 60_000
 """A new member sends no heartbeats until its first response.  If its client is gone, this timeout removes it."""
@@ -152,6 +155,9 @@ class Membership:
             self._wait_for_joins(group)
             return
         group.begin_generation(self.now.wall_ms)
+        text = "Group %.100r has rebalanced: generation %d has %d member%s"
+        count = len(group.members)
+        logger.info(text, group.group_id, group.generation, count, "s" * (count != 1), extra={"event": "rebalanced"})
         if group.state is EMPTY:
             # If this write fails, the next coordinator loads the old generation, whose members then time out.
             self.write_group(group, {}, lambda error: None)

@@ -18,13 +18,17 @@ Source: Kafka `AbstractFetcherThread.scala`, `ReplicaFetcherThread.scala`; KIP-2
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
 from minikafka.records.batch import PREFIX
 from minikafka.replication.partition import Partition
+from minikafka.topic_names import some_of
 from minikafka.wire.errors import ErrorCode, KafkaError, error_named
 from minikafka.wire.messages.fetch import FetchRequest, FetchResponse
+
+logger = logging.getLogger("minikafka.broker")
 
 Key = tuple[bytes, int]
 RESTARTS_SESSION = frozenset(
@@ -94,6 +98,7 @@ class Fetcher:
         self.settings = settings
         self.failed = failed
         self.truncated = truncated
+        self._shortened: list[str] = []  # the logs that the current response has truncated, for one line in the log
         self.partitions: dict[Key, Copied] = {}
         self._changed: dict[Key, None] = {}  # the next request must name these
         self._forgotten: dict[Key, None] = {}
@@ -200,6 +205,10 @@ class Fetcher:
                 copied = self.partitions.get(key)
                 if copied is not None:
                     self._take(key, copied, partition_response, now_ms, wall_ms)
+        if self._shortened:
+            text = "Broker %d drops records that the leader, broker %d, does not have: %s"
+            logger.info(text, self.me, self.leader, some_of(self._shortened), extra={"event": "truncated"})
+            self._shortened = []
 
     def _take(
         self, key: Key, copied: Copied, response: FetchResponse.Topic.Partition, now_ms: int, wall_ms: int
@@ -225,6 +234,8 @@ class Fetcher:
             if response.diverging_epoch is not None:
                 partition.diverged(response.diverging_epoch.epoch, response.diverging_epoch.end_offset)
                 self.truncated(partition)
+                if (end := partition.log.log_end_offset) < copied.asked[1]:
+                    self._shortened.append(f"{partition.topic}-{partition.index} (from offset {end})")
                 self._changed[key] = None
                 return
             records = response.records

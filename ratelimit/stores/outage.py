@@ -32,10 +32,12 @@ class Outage:
         if not self.lasts:
             self.lasts, self.decided = True, 0
             reason = str(error) or "no answer in time"
-            self._logger.warning("The store does not answer: %s.  Until it does, %s.", reason, self._meanwhile)
+            text = "The store does not answer: %s.  Until it does, %s."
+            self._logger.warning(text, reason, self._meanwhile, extra={"event": "store lost"})
 
     def answered(self) -> None:
         """Note that the store answered.  This call is needed only while `lasts` is true."""
         if self.lasts and self._now_ms() - self._failed_at_ms >= CALM_MS:
             self.lasts = False
-            self._logger.warning("The store answers again.  Requests decided without it: %d.", self.decided)
+            text = "The store answers again.  Requests decided without it: %d."
+            self._logger.warning(text, self.decided, extra={"event": "store back"})

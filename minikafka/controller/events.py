@@ -1,0 +1,62 @@
+"""Tells in the log what a committed decision has changed, so that `mini events` shows the story of a failover.
+
+    Broker 2 is fenced: clients are no longer sent to it
+    Broker 3 now leads orders-1 (epoch 1) and 17 more partitions
+    Broker 2 is out of sync for orders-0, orders-1, orders-2 and 50 more partitions
+
+Only the controller that has made the decision tells it.  Partitions with the same change share one line.
+"""
+
+import logging
+from collections import defaultdict
+
+from minikafka.controller.image import NO_LEADER, Broker, Delta, MetadataImage
+from minikafka.topic_names import some_of
+
+logger = logging.getLogger("minikafka.controller")
+
+
+def tell(delta: Delta, image: MetadataImage) -> None:
+    """Log the changes of brokers, leaders and in-sync sets.  `image` is the state after `delta`."""
+    if not logger.isEnabledFor(logging.INFO):
+        return
+    for broker, before in delta.brokers.items():
+        if broker in image.brokers:
+            tell_of_broker(before, image.brokers[broker])
+
+    # Sort the partitions by what has happened to them, and by the broker that it concerns.
+    elected, left, joined = (defaultdict[int, list[str]](list) for _ in range(3))
+    leaderless = []
+    for (topic_id, index), old in delta.partitions.items():
+        if old is None:
+            continue
+        topic = image.topics[topic_id]
+        new, name = topic.partitions[index], f"{topic.name}-{index}"
+        if new.leader != old.leader and new.leader == NO_LEADER:
+            leaderless.append(name)
+        elif new.leader != old.leader:
+            elected[new.leader].append(f"{name} (epoch {new.leader_epoch})")
+        for broker in old.replicas:
+            if (broker in old.isr) != (broker in new.isr):
+                (left if broker in old.isr else joined)[broker].append(name)
+
+    for broker, names in sorted(elected.items()):
+        logger.info("Broker %d now leads %s", broker, some_of(names), extra={"event": "leader elected"})
+    if leaderless:
+        logger.warning("No replica may lead %s", some_of(leaderless), extra={"event": "no leader"})
+    for broker, names in sorted(left.items()):
+        logger.info("Broker %d is out of sync for %s", broker, some_of(names), extra={"event": "out of sync"})
+    for broker, names in sorted(joined.items()):
+        logger.info("Broker %d is in sync again for %s", broker, some_of(names), extra={"event": "in sync"})
+
+
+def tell_of_broker(before: Broker | None, now: Broker) -> None:
+    """Log the step of a broker's life cycle that leads from `before` to `now`.  brokers.py draws the cycle."""
+    if before is None or before.epoch != now.epoch:
+        logger.info("Broker %d has registered, with broker epoch %d", now.id, now.epoch, extra={"event": "registered"})
+    elif now.fenced and not before.fenced:
+        logger.info("Broker %d is fenced: clients are no longer sent to it", now.id, extra={"event": "fenced"})
+    elif before.fenced and not now.fenced:
+        logger.info("Broker %d is unfenced: it may serve clients", now.id, extra={"event": "unfenced"})
+    elif now.in_controlled_shutdown and not before.in_controlled_shutdown:
+        logger.info("Broker %d wants to stop, and hands over its partitions", now.id, extra={"event": "stopping"})
