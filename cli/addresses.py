@@ -29,6 +29,7 @@ def address_option(
     scheme: str = "",
     port: str = "",
     nodes: Nodes = "one",
+    unless: str = "",
     **attributes: Any,
 ) -> Callable[[Command], Command]:
     """Return a decorator that adds `--address` and the server's own option.  The command gets one value for both.
@@ -37,13 +38,14 @@ def address_option(
     parse               turns the text of that option into the value; several addresses are separated by commas
     scheme              is put before an address that has none, as in "amqp://"
     port                names one of a node's `other_ports`, if the command does not use the main one
+    unless              names an argument with which the command needs no server
     """
 
     def remember(context: click.Context, _: click.Parameter, address: str | None) -> None:
         context.meta["address"] = address
 
     def choose(context: click.Context, option: click.Parameter, text: str) -> Any:
-        if context.resilient_parsing:  # the shell is completing a word
+        if context.resilient_parsing or context.params.get(unless):  # the first: the shell is completing a word
             return None
         address, source = context.meta["address"], context.get_parameter_source(str(option.name))
         if address and source is ParameterSource.COMMANDLINE:

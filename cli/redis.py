@@ -1,4 +1,4 @@
-"""`mini redis start`, which passes its arguments to miniredis unchanged.
+"""`mini redis status`, and `mini redis start`, which passes its arguments to miniredis unchanged.
 
 Click cannot parse the arguments of redis-server, such as `--save "60 1000" --save ""`.  So the server reads them
 itself, including `--help`.
@@ -8,6 +8,8 @@ import sys
 
 import click
 
+from cli.addresses import address_option, json_option
+from cli.status import PATIENCE_S, report
 from cli.words import PASS_ALL, Group, import_server
 
 
@@ -37,3 +39,20 @@ def start(argv: tuple[str, ...]) -> None:
 def sentinel(argv: tuple[str, ...]) -> None:
     """Start a sentinel, which promotes a replica if the master is down."""
     sys.exit(import_server("miniredis.sentinel").main(list(argv)))
+
+
+@redis.command()
+@address_option("redis", "--port", "-p", default="6379", metavar="PORT", help="The port on this machine.")
+@click.option("--password", default="", envvar="REDISCLI_AUTH", show_envvar=True, help="Its password.")
+@json_option
+def status(port: str, password: str, as_json: bool) -> None:
+    """Show a few figures of a running server."""
+    from lab.status.redis import read
+    from lab.terminal import table
+
+    address = port if ":" in port else f"127.0.0.1:{port}"
+    report(
+        lambda: read([address], PATIENCE_S, password),
+        lambda found: [table(("figure", "value"), found.items())],
+        as_json,
+    )

@@ -6,12 +6,14 @@
 import sys
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
+from itertools import zip_longest
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from rich.console import Console
 
 WIDTH = 80
+GAP = "  "
 
 
 def console(stderr: bool = False) -> "Console":
@@ -23,22 +25,36 @@ def console(stderr: bool = False) -> "Console":
 
 
 def table(head: Sequence[str], rows: Iterable[Sequence[object]]) -> str:
-    """Return a table as text.  A cell that is too wide continues on the next line, and None is shown as a dash."""
-    from rich.table import Table
+    """Return a table as text.  A cell that is too wide continues on the next line, and None is shown as a dash.
 
-    drawn, screen = Table(box=None, pad_edge=False), console()
-    for title in head:
-        drawn.add_column(title, overflow="fold")
-    for row in rows:
-        drawn.add_row(*("-" if cell is None else printable(str(cell)) for cell in row))
-    with screen.capture() as captured:
-        screen.print(drawn)
-    return "\n".join(line.rstrip() for line in captured.get().splitlines())
+    rich measures and wraps the cells.  Its own `Table` is not used, because it takes seconds for thousands of rows.
+    """
+    from rich.cells import cell_len
+    from rich.text import Text
+
+    screen = console()
+    cells = [["-" if cell is None else printable(str(cell)) for cell in row] for row in (head, *rows)]
+    columns = list(zip(*cells, strict=True))
+    widths = [min(screen.width, max(map(cell_len, column))) for column in columns]
+    words = [max(map(cell_len, " ".join(column).split()), default=0) for column in columns]
+    # Narrow the columns until they fit.  Words are broken only when no column can be wrapped between words any more.
+    for _ in range(sum(widths) + len(GAP) * (len(widths) - 1) - screen.width):
+        widths[max(range(len(widths)), key=lambda i: (max(0, widths[i] - words[i]), widths[i]))] -= 1
+
+    def lines_of(cell: str, width: int) -> list[str]:
+        fits = cell_len(cell) <= width
+        return [cell] if fits else [line.plain.rstrip() for line in Text(cell).wrap(screen, width, overflow="fold")]
+
+    return "\n".join(
+        GAP.join(part + " " * (width - cell_len(part)) for part, width in zip(line, widths, strict=True)).rstrip()
+        for row in cells
+        for line in zip_longest(*map(lines_of, row, widths), fillvalue="")
+    )
 
 
 def printable(text: str) -> str:
     """Return a user's text with its control characters escaped, so that it cannot command the terminal."""
-    return "".join(each if each.isprintable() else ascii(each)[1:-1] for each in text)
+    return text if text.isprintable() else "".join(each if each.isprintable() else ascii(each)[1:-1] for each in text)
 
 
 @contextmanager

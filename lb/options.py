@@ -26,7 +26,7 @@ def _store(url: str) -> None:
 
 
 WITHOUT_A_FILE = [
-    fixed("listen", Text, "8080", "Without a file: the port or address to listen on."),
+    fixed("listen", Text, "8080", "Without a file: the port or address to listen on.  Also --port."),
     fixed("backend", Words, (), "Without a file: the address of a backend.  Give it once for each.", multiple=True),
     fixed("mode", Choice, "http", "Without a file: what is balanced.", choices=("http", "tcp", "udp")),
     fixed("algorithm", Choice, "round_robin", "Without a file: how a backend is chosen.", choices=tuple(ALGORITHMS)),

@@ -104,6 +104,7 @@ class Broker:
         self.offline: dict[Key, None] = {}
         """Our replicas whose logs could not be opened.  A replica whose log directory failed later stays in `partitions`."""
         self.admin = channel()
+        self.admin.informed = lifecycle.channel
         self.flush_counts = settings.log_flush_interval_messages == 1
         # Fetch sessions and waiting requests.
         self.sessions = Sessions(random, settings.max_incremental_fetch_session_cache_slots)

@@ -30,6 +30,8 @@ from minikafka.wire.messages.controller import EnvelopeRequest, EnvelopeResponse
 SIZE_BYTES = 4
 RETRY_S = 0.05
 """The pause before the next voter is tried.  An election takes longer than a request."""
+DOUBT_S = 1.0
+"""After this much silence, a request checks whether it waits for a frozen voter that is not the active controller."""
 UNANSWERED_MAX = 10
 """The number of unanswered heartbeats at which the connection to a standby is aborted."""
 
@@ -70,8 +72,10 @@ def ignore(response: Any) -> None:
     """Ignore the response of a standby, which is NOT_CONTROLLER."""
 
 
-async def unless_silent(link: PeerLink, answer: asyncio.Future[Any], patience_s: float | None) -> Any:
-    """Wait for `answer` and return it.  Raises TimeoutError if no byte of it arrives for `patience_s`.
+async def unless_silent(
+    link: PeerLink, answer: asyncio.Future[Any], patience_s: float | None, waits_on: Callable[[], bool] = lambda: False
+) -> Any:
+    """Return `answer`.  Raises TimeoutError if no byte of it arrives for `patience_s`, unless `waits_on` says yes.
 
     The whole response may take longer, for example a snapshot over a slow link.
     """
@@ -80,7 +84,7 @@ async def unless_silent(link: PeerLink, answer: asyncio.Future[Any], patience_s:
         await asyncio.wait([answer], timeout=patience_s)
         if answer.done():
             return answer.result()
-        if link.partly_received <= come:
+        if link.partly_received <= come and not waits_on():
             raise TimeoutError
         come = link.partly_received
 
@@ -99,6 +103,11 @@ class ControllerChannel:
         self.local = local
         self.active: int | None = None
         """The id of the controller that answered last."""
+        self.informed: ControllerChannel | None = None
+        """A channel that is always in use, and so knows the active controller.
+
+        A request without `try_s` leaves a silent voter once that channel has found another one to be active.
+        """
         self._links: dict[int, PeerLink] = {}
         self._dialling: dict[int, asyncio.Lock] = {voter: asyncio.Lock() for voter in self.voters}
         self._order = sorted(self.voters)
@@ -154,7 +163,10 @@ class ControllerChannel:
             async with asyncio.timeout(try_s):
                 link = await self._link(voter)
             link.call(wrap(request), answered)
-            envelope = await unless_silent(link, future, try_s)
+            if try_s is None and (informed := self.informed) is not None:
+                envelope = await unless_silent(link, future, DOUBT_S, lambda: informed.active in (None, voter))
+            else:
+                envelope = await unless_silent(link, future, try_s)
         except (OSError, TimeoutError):
             if link is not None:
                 link.abort("no answer in time")

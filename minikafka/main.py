@@ -40,7 +40,8 @@ USAGE = """Usage: mini kafka start [server.properties] [--override key=value ...
 A Kafka broker and controller.  Every property of server.properties can be set
 in a file, in the environment (MINI_KAFKA_NODE_ID=2) or here; the last one wins.
 By default it is a cluster of one: clients on 127.0.0.1:9092, data in
-./data/kafka.  `mini kafka cluster` starts three.
+./data/kafka.  `mini kafka cluster` starts three.  With `--port 19092` it
+listens there for clients, and on the next port for controllers.
 
 """
 
@@ -160,7 +161,7 @@ def raise_file_limit() -> None:
 
 
 def arguments_of(argv: Sequence[str]) -> list[str]:
-    """Convert each `--override key=value`, the form of kafka-server-start, to `--key value`."""
+    """Convert each `--override key=value`, the form of kafka-server-start, to `--key value`.  Also expand `--port`."""
     words: list[str] = []
     rest = iter(argv)
     for word in rest:
@@ -171,6 +172,10 @@ def arguments_of(argv: Sequence[str]) -> list[str]:
                 raise SettingError("--override", override, "arguments", "expected key=value")
             for given in known([Given(trimmed(key), [value], f"--override {trimmed(key)}")]):
                 words += [f"--{given.name}", *given.words]
+        elif word == "--port":
+            if not (port := next(rest, "")).isdecimal() or not 0 < int(port) < 65535:
+                raise SettingError("--port", port, "arguments", "expected a port from 1 to 65534")
+            words += ["--listeners", f"PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{int(port) + 1}"]
         else:
             words.append(word)
     return words

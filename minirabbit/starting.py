@@ -37,7 +37,8 @@ def open_folder(
     try:
         return DataFolder(disk, path, later=later, on_broken=on_broken, accept_data_loss=settings.accept_data_loss)
     except BlockingIOError:
-        raise CannotStart(f"the folder {path!r} is in use by another server") from None
+        advice = "If `mini up` runs, use its server (see `mini ps`), or choose another --dir"
+        raise CannotStart(f"the folder {path!r} is in use by another server.  {advice}") from None
     except (OSError, DamagedFolder, DamagedLog) as error:
         raise _unusable(path, error) from error
 

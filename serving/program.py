@@ -236,8 +236,11 @@ def _failed_start(starting: asyncio.Task[None], log: logging.Logger) -> int | No
     if error is None:
         return None
     if isinstance(error, (ListenError, StartError)):
+        if isinstance(error, AddressInUse):
+            log.error("%s.  If `mini up` runs, use its server (see `mini ps`), or choose another port", error)
+            return PORT_TAKEN
         log.error("%s", error)
-        return PORT_TAKEN if isinstance(error, AddressInUse) else FAILED
+        return FAILED
     log.critical("Crashed while starting", exc_info=error)
     return FAILED
 

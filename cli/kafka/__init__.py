@@ -17,12 +17,14 @@ Try it:
   mini kafka topics create greetings --partitions 3
   echo 'hello' | mini kafka produce greetings
   mini kafka consume greetings --from-beginning --group readers
+  mini kafka status  # who leads what, and who is in sync
   mini kafka groups describe readers  # how far they have got
 """
 
 WORDS = {
     "start": Word("cli.kafka", "start", "a node in the foreground: broker, controller, or both"),
     "cluster": Word("cli.kafka.cluster", "cluster", "several nodes on this machine; Ctrl-C stops them"),
+    "status": Word("cli.kafka.status", "status", "brokers, leaders, in-sync sets and lag on one screen"),
     "topics": Word("cli.kafka.topics", "topics", "list, create, describe, alter, delete topics"),
     "produce": Word("cli.kafka.produce", "produce", "lines from the terminal become records"),
     "consume": Word("cli.kafka.consume", "consume", "records become lines on the terminal"),

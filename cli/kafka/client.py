@@ -1,4 +1,4 @@
-"""What the tools of `mini kafka` share: the option `--bootstrap-server`, and the reporting of failures.
+"""What the tools of `mini kafka` share: the options for the address, and the reporting of failures.
 
 Exit codes: 0 done, 1 the cluster refused or cannot be reached, 2 the command line makes no sense, 130 Ctrl-C.
 """
@@ -19,6 +19,7 @@ T = TypeVar("T")
 Command = TypeVar("Command", bound=Callable[..., Any])
 
 INTERRUPTED = 130
+EXPLAIN_S = 2.0
 PATIENCE_S = 3.0
 """How long to wait for a topic.  It may have been created a moment ago, or by our own request."""
 
@@ -54,8 +55,17 @@ def bootstrap_option(command: Command, nodes: Nodes = "living") -> Command:
     return option(command)
 
 
-def with_cluster(bootstrap: list[Address], work: Callable[[Cluster], Awaitable[T]], *, auto_create: bool = False) -> T:
-    """Connect to the cluster and return the result of `work`.  A failure ends the program with a line on stderr."""
+def with_cluster(
+    bootstrap: list[Address],
+    work: Callable[[Cluster], Awaitable[T]],
+    *,
+    auto_create: bool = False,
+    is_stuck: Callable[[], bool] = lambda: True,
+) -> T:
+    """Connect to the cluster and return the result of `work`.  A failure ends the program with a line on stderr.
+
+    is_stuck   is asked every few seconds.  If it says yes, stderr tells what is wrong with the cluster
+    """
 
     async def run() -> T:
         cluster = Cluster(
@@ -65,8 +75,12 @@ def with_cluster(bootstrap: list[Address], work: Callable[[Cluster], Awaitable[T
             timeouts=Timeouts(dial=5.0, request=30.0, total=30.0),
             auto_create=auto_create,
         )
-        async with cluster:
-            return await work(cluster)
+        explaining = asyncio.create_task(explain_waits(bootstrap, is_stuck))
+        try:
+            async with cluster:
+                return await work(cluster)
+        finally:
+            explaining.cancel()
 
     try:
         return asyncio.run(run())
@@ -74,6 +88,30 @@ def with_cluster(bootstrap: list[Address], work: Callable[[Cluster], Awaitable[T
         raise click.ClickException(text_of(error)) from None
     except KeyboardInterrupt:
         sys.exit(INTERRUPTED)
+
+
+async def explain_waits(bootstrap: list[Address], is_stuck: Callable[[], bool]) -> None:
+    """Say on stderr why a command waits, and say it again when the reason changes."""
+    said = ""
+    while True:
+        await asyncio.sleep(EXPLAIN_S)
+        reasons = await troubles_of(bootstrap) if is_stuck() else []
+        if (text := "; ".join(reasons)) and text != said:
+            click.echo(f"Waiting: {text}", err=True)
+        said = text
+
+
+async def troubles_of(bootstrap: list[Address]) -> list[str]:
+    """Return the faults of the cluster that can make a client wait."""
+    from lab.status.kafka import reading  # only now: most commands never wait
+
+    try:
+        status = await reading([f"{host}:{port}" for host, port in bootstrap], EXPLAIN_S / 2, limit=0)
+    except ConnectionError as error:
+        return [str(error)]
+    troubles = [f"broker {each['id']} does not answer" for each in status["brokers"] if not each["answers"]]
+    troubles += [] if status["controller"] else ["no controller is active"]
+    return troubles + (["some partitions have no leader"] if status["totals"]["leaderless"] else [])
 
 
 def text_of(error: KafkaError) -> str:

@@ -8,7 +8,9 @@ from typing import TypeVar
 
 import click
 
+from cli.addresses import json_option
 from cli.kafka.client import bootstrap_option, with_cluster
+from cli.status import print_json
 from cli.words import Group
 from minikafka.client import admin
 from minikafka.client.cluster import Address, Cluster
@@ -101,19 +103,25 @@ def configs() -> None:
 @bootstrap_option
 @entity_options
 @click.option("--all", "show_all", is_flag=True, help="Also show the settings that were never changed.")
-def describe(bootstrap: list[Address], show_all: bool, **who: str | bool | None) -> None:
+@json_option
+def describe(bootstrap: list[Address], show_all: bool, as_json: bool, **who: str | bool | None) -> None:
     """Show settings, and where each comes from."""
     kind, name = entity(**who)  # type: ignore[arg-type]
 
-    async def work(cluster: Cluster) -> None:
-        for each in [name] if name is not None else await names_of(cluster, kind):
-            found = (await admin.describe_configs(cluster, KINDS[kind], [each]))[each]
-            click.echo(heading(kind, each, show_all))
-            for config in sorted(found, key=lambda config: config.name):
-                if show_all or config.config_source == (CHANGED[kind] if each else CHANGED_FOR_ALL):
-                    click.echo(line_of(config))
+    async def work(cluster: Cluster) -> dict[str, list[admin.Config]]:
+        return await admin.describe_configs(
+            cluster, KINDS[kind], [name] if name is not None else await names_of(cluster, kind)
+        )
 
-    with_cluster(bootstrap, work)
+    values = {}
+    for each, found in with_cluster(bootstrap, work).items():
+        changed = CHANGED[kind] if each else CHANGED_FOR_ALL
+        shown = sorted((one for one in found if show_all or one.config_source == changed), key=lambda one: one.name)
+        values[each] = {one.name: None if one.is_sensitive else one.value for one in shown}
+        if not as_json:
+            click.echo("\n".join([heading(kind, each, show_all), *map(line_of, shown)]))
+    if as_json:
+        print_json(values)
 
 
 @configs.command()

@@ -5,6 +5,7 @@ members and commits its offsets, so that the next consumer continues from there.
 """
 
 import asyncio
+import json
 import sys
 from collections.abc import Callable
 from contextlib import AsyncExitStack
@@ -25,7 +26,7 @@ EPILOG = """
 \b
 Examples:
   mini kafka consume greetings  # what is written from now on
-  mini kafka consume greetings --from-beginning --max-messages 10
+  mini kafka consume greetings --from-beginning --count 10
   mini kafka consume greetings --partition 0 --offset 42 --print-offset \\
       --print-key
   mini kafka consume greetings --group readers --from-beginning
@@ -49,8 +50,13 @@ Examples:
     show_default=True,
     help="With --group: how partitions are assigned to members.",
 )
-@click.option("--max-messages", type=click.IntRange(min=1), help="Stop after this many messages.")
-@click.option("--timeout-ms", type=click.IntRange(min=1), help="Stop if nothing arrives for this long.")
+@click.option(
+    "--count", "--max-messages", "max_messages", type=click.IntRange(min=1), help="Stop after this many messages."
+)
+@click.option(
+    "--timeout", type=click.FloatRange(0.001, 1e9), metavar="SECONDS", help="Stop if nothing arrives for this long."
+)
+@click.option("--timeout-ms", type=click.IntRange(min=1), help="The same, in milliseconds.")
 @click.option(
     "--isolation-level",
     type=click.Choice(["read_committed", "read_uncommitted"]),
@@ -66,6 +72,7 @@ Examples:
 @click.option(
     "--key-separator", metavar="TEXT", default="\t", help="The text between the printed fields.  [default: a tab]"
 )
+@click.option("--json", "as_json", is_flag=True, help="Print each record as a line of JSON.")
 def consume(
     topic: str,
     bootstrap: list[Address],
@@ -76,6 +83,7 @@ def consume(
     instance_id: str | None,
     assignor: str,
     max_messages: int | None,
+    timeout: float | None,
     timeout_ms: int | None,
     isolation_level: str,
     print_timestamp: bool,
@@ -84,6 +92,7 @@ def consume(
     print_headers: bool,
     print_key: bool,
     key_separator: str,
+    as_json: bool,
 ) -> None:
     """Print the records of TOPIC as they come; Ctrl-C ends."""
     # Check the options, and choose what to print of each record.
@@ -93,6 +102,9 @@ def consume(
         raise click.UsageError("a member of a group is given its partitions: either --group or --partition")
     if offset is not None and from_beginning:
         raise click.UsageError("either --offset or --from-beginning")
+    if timeout and timeout_ms:
+        raise click.UsageError("either --timeout or --timeout-ms")
+    timeout = timeout_ms / 1000 if timeout_ms else timeout
     start = begin(offset, from_beginning)
     settings = ConsumerSettings(
         reset=EARLIEST if from_beginning else LATEST, read_committed=isolation_level == "read_committed"
@@ -108,10 +120,11 @@ def consume(
         ],
         key_separator.encode(),
     )
-    count = 0
+    line = json_line if as_json else line
+    count, reading = 0, False
 
     async def work(cluster: Cluster) -> None:
-        nonlocal count
+        nonlocal count, reading
         known = await cluster.topic(topic, PATIENCE_S)
         async with AsyncExitStack() as stack:
             # Join the group, or choose the partitions here.
@@ -124,19 +137,19 @@ def consume(
                 partitions = range(len(known.partitions)) if partition is None else [partition]
                 await consumer.assign({(topic, index): start for index in partitions})
             # Print records until the count or the timeout is reached.
-            loop = asyncio.get_running_loop()
+            loop, reading = asyncio.get_running_loop(), True
             while max_messages is None or count < max_messages:
                 most = 500 if max_messages is None else min(500, max_messages - count)
                 asked = loop.time()
-                records = await consumer.poll(POLL_S if timeout_ms is None else timeout_ms / 1000, most)
+                records = await consumer.poll(timeout or POLL_S, most)
                 sys.stdout.buffer.write(b"".join([line(record) for record in records]))
                 sys.stdout.buffer.flush()
                 count += len(records)
-                if not records and timeout_ms is not None and loop.time() - asked >= timeout_ms / 1000:
+                if not records and timeout and loop.time() - asked >= timeout:
                     return
 
     try:
-        with_cluster(bootstrap, work)
+        with_cluster(bootstrap, work, is_stuck=lambda: not reading)
     finally:
         click.echo(f"Processed a total of {count} messages", err=True)
 
@@ -156,6 +169,12 @@ def formatter(columns: list[tuple[bool, Callable[[Consumed], bytes]]], separator
     """Return a function that formats the wanted columns of a record, in kafka-console-consumer's order."""
     wanted = [column for is_wanted, column in columns if is_wanted]
     return lambda record: separator.join([column(record) for column in wanted]) + b"\n"
+
+
+def json_line(record: Consumed) -> bytes:
+    """Return a record as a line of JSON.  Bytes that are not UTF-8 become escapes such as \\xff."""
+    fields = record._asdict() | {"headers": [{"name": name, "value": value} for name, value in record.headers]}
+    return json.dumps(fields, default=lambda data: bytes(data).decode(errors="backslashreplace")).encode() + b"\n"
 
 
 def headers_of(record: Consumed) -> bytes:

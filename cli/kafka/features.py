@@ -2,7 +2,9 @@
 
 import click
 
+from cli.addresses import json_option
 from cli.kafka.client import bootstrap_option, with_cluster
+from cli.status import print_json
 from cli.words import Group
 from minikafka.client.cluster import Address, Cluster, raise_for
 from minikafka.controller.features import FEATURES, UPGRADE
@@ -16,7 +18,8 @@ def features() -> None:
 
 @features.command()
 @bootstrap_option
-def describe(bootstrap: list[Address]) -> None:
+@json_option
+def describe(bootstrap: list[Address], as_json: bool) -> None:
     """Print the finalized level of each feature."""
 
     async def work(cluster: Cluster) -> None:
@@ -24,8 +27,10 @@ def describe(bootstrap: list[Address]) -> None:
         levels = dict.fromkeys(FEATURES, 0) | {
             each.name: each.max_version_level for each in response.finalized_features
         }
-        for name, level in sorted(levels.items()):
-            click.echo(f"{name}={level}")
+        if as_json:
+            print_json(levels)
+        else:
+            click.echo("\n".join(f"{name}={level}" for name, level in sorted(levels.items())))
 
     with_cluster(bootstrap, work)
 

@@ -10,7 +10,9 @@ from datetime import datetime, timedelta, timezone
 
 import click
 
+from cli.addresses import json_option
 from cli.kafka.client import bootstrap_option, text_of, with_cluster
+from cli.status import print_json
 from cli.words import Group
 from minikafka.client import admin
 from minikafka.client.cluster import Address, Cluster
@@ -42,10 +44,13 @@ def groups() -> None:
 @groups.command("list")
 @bootstrap_option
 @click.option("--state", "with_state", is_flag=True, help="Show the state of each.")
-def list_groups(bootstrap: list[Address], with_state: bool) -> None:
+@json_option
+def list_groups(bootstrap: list[Address], with_state: bool, as_json: bool) -> None:
     """Print the names of all groups."""
     found = with_cluster(bootstrap, admin.list_groups)
-    if with_state:
+    if as_json:
+        print_json([{"group": group.group_id, "state": group.group_state} for group in found])
+    elif with_state:
         rows = [[group.group_id, group.group_state] for group in found]
         print_table(["GROUP", "STATE"], rows)
     else:
@@ -62,10 +67,21 @@ def list_groups(bootstrap: list[Address], with_state: bool) -> None:
 )
 @click.option("--members", "what", flag_value="members", help="The members and what they read.")
 @click.option("--state", "what", flag_value="state", help="State, coordinator, number of members.")
-def describe(names: tuple[str, ...], bootstrap: list[Address], all_groups: bool, what: str) -> None:
+@json_option
+def describe(names: tuple[str, ...], bootstrap: list[Address], all_groups: bool, what: str, as_json: bool) -> None:
     """Show what groups have read, by partition, or their members or state."""
     if bool(names) == all_groups:
         raise click.UsageError("name the groups, or say --all-groups")
+
+    described: list[dict[str, object]] = []
+
+    def show(head: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
+        if as_json:  # the keys are the titles, with `log_end_offset` for LOG-END-OFFSET
+            keys = [title.split()[0].strip("#").lower().replace("-", "_") for title in head]
+            described.extend(dict(zip(keys, row, strict=True)) for row in rows)
+        else:
+            click.echo()
+            print_table(head, rows)
 
     async def work(cluster: Cluster) -> None:
         for name in names or [group.group_id for group in await admin.list_groups(cluster)]:
@@ -74,18 +90,19 @@ def describe(names: tuple[str, ...], bootstrap: list[Address], all_groups: bool,
                 click.echo(f"\nConsumer group '{name}' has no active members.", err=True)
             elif group.group_state in ("PreparingRebalance", "CompletingRebalance"):
                 click.echo(f"\nWarning: Consumer group '{name}' is rebalancing.", err=True)
-            click.echo()
             if what == "offsets":
-                print_table(OFFSET_COLUMNS, await offset_rows(cluster, group))
+                show(OFFSET_COLUMNS, await offset_rows(cluster, group))
             elif what == "members":
-                print_table(MEMBER_COLUMNS, member_rows(group))
+                show(MEMBER_COLUMNS, member_rows(group))
             else:
                 broker = cluster.brokers[await cluster.coordinator(name)]
                 where = f"{broker.host}:{broker.port} ({broker.node_id})"
                 row = [name, where, group.protocol_data or "-", group.group_state, len(group.members)]
-                print_table(["GROUP", "COORDINATOR (ID)", "ASSIGNMENT-STRATEGY", "STATE", "#MEMBERS"], [row])
+                show(["GROUP", "COORDINATOR (ID)", "ASSIGNMENT-STRATEGY", "STATE", "#MEMBERS"], [row])
 
     with_cluster(bootstrap, work)
+    if as_json:
+        print_json(described)
 
 
 @groups.command()
@@ -283,7 +300,7 @@ def share_text(share: Sequence[Place]) -> str:
 
 
 def print_table(head: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
-    """Print rows in aligned columns, with "-" for None."""
+    """Print rows in aligned columns, with "-" for None.  As in Kafka's tool, a row is never wrapped."""
     lines = [list(head), *(["-" if cell is None else str(cell) for cell in row] for row in rows)]
     widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
     for line in lines:

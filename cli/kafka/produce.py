@@ -131,7 +131,7 @@ def produce(
         # Send each line without waiting for its response.  Leaving the block waits for all responses.
         await cluster.topic(topic, PATIENCE_S)
         async with Producer(cluster, SystemClock(), settings) as producer:
-            number = 0
+            number = tally.sent = 0
             async for lines in pieces():
                 for line in lines:
                     number += 1
@@ -142,6 +142,7 @@ def produce(
                     except click.ClickException:
                         await producer.flush()  # the earlier lines are still written
                         raise
+                    tally.sent += 1
                     future = await producer.send(
                         topic,
                         None if value == null else value,
@@ -152,7 +153,7 @@ def produce(
                     future.add_done_callback(tally.count)
 
     try:
-        with_cluster(bootstrap, work, auto_create=True)
+        with_cluster(bootstrap, work, auto_create=True, is_stuck=tally.is_stuck)
     finally:
         tally.report()
     if tally.failures:
@@ -163,7 +164,8 @@ class Tally:
     """Counts the outcomes of records, and shows the progress of a long run on stderr."""
 
     def __init__(self) -> None:
-        self.produced = 0
+        self.sent = -1  # until the producer has started
+        self.produced = self._ended_before = 0
         self.failures: Counter[str] = Counter()
         self._shown_at = time.monotonic()
 
@@ -177,6 +179,11 @@ class Tally:
         if self.produced % PROGRESS_RECORDS == 0 and time.monotonic() - self._shown_at >= PROGRESS_S:
             self._shown_at = time.monotonic()
             click.echo(f"{self.produced:,} records so far", err=True)
+
+    def is_stuck(self) -> bool:
+        """Return whether the start or some records are waited for, and no record has ended since the last call."""
+        before, self._ended_before = self._ended_before, self.produced + self.failures.total()
+        return before == self._ended_before != self.sent
 
     def report(self) -> None:
         if self.produced:

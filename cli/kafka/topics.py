@@ -1,10 +1,13 @@
 """`mini kafka topics list|create|describe|alter|delete`: what kafka-topics.sh does, and prints."""
 
 from collections.abc import Sequence
+from dataclasses import asdict
 
 import click
 
+from cli.addresses import json_option
 from cli.kafka.client import bootstrap_option, setting, with_cluster
+from cli.status import print_json
 from cli.words import Group
 from minikafka.client import admin
 from minikafka.client.cluster import Address, Cluster, PartitionInfo, Topic
@@ -41,16 +44,21 @@ def topics() -> None:
 @topics.command("list")
 @bootstrap_option
 @click.option("--exclude-internal", is_flag=True, help="Leave out Kafka's internal topics.")
-def list_topics(bootstrap: list[Address], exclude_internal: bool) -> None:
+@json_option
+def list_topics(bootstrap: list[Address], exclude_internal: bool, as_json: bool) -> None:
     """Print the names of all topics, one a line."""
 
     async def work(cluster: Cluster) -> list[Topic]:
         await cluster.refresh()
         return sorted(cluster.topics.values(), key=lambda topic: topic.name)
 
-    for topic in with_cluster(bootstrap, work):
-        if not (exclude_internal and topic.internal):
-            click.echo(topic.name)
+    found = [topic for topic in with_cluster(bootstrap, work) if not (exclude_internal and topic.internal)]
+    if as_json:
+        print_json(
+            [{"name": each.name, "internal": each.internal, "partitions": len(each.partitions)} for each in found]
+        )
+    elif found:
+        click.echo("\n".join(topic.name for topic in found))
 
 
 @topics.command()
@@ -150,6 +158,7 @@ def create(
 @click.option(
     "--topics-with-overrides", is_flag=True, help="Only topics with settings of their own, without partitions."
 )
+@json_option
 def describe(
     names: tuple[str, ...],
     bootstrap: list[Address],
@@ -157,23 +166,38 @@ def describe(
     exclude_internal: bool,
     filters: tuple[str, ...],
     topics_with_overrides: bool,
+    as_json: bool,
 ) -> None:
     """Show topics with their settings, leaders and replicas; all by default."""
 
     async def work(cluster: Cluster) -> None:
+        # Ask the cluster.
         found = await known_topics(cluster, names, if_exists)
         found = [topic for topic in found if not (exclude_internal and topic.internal)]
         settings = await admin.describe_configs(cluster, admin.TOPIC, [topic.name for topic in found])
         eligible = await admin.eligible_leaders(cluster, [topic.name for topic in found])
+        # Print what passes the filters.
+        described = []
         for topic in found:
             configs = settings[topic.name]
-            if not filters and (not topics_with_overrides or any(each.config_source == 1 for each in configs)):
+            least = next((int(each.value or 1) for each in configs if each.name == "min.insync.replicas"), 1)
+            has_headline = not filters and (not topics_with_overrides or any(one.config_source == 1 for one in configs))
+            partitions = [
+                partition
+                for partition in ([] if topics_with_overrides else topic.partitions)
+                if not filters or any(matches(each, partition, cluster, least) for each in filters)
+            ]
+            if as_json and (has_headline or partitions):
+                own = {each.name: each.value for each in configs if each.config_source != DEFAULT_CONFIG}
+                head = {"name": topic.name, "id": uuid_text(topic.topic_id), "configs": own}
+                described.append(head | {"partitions": list(map(asdict, partitions))})
+                continue
+            if has_headline:
                 click.echo(headline(topic, configs))
-            if not topics_with_overrides:
-                least = next((int(each.value or 1) for each in configs if each.name == "min.insync.replicas"), 1)
-                for partition in topic.partitions:
-                    if not filters or any(matches(each, partition, cluster, least) for each in filters):
-                        click.echo(line_of(topic.name, partition, cluster, eligible.get((topic.name, partition.index))))
+            for partition in partitions:
+                click.echo(line_of(topic.name, partition, cluster, eligible.get((topic.name, partition.index))))
+        if as_json:
+            print_json(described)
 
     with_cluster(bootstrap, work)
 

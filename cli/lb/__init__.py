@@ -43,7 +43,8 @@ def lb() -> None:
 @click.argument("argv", nargs=-1, type=click.UNPROCESSED)
 def start(argv: tuple[str, ...]) -> None:
     """Run the balancer.  Its own table of options reads what follows, `--help` included."""
-    sys.exit(import_module("lb.main").main(list(argv)))
+    words = ["--listen" if word == "--port" else word for word in argv]  # the other servers say --port
+    sys.exit(import_module("lb.main").main(words))
 
 
 @click.command()

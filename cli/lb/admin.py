@@ -1,29 +1,33 @@
 """The commands of `mini lb` that speak to the admin port of a running balancer."""
 
-import base64
-import http.client
-import json
 import time
 from collections.abc import Callable
-from contextlib import closing
 from typing import Any
 from urllib.parse import quote
 
 import click
 
+from cli.addresses import address_option, json_option
+from cli.status import print_json
+from lab.status import json_api
+from lab.status.lb import with_shares
+from lab.terminal import printable, table
+
 COLUMNS = ("address", "state", "weight", "active", "requests", "failures", "recent_ms")
+ANSWER_S = 30.0
 Status = dict[str, Any]
 
 
 def admin_options(function: Callable[..., None]) -> Callable[..., None]:
     """Add the options that say where the admin port is."""
-    address = click.option(
+    address = address_option(
+        "lb",
         "--admin",
         "--admin-port",
+        port="admin",
         default="8404",
         envvar="MINI_LB_ADMIN_PORT",
-        show_default=True,
-        help="The admin port, or HOST:PORT.",
+        help="The admin port, or HOST:PORT.  --address means this port too.",
     )
     password = click.option(
         "--password",
@@ -39,46 +43,35 @@ def admin_options(function: Callable[..., None]) -> Callable[..., None]:
 def ask(method: str, *path: str, admin: str, password: str) -> Status:
     """Call the admin API, and return the balancer's status after the call.  Raises ClickException."""
     address = f"127.0.0.1:{admin}" if admin.isdecimal() else admin.removeprefix("http://").rstrip("/")
-    credentials = {"Authorization": b"Basic " + base64.b64encode(f"admin:{password}".encode())} if password else {}
+    below = "/".join(quote(part, safe="") for part in path)
     try:
-        with closing(http.client.HTTPConnection(address, timeout=30)) as connection:
-            connection.request(method, "/api/" + "/".join(quote(part, safe="") for part in path), headers=credentials)
-            answer = connection.getresponse()
-            if answer.status != 200:
-                raise click.ClickException(answer.read(65536).decode(errors="replace").strip())
-            found: Status = json.load(answer)
-            return found
-    except (OSError, ValueError, OverflowError, http.client.HTTPException) as error:
+        return with_shares(
+            json_api.ask(address, f"/api/{below}", ANSWER_S, method, login=password and f"admin:{password}")
+        )
+    except json_api.Refused as refusal:
+        raise click.ClickException(str(refusal)) from None
+    except ConnectionError as error:
         raise click.ClickException(
-            f"no balancer has its admin port at {address} ({error}); name it with --admin"
+            f"no balancer has its admin port at {address} ({error.__cause__}); name it with --admin"
         ) from None
 
 
 def show(found: Status) -> None:
     """Print the backends of each pool as a table."""
     for pool in found["pools"]:
-        click.echo(
-            f"{pool['name']}: {pool['algorithm']}, {pool['queued']} queued{', failed over' * pool['failed_over']}"
-        )
-        rows = [[*COLUMNS, ""]]
-        for backend in pool["backends"]:
-            cells = ["-" if backend[column] is None else str(backend[column]) for column in COLUMNS]
-            rows.append([*cells, "standby" * backend["standby"]])
-        widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-        for row in rows:
-            click.echo("  " + "  ".join(map(str.ljust, row, widths)).rstrip())
+        counts = f"{pool['queued']} queued, {pool['retries']} retried{', failed over' * pool['failed_over']}"
+        click.echo(printable(f"{pool['name']}: {pool['algorithm']}, {counts}"))
+        backends = [each | {"state": each["state"] + ", standby" * each["standby"]} for each in pool["backends"]]
+        rows = [(*(each[column] for column in COLUMNS), f"{each['share']:.0%}") for each in backends]
+        click.echo(table((*COLUMNS, "share"), rows))
 
 
 @click.command()
-@click.option("--json", "as_json", is_flag=True, help="Print everything, for a script.")
+@json_option
 @admin_options
 def status(as_json: bool, **admin: str) -> None:
     """Show the backends of a running balancer."""
-    found = ask("GET", "status", **admin)
-    if as_json:
-        click.echo(json.dumps(found, indent=1))
-    else:
-        show(found)
+    (print_json if as_json else show)(ask("GET", "status", **admin))
 
 
 @click.command()

@@ -14,11 +14,12 @@ Try it:
   mini rabbit start rabbitmq.conf  # as your own file says
   mini rabbit publish --declare --key jobs 'hello'
   mini rabbit consume jobs
-  mini rabbit queues  # what waits where
+  mini rabbit status  # what waits where
 """
 
 WORDS = {
     "start": Word("cli.rabbit", "start", "a server in the foreground"),
+    "status": Word("cli.rabbit.objects", "status", "queues, bindings and totals on one screen"),
     "publish": Word("cli.rabbit.messages", "publish", "send messages from the command line or the input"),
     "consume": Word("cli.rabbit.messages", "consume", "print the messages of a queue as they come"),
     "get": Word("cli.rabbit.messages", "get", "take or look at the first messages of a queue"),

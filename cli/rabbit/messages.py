@@ -15,6 +15,7 @@ from typing import Any, TypeVar
 
 import click
 
+from cli.addresses import address_option
 from minirabbit.client import Address, ConnectionLost, connect
 from minirabbit.client.channel import Channel, Message, PublishFailed, QueueGone
 from minirabbit.errors import AmqpError, NotFound
@@ -65,19 +66,17 @@ def message_property(text: str) -> tuple[str, Any]:
     return name, int(value)
 
 
-def url_option(command: Command) -> Command:
-    """Add the option `--url` to a command."""
-    option = click.option(
-        "--url",
-        type=url,
-        metavar="URL",
-        default="amqp://guest:guest@127.0.0.1:5672/",
-        envvar="AMQP_URL",
-        show_default=True,
-        show_envvar=True,
-        help="The broker, as amqp://user:password@host:port/vhost; amqps:// for TLS.",
-    )
-    return option(command)
+url_option = address_option(
+    "rabbit",
+    "--url",
+    parse=url,
+    scheme="amqp://",
+    metavar="URL",
+    default="amqp://guest:guest@127.0.0.1:5672/",
+    envvar="AMQP_URL",
+    show_envvar=True,
+    help="The broker, as amqp://user:password@host:port/vhost; amqps:// for TLS.",
+)
 
 
 def with_channel(url: str, work: Callable[[Channel], Awaitable[T]]) -> T:
@@ -300,6 +299,8 @@ def get(queue: str, url: str, count: int, ack: bool, as_json: bool) -> None:
 
     if not with_channel(url, work):
         raise click.ClickException(f"the queue {queue!r} has no message that is ready")
+    if not ack and not as_json:
+        click.echo("Left in the queue; --ack removes what is printed.", err=True)
 
 
 def show(message: Message, as_json: bool) -> None:

@@ -1,7 +1,8 @@
-"""`mini rabbit queues, exchanges, bindings, export, import`: what a RabbitMQ holds, from a terminal.
+"""`mini rabbit status, queues, exchanges, bindings, export, import`: what a RabbitMQ holds, from a terminal.
 
-They ask the management API, which any RabbitMQ has if its management plugin is on.  Whatever goes wrong is one line on
-stderr.  Exit codes: 0 done, 1 the broker refused or cannot be reached, 2 the command line makes no sense.
+They ask the management API, which any RabbitMQ has if its management plugin is on.  Only `status` needs minirabbit.
+Whatever goes wrong is one line on stderr.
+Exit codes: 0 done, 1 the broker refused or cannot be reached, 2 the command line makes no sense.
 """
 
 import base64
@@ -9,30 +10,43 @@ import json
 import stat
 import urllib.error
 import urllib.request
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, TypeVar
 from urllib.parse import quote, unquote, urlsplit, urlunsplit
 
 import click
 
+from cli.addresses import address_option, json_option
+from cli.status import PATIENCE_S, limit_option, more, report
+from lab.status import rabbit
+from lab.terminal import table
+
 Command = TypeVar("Command", bound=Callable[..., Any])
 DEADLINE_S = 30
+TOTALS = """Queues: {queues}.  Exchanges: {exchanges}.  Connections: {connections}.
+Messages: {ready} ready, {unacked} unacknowledged, {published} published, {dead_lettered} dead-lettered."""
+
+columns = table  # the former name
+
+
+api_option = address_option(
+    "rabbit",
+    "--api",
+    scheme="http://",
+    port="management",
+    metavar="URL",
+    default="http://guest:guest@127.0.0.1:15672",
+    envvar="RABBITMQ_API",
+    show_envvar=True,
+    help="The management API, as http://user:password@host:port.  --address means this port too.",
+)
 
 
 def api_options(command: Command) -> Command:
-    """Add the options `--api` and `--vhost` to a command."""
-    api = click.option(
-        "--api",
-        metavar="URL",
-        default="http://guest:guest@127.0.0.1:15672",
-        envvar="RABBITMQ_API",
-        show_default=True,
-        show_envvar=True,
-        help="The management API, as http://user:password@host:port.",
-    )
+    """Add the options `--address`, `--api` and `--vhost` to a command."""
     vhost = click.option("--vhost", metavar="NAME", help="One virtual host.  [default: all of them]")
-    return api(vhost(command))
+    return api_option(vhost(command))
 
 
 def ask(api: str, path: str, vhost: str | None = None, body: bytes | None = None) -> Any:
@@ -65,15 +79,6 @@ def reason_of(error: urllib.error.HTTPError) -> str:
         return f"{error.code} {error.reason}"
 
 
-def columns(head: Sequence[str], rows: Iterable[Sequence[object]]) -> str:
-    """Lay out a heading and rows in aligned columns."""
-    lines = [list(head), *([str(cell) for cell in row] for row in rows)]
-    widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
-    return "\n".join(
-        "  ".join(cell.ljust(width) for cell, width in zip(line, widths, strict=True)).rstrip() for line in lines
-    )
-
-
 def arguments_of(arguments: dict[str, Any]) -> str:
     """Return arguments as `name=value, ...`."""
     return ", ".join(f"{name}={value}" for name, value in arguments.items())
@@ -86,39 +91,62 @@ def features(thing: dict[str, Any]) -> str:
 
 
 @click.command()
+@api_option
+@limit_option(8)
+@json_option
+def status(api: str, limit: int, as_json: bool) -> None:
+    """Show the fullest queues of minirabbit, its bindings, and the totals."""
+
+    def paragraphs(found: dict[str, Any]) -> Iterator[str]:
+        totals, counts = found["totals"], ("ready", "unacked", "consumers", "dead_lettered")
+        if rows := [(each["vhost"], each["name"], *(each[count] for count in counts)) for each in found["queues"]]:
+            head = ("vhost", "queue", "ready", "unacked", "consumers", "dead-lettered")
+            yield table(head, rows) + more(len(rows), totals["queues"], "queues")
+        if shown := found["bindings"][: limit // 2 or 1]:
+            yield table_of_bindings(shown) + more(len(shown), totals["bindings"], "bindings")
+        alarms = f"\nAlarm: low on {' and '.join(found['alarms'])}; publishers wait" if found["alarms"] else ""
+        yield TOTALS.format(**totals) + alarms
+
+    report(lambda: rabbit.read([api], PATIENCE_S, limit), paragraphs, as_json)
+
+
+@click.command()
 @api_options
-def queues(api: str, vhost: str | None) -> None:
+@json_option
+def queues(api: str, vhost: str | None, as_json: bool) -> None:
     """List queues, with their ready and unacknowledged messages."""
-    rows = [
-        (
-            queue["vhost"],
-            queue["name"],
-            queue.get("type", "classic"),
-            queue.get("messages_ready", 0),
-            queue.get("messages_unacknowledged", 0),
-            queue.get("consumers", 0),
-            features(queue),
-        )
-        for queue in ask(api, "queues", vhost)
-    ]
-    click.echo(columns(("vhost", "queue", "type", "ready", "unacked", "consumers", "declared"), rows))
+
+    def row(queue: dict[str, Any]) -> tuple[object, ...]:
+        counts = (queue.get(name, 0) for name in ("messages_ready", "messages_unacknowledged", "consumers"))
+        return queue["vhost"], queue["name"], queue.get("type", "classic"), *counts, features(queue)
+
+    head = ("vhost", "queue", "type", "ready", "unacked", "consumers", "declared")
+    report(lambda: ask(api, "queues", vhost), lambda found: [table(head, map(row, found))], as_json)
 
 
 @click.command()
 @api_options
-def exchanges(api: str, vhost: str | None) -> None:
+@json_option
+def exchanges(api: str, vhost: str | None, as_json: bool) -> None:
     """List exchanges."""
-    rows = [
-        (exchange["vhost"], exchange["name"] or "(default)", exchange["type"], features(exchange))
-        for exchange in ask(api, "exchanges", vhost)
-    ]
-    click.echo(columns(("vhost", "exchange", "type", "declared"), rows))
+
+    def row(exchange: dict[str, Any]) -> tuple[object, ...]:
+        return exchange["vhost"], exchange["name"] or "(default)", exchange["type"], features(exchange)
+
+    head = ("vhost", "exchange", "type", "declared")
+    report(lambda: ask(api, "exchanges", vhost), lambda found: [table(head, map(row, found))], as_json)
 
 
 @click.command()
 @api_options
-def bindings(api: str, vhost: str | None) -> None:
+@json_option
+def bindings(api: str, vhost: str | None, as_json: bool) -> None:
     """List bindings.  Those of the default exchange, which reaches each queue by its name, are left out."""
+    found = [binding for binding in ask(api, "bindings", vhost) if binding["source"]]
+    report(lambda: found, lambda found: [table_of_bindings(found)], as_json)
+
+
+def table_of_bindings(found: list[dict[str, Any]]) -> str:
     rows = [
         (
             binding["vhost"],
@@ -127,10 +155,9 @@ def bindings(api: str, vhost: str | None) -> None:
             f"{binding['destination_type']} {binding['destination']}",
             arguments_of(binding["arguments"]),
         )
-        for binding in ask(api, "bindings", vhost)
-        if binding["source"]
+        for binding in found
     ]
-    click.echo(columns(("vhost", "from", "key", "to", "arguments"), rows))
+    return table(("vhost", "from", "key", "to", "arguments"), rows)
 
 
 @click.command("export")

@@ -13,13 +13,15 @@ Try it:
   mini ratelimit example > rules.toml  # a file of rules to start from
   mini ratelimit start rules.toml  # a service on port 8429
   curl -i localhost:8429/auth  # 200, and 429 when you asked too often
-  mini ratelimit check --ip 203.0.113.9 --path /login --times 7
+  mini ratelimit check --ip 203.0.113.9 --method POST --path /login \\
+      --times 7
   mini ratelimit watch  # the busiest keys, live
   mini ratelimit plot boundary-burst  # every algorithm on one trace
 """
 
 WORDS = {
     "start": Word("cli.ratelimit", "start", "the service in the foreground: 200 and 429 over HTTP"),
+    "status": Word("cli.ratelimit.service", "status", "what a service has allowed and denied"),
     "check": Word("cli.ratelimit.check", "check", "ask a service, or a file of rules, about a request"),
     "watch": Word("cli.ratelimit.watch", "watch", "the busiest keys of a service, live"),
     "plot": Word("cli.ratelimit.plot", "plot", "what every algorithm does with one trace, as text and SVG"),

@@ -1,10 +1,11 @@
 """`mini ratelimit check`: check a file of rules, or show the decision for a request.
 
-mini ratelimit check rules.toml                            lists the rules, or their mistakes
-mini ratelimit check rules.toml --path /login --times 7    decides in this process, with empty counters
-mini ratelimit check --path /login                         asks the running service, which counts the request
+mini ratelimit check rules.toml                                lists the rules, or their mistakes
+mini ratelimit check rules.toml --ip 203.0.113.9 --times 30    decides in this process, with empty counters
+mini ratelimit check --ip 203.0.113.9                          asks the running service, which counts the request
 """
 
+import json
 import sys
 from pathlib import Path
 from typing import Any
@@ -12,6 +13,7 @@ from typing import Any
 import click
 
 from cli.ratelimit.service import asked, url_option
+from lab.terminal import table
 
 
 @click.command()
@@ -20,10 +22,11 @@ from cli.ratelimit.service import asked, url_option
 @click.option("--ip", help="The client's address.")
 @click.option("--user", help="Who has signed in.")
 @click.option("--path", help="The path of the request.")
-@click.option("--method", help="GET, POST, ...")
+@click.option("--method", help="GET, POST, ...  Some rules count only some methods.")
 @click.option("--header", "headers", multiple=True, metavar="NAME:VALUE", help="May be repeated.")
 @click.option("--cost", type=click.IntRange(min=1), help="How much the request weighs.")
 @click.option("--times", type=click.IntRange(1, 10_000), default=1, help="How often the request is sent.")
+@click.option("--json", "as_json", is_flag=True, help="Print each answer, or each rule, as a line of JSON.")
 def check(
     rules: Path | None,
     url: str,
@@ -34,6 +37,7 @@ def check(
     headers: tuple[str, ...],
     cost: int | None,
     times: int,
+    as_json: bool,
 ) -> None:
     """Ask a service, or the file RULES, about a request.  The exit code is 1 if the last request was denied."""
     described = {"ip": ip, "user": user, "path": path, "method": method, "cost": cost, "headers": parsed(headers)}
@@ -43,11 +47,14 @@ def check(
     elif question:
         answers = decided_here(rules, question, times)
     else:
-        click.echo("\n".join(rows_of(rules)))
+        from ratelimit.service.answers import described_rule
+
+        lines = (json.dumps(described_rule(rule)) for rule in read(rules).rules) if as_json else rows_of(rules)
+        click.echo("\n".join(lines))
         return
     status = 200
     for status, answer in answers:
-        click.echo(line(status, answer))
+        click.echo(json.dumps({**answer, "status": status}) if as_json else line(status, answer))
         if status in (400, 404):
             sys.exit(2)
     sys.exit(status != 200)
@@ -117,12 +124,10 @@ def rows_of(file: Path) -> list[str]:
     rules = read(file)
     policies = [(rule, policy) for rule in rules.rules for policy in rule.policies]
     policies += [(rule, policy) for rule in rules.rules for route in rule.routes for policy in route.policies]
-    head = ("policy", "who", "limit", "algorithm", "notes")
-    rows = [head]
+    rows = []
     for rule, policy in policies:
         notes = ["shadow"] * rule.shadow + [f"fails {rule.on_failure}"] * (rule.on_failure != "open")
         who = "+".join(rule.who.names) or "everyone"
         rows.append((policy.name, who, str(policy.limit), policy.limit.algorithm, ", ".join(notes)))
-    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    lines = ["  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip() for row in rows]
+    lines = table(("policy", "who", "limit", "algorithm", "notes"), rows).splitlines()
     return [f"{file}: good" if policies else f"{file}: there are no rules in it, and nobody is limited", *lines]

@@ -18,10 +18,8 @@ if TYPE_CHECKING:
 @click.option("--algorithms", default="", help="Only these, separated by commas: gcra,fixed_window ...")
 @click.option("--seed", type=int, default=1, show_default=True, help="The seed of the random trace.")
 @click.option("--svg", "svg_file", type=click.Path(dir_okay=False, path_type=Path), help="Write a picture, too.")
-@click.option(
-    "--width", type=click.IntRange(20, 400), default=72, show_default=True, help="The width of the plot, in columns."
-)
-def plot(trace: str, text: str, algorithms: str, seed: int, svg_file: Path | None, width: int) -> None:
+@click.option("--width", type=click.IntRange(20, 400), help="The columns of the plot.  [default: a line fits 80]")
+def plot(trace: str, text: str, algorithms: str, seed: int, svg_file: Path | None, width: int | None) -> None:
     """Show what every algorithm does with TRACE: boundary-burst, steady, poisson, spike, or a file with a time in
     milliseconds on each line; `all` shows each of the four."""
     if TYPE_CHECKING:  # an installed mini has learn/ only as `mini_infra.learn`
@@ -60,6 +58,7 @@ def plot(trace: str, text: str, algorithms: str, seed: int, svg_file: Path | Non
         title = f"{Path(trace).name}: {len(traces[trace])} requests in {time_text(length_ms)}, {limit} allowed"
     else:
         title = f"{NAMES[chosen[0]] if len(chosen) == 1 else 'every trace'}: {limit} allowed"
+    width = width or min(48, 63 - max(len(one.name) for one in played))
     click.echo("\n".join(rows(title, played, limit, length_ms, width)))
     if svg_file:
         svg_file.write_text(svg(title, played, limit, length_ms), encoding="utf-8")

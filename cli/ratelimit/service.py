@@ -1,28 +1,49 @@
-"""The command line's client of the limiter service, which speaks JSON over HTTP."""
+"""The command line's client of the limiter service, and `mini ratelimit status`."""
 
 import json
 from typing import Any
-from urllib.error import HTTPError, URLError
-from urllib.request import ProxyHandler, Request, build_opener
 
 import click
 
-DEFAULT_URL = "http://127.0.0.1:8429"
+from cli.addresses import address_option, json_option
+from cli.status import PATIENCE_S, limit_option, more, report
+from lab.status import json_api, ratelimit
+from lab.terminal import table
 
-url_option = click.option("--url", default=DEFAULT_URL, show_default=True, help="Where the service is.")
+DEFAULT_URL = "http://127.0.0.1:8429"
+ANSWER_S = 5.0
+
+url_option = address_option(
+    "ratelimit", "--url", scheme="http://", unless="rules", default=DEFAULT_URL, help="Where the service is."
+)
 
 
 def asked(url: str, path: str, body: Any = None) -> tuple[int, dict[str, Any]]:
     """Send a GET, or a POST if there is a body, and return status and JSON.  Raises click.ClickException."""
-    data = None if body is None else json.dumps(body).encode()
     try:
-        request = Request(url.rstrip("/") + path, data, {"Content-Type": "application/json"})
-        opener = build_opener(ProxyHandler({}))  # ignore the proxies named in the environment
         try:
-            with opener.open(request, timeout=5) as answer:
-                return answer.status, json.load(answer)
-        except HTTPError as refusal:
-            return refusal.code, json.load(refusal)
-    except (URLError, OSError, ValueError) as error:
-        reason = getattr(error, "reason", error)
-        raise click.ClickException(f"no limiter answers at {url}: {reason}") from None
+            return 200, json_api.ask(url, path, ANSWER_S, "GET" if body is None else "POST", body)
+        except json_api.Refused as refusal:
+            return refusal.status, json.loads(str(refusal))
+    except (ConnectionError, ValueError) as error:
+        raise click.ClickException(f"no limiter answers at {url}: {error.__cause__ or error}") from None
+
+
+@click.command()
+@url_option
+@limit_option(15)
+@json_option
+def status(url: str, limit: int, as_json: bool) -> None:
+    """Show what each policy of a service has allowed and denied, and whether its store answers."""
+
+    def paragraphs(found: dict[str, Any]) -> list[str]:
+        head, store = ("name", "limit", "algorithm", "allowed", "denied"), found["store"]
+        rows = [[policy[key] for key in head] for policy in found["policies"]]
+        return [
+            table(("policy", *head[1:]), rows) + more(len(rows), found["totals"]["policies"], "policies"),
+            f"Requests: {found['allowed']} allowed, {found['denied']} denied, "
+            f"{store['decided_without']} decided without the store.\n"
+            f"The store ({store['kind']}) {'answered' if store['answers'] else 'did not answer'} when it was last asked.",
+        ]
+
+    report(lambda: ratelimit.read([url], PATIENCE_S, limit), paragraphs, as_json)

@@ -1,15 +1,18 @@
 """`mini ratelimit watch`: a live table of the busiest keys of a service."""
 
-import sys
+import json
 import time
+from contextlib import suppress
 from typing import Any
 
 import click
 
+from cli.addresses import json_option
 from cli.ratelimit.service import asked, url_option
+from lab.terminal import live, table
 
 CLEAR = "\x1b[H\x1b[2J"
-BAR = 24
+BAR = 16
 
 
 @click.command()
@@ -19,18 +22,22 @@ BAR = 24
     "--every", type=click.FloatRange(min=0.1), default=1.0, show_default=True, help="Seconds between updates."
 )
 @click.option("--once", is_flag=True, help="Print the table once.")
-def watch(url: str, top: int, every: float, once: bool) -> None:
+@json_option
+def watch(url: str, top: int, every: float, once: bool, as_json: bool) -> None:
     """Show the keys with the most requests, until Ctrl-C."""
-    terminal = sys.stdout.isatty()
-    while True:
-        lines = picture(asked(url, f"/busiest?top={top}")[1]["busiest"], asked(url, "/rules")[1])
-        click.echo((CLEAR if terminal and not once else "") + "\n".join(lines), color=terminal)
-        if once:
-            return
-        try:
+
+    def text() -> str:
+        busiest = asked(url, f"/busiest?top={top}")[1]["busiest"]
+        return json.dumps(busiest) if as_json else "\n".join(picture(busiest, asked(url, "/rules")[1]))
+
+    if once:
+        click.echo(text())
+        return
+    click.echo(CLEAR, nl=False)  # click leaves it out in a pipe
+    with live() as show, suppress(KeyboardInterrupt):
+        while True:
+            show(text())
             time.sleep(every)
-        except KeyboardInterrupt:
-            return
 
 
 def picture(busiest: list[dict[str, Any]], rules: dict[str, Any]) -> list[str]:
@@ -42,16 +49,9 @@ def picture(busiest: list[dict[str, Any]], rules: dict[str, Any]) -> list[str]:
     if not busiest:
         return [*lines, "Nobody has come in the last seconds."]
     most = max(row["passed_per_s"] + row["denied_per_s"] for row in busiest)
-    cells = [("key", "rule", "passed/s", "denied/s", "")]
+    rows = []
     for row in busiest:
-        passed = round(BAR * row["passed_per_s"] / most)
-        denied = round(BAR * row["denied_per_s"] / most)
-        bar = "█" * passed + "░" * denied
-        rates = f"{row['passed_per_s']:.1f}", f"{row['denied_per_s']:.1f}"
-        cells.append((row["key"][:48], row["rule"][:32], *rates, bar))
-    widths = [max(map(len, column)) for column in zip(*cells, strict=True)]
-    for key, rule, passed_text, denied_text, bar in cells:
-        lines.append(
-            f"{key:{widths[0]}}  {rule:{widths[1]}}  {passed_text:>{widths[2]}}  {denied_text:>{widths[3]}}  {bar}".rstrip()
-        )
-    return lines
+        passed, denied = row["passed_per_s"], row["denied_per_s"]
+        bar = "█" * round(BAR * passed / most) + "░" * round(BAR * denied / most)
+        rows.append((row["key"][:48], row["rule"][:32], f"{passed:.1f}", f"{denied:.1f}", bar))
+    return lines + table(("key", "rule", "passed/s", "denied/s", ""), rows).splitlines()

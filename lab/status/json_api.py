@@ -37,5 +37,5 @@ def ask(address: str, path: str, patience_s: float, method: str = "GET", body: A
             return json.loads(content)
     except (OSError, ValueError, OverflowError, HTTPException) as error:
         reason = getattr(error, "strerror", None) or error
-        raise ConnectionError(f"no answer from {address.rpartition('@')[2]}: {reason}") from None
+        raise ConnectionError(f"no answer from {address.rpartition('@')[2]}: {reason}") from error
     raise Refused(answer.status, content)

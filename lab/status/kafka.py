@@ -24,7 +24,7 @@ from minikafka.peer_link import dial
 from minikafka.records.batch import BadBatch
 from minikafka.wire.apis import APIS
 from minikafka.wire.compile import decode
-from minikafka.wire.errors import KafkaError
+from minikafka.wire.errors import ErrorCode, KafkaError
 from minikafka.wire.messages.cluster import ApiVersionsRequest, DescribeQuorumRequest, DescribeQuorumResponse
 from minikafka.wire.messages.configs import DescribeConfigsRequest
 from minikafka.wire.messages.controller import EnvelopeRequest
@@ -35,6 +35,7 @@ from minikafka.wire.messages.offsets import OffsetFetchRequest
 
 CONSUMER, DEBUGGER = -1, -2
 """Who asks for the latest offset.  A leader tells a consumer the high watermark; any replica tells a debugger its log end."""
+METADATA = "__cluster_metadata"
 GROUPS_MAX = 20  # of each broker
 FETCH_BYTES = 256 * 1024
 TEXT_BYTES = 200  # of each key and value
@@ -48,14 +49,15 @@ def read(addresses: Sequence[str], patience_s: float = 1.0, limit: int = 100, to
     The partitions are those of `topic`, or of all topics except Kafka's internal ones.  What no node has told is None.
     Raises ConnectionError if no broker answers.
     """
+    return asyncio.run(reading(addresses, patience_s, limit, topic))
 
-    async def run() -> Status:
-        with closing(Nodes(patience_s)) as nodes:
-            await nodes.find(addresses)
-            controller, status = await asyncio.gather(active_controller(nodes), cluster_of(nodes, limit, topic))
-            return {"controller": controller, **status}
 
-    return asyncio.run(run())
+async def reading(addresses: Sequence[str], patience_s: float, limit: int, topic: str | None = None) -> Status:
+    """Return the same as `read`, on the running loop."""
+    with closing(Nodes(patience_s)) as nodes:
+        await nodes.find(addresses)
+        controller, status = await asyncio.gather(active_controller(nodes), cluster_of(nodes, limit, topic))
+        return {"controller": controller, **status}
 
 
 def last_records(addresses: Sequence[str], topic: str, count: int = 10, patience_s: float = 1.0) -> list[Status]:
@@ -155,23 +157,31 @@ async def active_controller(nodes: Nodes) -> Status | None:
         return parse_bootstrap(voters.get(str(broker)) or ",".join(voters.values())) if voters else []
 
     voters = {voter for some in await asyncio.gather(*map(voters_known_to, nodes.brokers)) for voter in some}
-    claims = await asyncio.gather(*(claim_of(voter, nodes.patience_s) for voter in voters))
-    return max(filter(None, claims), key=lambda claim: claim["epoch"], default=None)
+    Topic = DescribeQuorumRequest.Topic
+    request = DescribeQuorumRequest(
+        topics=[Topic(topic_name=METADATA, partitions=[Topic.Partition(partition_index=0)])]
+    )
+    responses = await asyncio.gather(*(ask_controller(voter, request, nodes.patience_s) for voter in voters))
+    if not any(responses):  # a single broker names no voters, and Apache Kafka's controllers take no such Envelope
+        responses = [await nodes.ask(next(filter(nodes.answers, nodes.brokers), -1), request)]
+    logs = [
+        log for each in responses if each for topic in each.topics for log in topic.partitions if not log.error_code
+    ]
+    claims = [{"id": log.leader_id, "epoch": log.leader_epoch} for log in logs]
+    return max(claims, key=lambda claim: claim["epoch"], default=None)
 
 
-async def claim_of(controller: Address, patience_s: float) -> Status | None:
-    """Return a controller's id and epoch if it says that it is the active one.  It takes requests only in an Envelope."""
-    Topic, envelope = DescribeQuorumRequest.Topic, EnvelopeRequest.__api_key__
-    log = Topic(topic_name="__cluster_metadata", partitions=[Topic.Partition(partition_index=0)])
+async def ask_controller(address: Address, request: DescribeQuorumRequest, patience_s: float) -> Any:
+    """Return a controller's response, which is empty if it is not the active one.  Return None if it fails."""
     with suppress(OSError, KafkaError):
-        dialling = dial(ClientConnection, *controller, "mini-status", lambda _: None)
+        dialling = dial(ClientConnection, *address, "mini-status", lambda _: None)
         with closing(await asyncio.wait_for(dialling, patience_s)) as connection:
-            connection.versions[envelope] = (0, 0)
-            response = await connection.ask(wrap(DescribeQuorumRequest(topics=[log])), patience_s)
-        if not response.error_code:
-            version = APIS[DescribeQuorumRequest.__api_key__].newest
-            found = decode(DescribeQuorumResponse, version, response.response_data)[0].topics[0].partitions[0]
-            return {"id": found.leader_id, "epoch": found.leader_epoch}
+            connection.versions[EnvelopeRequest.__api_key__] = (0, 0)  # it serves nothing else, not even ApiVersions
+            envelope = await connection.ask(wrap(request), patience_s)
+        if envelope.error_code == ErrorCode.NOT_CONTROLLER:
+            return DescribeQuorumResponse(topics=[])
+        if not envelope.error_code:
+            return decode(DescribeQuorumResponse, APIS[request.__api_key__].newest, envelope.response_data)[0]
     return None
 
 

@@ -6,11 +6,13 @@ from typing import Any
 from lab.status.json_api import ask
 
 
-def read(
-    addresses: Sequence[str], patience_s: float = 1.0, limit: int | None = 100, password: str = ""
-) -> dict[str, Any]:
-    """Return the pools, each with its first `limit` backends and their shares of its requests.  Raises OSError."""
-    status: dict[str, Any] = ask(addresses[0], "/api/status", patience_s, login=password and f"admin:{password}")
+def read(addresses: Sequence[str], patience_s: float = 1.0, limit: int = 100) -> dict[str, Any]:
+    """Return the pools, each with its first `limit` backends.  Raises OSError."""
+    return with_shares(ask(addresses[0], "/api/status", patience_s), limit)
+
+
+def with_shares(status: dict[str, Any], limit: int | None = None) -> dict[str, Any]:
+    """Add each pool's totals, and each backend's share of its pool's requests since the start.  Returns `status`."""
     for pool in status["pools"]:
         backends = pool["backends"]
         requests = sum(backend["requests"] for backend in backends)

@@ -15,6 +15,7 @@ from .svg import binned
 
 HEIGHTS = " ▁▂▃▄▅▆▇█"
 DENIED = " ░▒▓"
+PEAK = "peak: the most admitted within one period; ! if that is over the limit"
 
 
 def rows(title: str, played: Sequence[Played], limit: Limit, length_ms: int, width: int) -> list[str]:
@@ -23,13 +24,13 @@ def rows(title: str, played: Sequence[Played], limit: Limit, length_ms: int, wid
     edges = "".join("┊" if edge_at(column, limit, length_ms, width) else " " for column in range(width))
     tallest = max([1, *(max(binned(one.admitted, length_ms, width)) for one in played)])
     deepest = max([1, *(max(binned(one.denied, length_ms, width)) for one in played)])
-    lines = [title, "█ admitted, ░▒▓ denied, ┊ the edge of a window", ""]
+    lines = [title, "█ admitted, ░▒▓ denied, ┊ the edge of a window", PEAK, ""]
     for one in played:
         admitted, denied = binned(one.admitted, length_ms, width), binned(one.denied, length_ms, width)
         above = drawn(admitted, tallest, HEIGHTS, edges)
         below = drawn(denied, deepest, DENIED, edges)
-        over = "  ← over the limit" if one.most > limit.rate else ""
-        lines.append(f"{one.name:>{names}}  {above}  at most {one.most} in a period{over}")
+        over = " !" if one.most > limit.rate else ""
+        lines.append(f"{one.name:>{names}}  {above}  peak {one.most}{over}")
         lines.append(f"{'':>{names}}  {below}  {len(one.admitted)} of {len(one.admitted) + len(one.denied)}")
     return [line.rstrip() for line in lines]
 

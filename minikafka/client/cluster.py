@@ -145,8 +145,12 @@ class Cluster:
 
         Raises KafkaError(BROKER_NOT_AVAILABLE) when none can be reached.
         """
-        # Prefer brokers to which a connection is open.
-        nodes = sorted(self.brokers, key=lambda node: ((node, DATA) not in self._connections, self.random.random()))
+        # Prefer brokers to which a connection is open, and then those that the caller has named.
+        named = {node for node, broker in self.brokers.items() if (broker.host, broker.port) in self.bootstrap}
+        nodes = sorted(
+            self.brokers,
+            key=lambda node: ((node, DATA) not in self._connections, node not in named, self.random.random()),
+        )
         for node in nodes:
             try:
                 return await self.ask(node, request)

@@ -96,7 +96,7 @@ class DataFolder:
         try:
             self.lock = self.disk.lock(join(self.path, ".lock"))
         except BlockingIOError:
-            raise FolderError(f"{self.path} is in use by another process") from None
+            raise FolderError(f"{self.path} is in use by another process, perhaps a broker of `mini up`") from None
         self.meta = read_identity(self.disk, self.path, node_id)
 
     def complete_identity(self, node_id: int, random: Random) -> None:

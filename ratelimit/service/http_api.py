@@ -222,7 +222,11 @@ class HttpApi:
         ]
         about_store = {"kind": "memory", "answers": True, "decided_without": 0}
         if isinstance(store, GuardedStore):  # only requests show whether the store answers
-            about_store = {"kind": "redis", "answers": not store.outage.lasts, "decided_without": store.failures}
+            about_store = {
+                "kind": "redis",
+                "answers": not store.outage.last_call_failed,
+                "decided_without": store.failures,
+            }
         verdicts = {"allowed": server.verdicts[True], "denied": server.verdicts[False]}
         return json_response({**verdicts, "store": about_store, "policies": policies})
 

@@ -23,12 +23,13 @@ class Outage:
 
     def __init__(self, logger: logging.Logger, meanwhile: str, now_ms: Callable[[], int]) -> None:
         self.lasts, self.decided = False, 0
+        self.last_call_failed = False
         self._logger, self._meanwhile, self._now_ms = logger, meanwhile, now_ms
         self._failed_at_ms = 0
 
     def failed(self, error: BaseException) -> None:
         """Note that the store did not answer, or refused.  Log it if this begins an outage."""
-        self._failed_at_ms = self._now_ms()
+        self._failed_at_ms, self.last_call_failed = self._now_ms(), True
         if not self.lasts:
             self.lasts, self.decided = True, 0
             reason = str(error) or "no answer in time"
@@ -37,6 +38,7 @@ class Outage:
 
     def answered(self) -> None:
         """Note that the store answered.  This call is needed only while `lasts` is true."""
+        self.last_call_failed = False
         if self.lasts and self._now_ms() - self._failed_at_ms >= CALM_MS:
             self.lasts = False
             text = "The store answers again.  Requests decided without it: %d."

@@ -55,8 +55,9 @@ def test_a_first_message_can_create_its_queue(run):
 
 def test_get_looks_and_takes_only_with_ack(run):
     run(publish, "--key", "jobs", "--lines", input="one\ntwo\n")
-    assert run(get, "jobs") == (0, "one\n")
-    assert run(get, "jobs", "--count", "5") == (0, "one\ntwo\n")
+    note = "Left in the queue; --ack removes what is printed.\n"
+    assert run(get, "jobs") == (0, f"one\n{note}")
+    assert run(get, "jobs", "--count", "5") == (0, f"one\ntwo\n{note}")
     assert run(get, "jobs", "--ack") == (0, "one\n")
     assert run(get, "jobs", "--ack") == (0, "two\n")
     assert run(get, "jobs") == (1, "Error: the queue 'jobs' has no message that is ready\n")

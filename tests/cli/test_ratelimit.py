@@ -143,8 +143,8 @@ def test_the_busiest_keys_are_drawn_by_how_often_they_pass_and_are_denied():
         "r.toml: 1 rules",
         "",
         "key              rule  passed/s  denied/s",
-        "ip=203.0.113.9   a          6.0       6.0  ████████████░░░░░░░░░░░░",
-        "ip=203.0.113.10  a          1.0       0.0  ██",
+        "ip=203.0.113.9   a     6.0       6.0       ████████░░░░░░░░",
+        "ip=203.0.113.10  a     1.0       0.0       █",
     ]
 
 
@@ -181,8 +181,13 @@ def test_a_fixed_window_lets_twice_its_limit_through_at_the_edge_and_the_others_
 def test_the_burst_at_the_edge_is_visible_at_a_glance():
     lines = said("plot", "boundary-burst", "--width", "36").output.splitlines()
     assert lines[0] == "boundary-burst: 40 requests in 4 min, 10 per minute allowed"
-    assert lines[3].split("  ")[-1] == "← over the limit"
-    assert [line for line in lines if "← over" in line] == [lines[3]]
+    assert lines[4].split("  ")[-1] == "peak 20 !"
+    assert [line for line in lines if line.endswith("!")] == [lines[4]]
+
+
+@pytest.mark.parametrize("trace", ["boundary-burst", "all"])
+def test_a_plot_fits_80_columns(trace):
+    assert max(map(len, said("plot", trace).output.splitlines())) <= 80
 
 
 @pytest.mark.parametrize("trace", TRACES)
@@ -213,7 +218,7 @@ def test_a_queue_is_drawn_when_requests_leave_one_every_six_seconds():
 def test_one_algorithm_on_all_traces_has_a_lane_for_each():
     lines = said("plot", "all", "--algorithms", "gcra").output.splitlines()
     assert lines[0] == "GCRA: 10 per minute allowed"
-    assert [line.split("  at most")[0].split()[0] for line in lines[3::2]] == list(TRACES)
+    assert [line.split()[0] for line in lines[4::2]] == list(TRACES)
 
 
 @pytest.mark.parametrize("name", NAMES)

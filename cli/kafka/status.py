@@ -1,0 +1,86 @@
+"""`mini kafka status [TOPIC]`: the brokers, partitions and groups of a cluster on one screen."""
+
+from functools import partial
+
+import click
+
+from cli.addresses import json_option
+from cli.kafka.client import bootstrap_option
+from cli.status import limit_option, more, report
+from lab.status import kafka
+from lab.status.kafka import Status
+from lab.terminal import table
+from minikafka.client.cluster import Address
+
+PATIENCE_S = 2.0
+"""A broker that has not answered in this time is shown as silent."""
+RECORDS = 3
+
+
+@click.command()
+@click.argument("topic", required=False)
+@partial(bootstrap_option, nodes="all")
+@limit_option(6)
+@json_option
+def status(topic: str | None, bootstrap: list[Address], limit: int, as_json: bool) -> None:
+    """Show the brokers, who leads each partition, and the lag of groups.
+
+    With a TOPIC, show only its partitions, and its last records.
+    """
+    addresses = [f"{host}:{port}" for host, port in bootstrap]
+
+    def read() -> Status:
+        found = kafka.read(addresses, PATIENCE_S, limit, topic)
+        if topic and not found["topics"]:
+            raise click.ClickException(f"there is no topic {topic!r}")
+        return found | ({"records": kafka.last_records(addresses, topic, RECORDS, PATIENCE_S)} if topic else {})
+
+    report(read, lambda found: paragraphs(found, limit), as_json)
+
+
+def paragraphs(found: Status, limit: int) -> list[str]:
+    """Return a table each of brokers, partitions, and groups or records.  An empty table is left out."""
+    totals, controller = found["totals"], found["controller"]
+    brokers = [
+        (each["id"], each["address"], state_of(each), each["leads"], role_of(each, controller))
+        for each in found["brokers"]
+    ]
+    partitions = list(map(row_of, found["partitions"]))
+    groups = [
+        (each["name"], each["state"], each["members"], each["lag"]) for each in found["groups"][: limit // 2 or 1]
+    ]
+    records = [(each["partition"], each["offset"], each["key"], each["value"]) for each in found.get("records", ())]
+
+    texts = [table(("broker", "address", "state", "leads", "controller"), brokers)]
+    if controller is None:
+        texts[0] += "\nNo controller is active, so this may be out of date."
+    if partitions:
+        head = ("partition", "leader", "epoch", "replicas", "in sync", "log ends", "high watermark")
+        texts.append(table(head, partitions) + more(len(partitions), totals["partitions"], "partitions"))
+    if records:
+        texts.append(table(("partition", "offset", "key", "value"), records))
+    elif groups:
+        texts.append(
+            table(("group", "state", "members", "lag"), groups) + more(len(groups), totals["groups"], "groups")
+        )
+    counts = "Partitions: {partitions}.  Under-replicated: {under_replicated}.  Without a leader: {leaderless}."
+    return [*texts, counts.format(**totals)]
+
+
+def row_of(partition: Status) -> tuple[object, ...]:
+    lists = (words(partition["replicas"]), words(sorted(partition["isr"])), words(partition["log_ends"]))
+    name = f"{partition['topic']}-{partition['index']}"
+    return name, partition["leader"], partition["leader_epoch"], *lists, partition["high_watermark"]
+
+
+def state_of(broker: Status) -> str:
+    """Return whether the controller has fenced a broker, and whether it answers."""
+    return ", ".join(["fenced"] * broker["fenced"] + ["no answer"] * (not broker["answers"])) or "up"
+
+
+def role_of(broker: Status, controller: Status | None) -> str:
+    return f"active in term {controller['epoch']}" if controller and controller["id"] == broker["id"] else ""
+
+
+def words(numbers: list[int | None]) -> str:
+    return " ".join("-" if number is None else str(number) for number in numbers) or "-"
