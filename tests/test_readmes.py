@@ -4,9 +4,8 @@ A snippet is run when the line above it is one of these comments, which no reade
 
     <!-- run -->         a python block: executed by itself, in a folder of its own
     <!-- prints -->      what the python block before it must print, exactly
-    <!-- run: up -->     a console block: every `$ ` line goes to a shell beside a running `mini up`; what follows it, up
-                         to the next `$ `, is what must be printed.  `redis-cli` is led to that server's port and told
-                         to print as on a terminal; `.venv/bin/mini` is this tree's.
+    <!-- run: up -->     a console block that test_tours.py types beside a running `mini up`
+    <!-- not run: WHY -->  shell commands in a tour that no test types
     <!-- step: NAME -->  shell commands that tests/contracts/test_backups.py runs
 
 Blocks without a mark are not run.  They hold pictures, long commands and exercises.
@@ -14,10 +13,8 @@ Blocks without a mark are not run.  They hold pictures, long commands and exerci
 
 import os
 import re
-import signal
 import subprocess
 import sys
-from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
 
@@ -137,6 +134,7 @@ def blocks(language: str, mark: str) -> list[object]:
 
 def test_every_mark_is_known():
     marks = {fence["mark"] for page in PAGES for fence in FENCE.finditer(page.read_text())}
+    marks = {mark for mark in marks if not str(mark).startswith("not run: ")}
     assert marks == {None, "run", "prints", "run: up", "step: back up", "step: restore", "step: copy"}
 
 
@@ -150,46 +148,3 @@ def test_a_program_prints_what_is_shown(code, printed, tmp_path):
         [sys.executable, "-c", code], cwd=tmp_path, env=environment(), capture_output=True, text=True, timeout=60
     )
     assert (ended.stdout, ended.stderr, ended.returncode) == (printed, "", 0)
-
-
-@pytest.fixture
-def stack(tmp_path) -> Iterator[int]:
-    """Run `mini up` in a new folder, and yield the port of its Redis.  The sessions use no other server."""
-    command = [sys.executable, "-m", "cli.main", "up", "redis", "--port=redis=0"]
-    up = subprocess.Popen(
-        command, cwd=tmp_path, env=environment(), stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
-    )
-    said = ""
-    for line in up.stdout:  # it gives up by itself when a server does not start
-        said += line
-        if line.startswith("From a second terminal"):
-            break
-    port = re.search(r"^redis +running .*:(\d+) ", said, re.M)
-    try:
-        assert port, said
-        yield int(port[1])
-    finally:
-        up.send_signal(signal.SIGINT)
-        up.communicate(timeout=30)
-
-
-@pytest.mark.parametrize(("session", "printed"), blocks("console", "run: up"))
-def test_a_session_goes_as_shown(session, printed, stack, tmp_path):
-    commands = (tmp_path / "bin").resolve()
-    commands.mkdir()
-    programs = {
-        "mini": f'exec "{sys.executable}" -m cli.main "$@"',
-        "redis-cli": f'PATH="{os.environ["PATH"]}" exec redis-cli -p {stack} --no-raw "$@"',
-    }
-    for name, line in programs.items():
-        (commands / name).write_text(f"#!/bin/sh\n{line}\n")
-        (commands / name).chmod(0o755)
-    surroundings = {**environment(), "PATH": f"{commands}:{os.environ['PATH']}"}
-    seen = []
-    for line in re.findall(r"^\$ (.*)$", session, re.M):
-        ended = subprocess.run(
-            line.replace(".venv/bin/mini", "mini").replace("-p 6379 ", ""),
-            shell=True, cwd=tmp_path, env=surroundings, capture_output=True, text=True, timeout=60,
-        )  # fmt: skip
-        seen += [f"$ {line}", *(ended.stdout + ended.stderr).splitlines()]
-    assert "\n".join(line.rstrip() for line in seen) == session.rstrip("\n")

@@ -5,7 +5,7 @@ from typing import Any
 
 import click
 
-from cli.addresses import address_option, json_option
+from cli.addresses import Command, address_option, json_option
 from cli.status import PATIENCE_S, limit_option, more, report
 from lab.status import json_api, ratelimit
 from lab.terminal import table
@@ -13,9 +13,11 @@ from lab.terminal import table
 DEFAULT_URL = "http://127.0.0.1:8429"
 ANSWER_S = 5.0
 
-url_option = address_option(
-    "ratelimit", "--url", scheme="http://", unless="rules", default=DEFAULT_URL, help="Where the service is."
-)
+
+def url_option(f: Command) -> Command:
+    """Add the options `--address` and `--url` to a command."""
+    attributes: dict[str, Any] = {"default": DEFAULT_URL, "help": "Where the service is."}
+    return address_option("ratelimit", "--url", scheme="http://", unless="rules", **attributes)(f)
 
 
 def asked(url: str, path: str, body: Any = None) -> tuple[int, dict[str, Any]]:
