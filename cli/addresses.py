@@ -5,7 +5,7 @@
     the lab in this folder or above it                       its nodes that live
     the server's default port
 
-While a lab runs, the default port is never used, because it may belong to somebody else's server.
+If the lab has the server but all its nodes are down, that is an error.  The default port may be somebody else's.
 """
 
 import re
@@ -70,7 +70,8 @@ def address_option(
 def in_the_lab(server: str, port: str = "", nodes: Nodes = "one", name: str | None = None) -> list[str]:
     """Return the `host:port` of a server's nodes in the user's lab, or only that of the node `name`.
 
-    The lab is named on stderr.  Without a lab, the list is empty.  Raises ClickException if no node can be asked.
+    The lab is named on stderr.  The list is empty if no lab has that server.
+    Raises ClickException if the lab has it, but no node can be asked.
     """
     from lab.up import control, finding  # only now: `--help` need not wait for them
     from lab.up.overview import mini
@@ -84,8 +85,11 @@ def in_the_lab(server: str, port: str = "", nodes: Nodes = "one", name: str | No
     except control.NotRunning as error:
         raise click.ClickException(str(error)) from None
     if not rows:
-        advice = f"`{mini()} up -d {server}` adds it, and --address names another server"
-        raise click.ClickException(f"the lab in {data} has no {server}; {advice}")
+        missing = f"lab in {data} has no {server} (`{mini()} up -d {server}` adds it)"
+        if name:
+            raise click.ClickException(f"the {missing}")
+        click.echo(f"The {missing}, so this uses the default port.", err=True)
+        return []
     if name and not (named := [row for row in rows if name in (server, row["name"])]):
         raise click.ClickException(f"the lab in {data} has no {name}, but {', '.join(row['name'] for row in rows)}")
     rows = named if name else rows

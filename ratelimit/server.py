@@ -55,9 +55,8 @@ def store_of(settings: Settings, random: Random) -> MemoryStore | GuardedStore:
         raise StartError(str(error)) from None
     timeout_ms = settings.store_timeout_ms
     memory = MemoryStore(settings.max_keys) if "max-keys" in settings.where else None  # for the time of an outage
-    return GuardedStore(
-        RedisStore(link), timeout_ms=timeout_ms, nodes=settings.nodes, breaker=CircuitBreaker(), memory=memory
-    )
+    breaker = CircuitBreaker(open_ms_max=2000)  # a probe costs little, and limits are not enforced until one succeeds
+    return GuardedStore(RedisStore(link), timeout_ms=timeout_ms, nodes=settings.nodes, breaker=breaker, memory=memory)
 
 
 class Awaited:

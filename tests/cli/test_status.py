@@ -9,6 +9,7 @@ from urllib.request import urlopen
 import pytest
 from click.testing import CliRunner
 
+from cli.addresses import in_the_lab
 from cli.main import main
 from lab.processes.child import ROOT
 from lab.up import control
@@ -88,14 +89,16 @@ def test_an_address_is_a_node_or_a_port_and_wins_over_a_variable(mini, lab, monk
     mini("rabbit queues --address rabbit")
 
 
-def test_a_server_that_is_missing_or_paused_is_an_error_with_advice(mini, lab, monkeypatch):
+def test_a_server_that_is_missing_or_paused_is_told_with_advice(mini, lab, monkeypatch, capsys):
     control.ask(lab, "pause", "lb")
     try:
         assert "mini resume lb`" in mini("lb status", code=1).stderr
     finally:
         control.ask(lab, "resume", "lb")
     monkeypatch.setattr("lab.up.finding.nodes_of", lambda data, server: [])
-    assert "mini up -d rabbit` adds it" in mini("rabbit purge jobs", code=1).stderr
+    assert "mini up -d rabbit` adds it" in mini("rabbit purge jobs --address rabbit", code=1).stderr
+    assert in_the_lab("rabbit") == []  # a script may have started one beside the lab, on the default port
+    assert capsys.readouterr().err.endswith("so this uses the default port.\n")
 
 
 def test_kafka_shows_log_ends_lag_and_last_records_and_only_a_part_of_many_partitions(mini):

@@ -64,7 +64,7 @@ def test_a_folder_in_use_is_refused():
         disk.mkdir("data")
         disk.lock("data/.lock")
 
-    assert refusal(prepare) == "data is in use by another process"
+    assert refusal(prepare) == "data is in use by another process, perhaps a broker of `mini up`"
 
 
 def test_a_log_directory_that_is_a_file_is_refused():

@@ -79,7 +79,7 @@ def test_a_taken_port_ends_with_exit_code_2(tmp_path):
         port = str(taken.getsockname()[1])
         for option, other in (("--port", "--management-port"), ("--management-port", "--port")):
             code, said = run(tmp_path, "--dir", "", option, port, other, "0")
-            assert (code, said.partition("error   ")[2]) == (
+            assert (code, said.partition("error   ")[2].partition(".  If")[0]) == (
                 2,
                 f"minirabbit: 127.0.0.1:{port} is taken: another process listens there",
             )

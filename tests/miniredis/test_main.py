@@ -75,7 +75,7 @@ def test_a_taken_port_is_one_line_and_exit_code_2():
         port = other.getsockname()[1]
         code, output = started("--bind", "127.0.0.1", "--port", str(port))
     line = f"127.0.0.1:{port} is taken: another process listens there"
-    assert (code, output.rstrip().partition("miniredis: ")[2], output.count("\n")) == (PORT_TAKEN, line, 1)
+    assert (code, output.partition("miniredis: ")[2].partition(".  If")[0], output.count("\n")) == (PORT_TAKEN, line, 1)
 
 
 def test_an_unknown_directive_in_a_file_is_named_with_its_line(tmp_path):

@@ -89,7 +89,7 @@ def test_a_taken_port_is_one_line_and_exit_code_2(start):
         port = other.getsockname()[1]
         code, output, errors = start("--port", str(port)).end()
     assert (code, errors, output.count("\n")) == (2, "", 1)
-    assert output.endswith(f"error   lines: 127.0.0.1:{port} is taken: another process listens there\n")
+    assert f"error   lines: 127.0.0.1:{port} is taken: another process listens there.  If `mini up` runs" in output
 
 
 @pytest.mark.parametrize(
