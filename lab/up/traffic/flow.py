@@ -19,6 +19,7 @@ from lab.up.traffic.ledger import Ledger
 
 RATE_SECONDS = 300
 NUMBERS_SHOWN = 20
+TIMER_ERROR_S = 0.001  # a timer may end this much too early
 
 
 @dataclass(frozen=True)
@@ -76,7 +77,6 @@ class Flow:
                 tasks.create_task(self._check_when_due())
                 for lane in range(lanes):
                     tasks.create_task(self._run_lane(lane, lanes / self._pace.rate))
-                    await asyncio.sleep(1 / self._pace.rate)
                 while True:
                     self._counts_of_this_second()  # a second without any attempt is shown too
                     await asyncio.sleep(0.5)
@@ -95,19 +95,25 @@ class Flow:
                     async with asyncio.timeout(patience_s):
                         await client.open()
                     while True:
-                        number = await self._next_order(lane) if number is None else number
+                        if number is None:
+                            await self._wait_for_turn(lane, interval_s)
+                            number = await self._next_order(lane)
                         began = self._now()
                         async with asyncio.timeout(patience_s):
                             await self._send(client, number)
                         self._end_outage(lane)
                         number, patience_s = None, max(self._pace.patience_s, 2 * (self._now() - began))
-                        await asyncio.sleep(began + interval_s - self._now())
             except Exception as error:
                 self._failed += 1
                 self._counts_of_this_second()[1] += 1
                 self._begin_outage(lane, began, reason(error))
                 patience_s += self._pace.patience_s / 4 if isinstance(error, TimeoutError) else 0
                 await asyncio.sleep(self._pace.retry_s)
+
+    async def _wait_for_turn(self, lane: int, interval_s: float) -> None:
+        """Sleep until a lane's next turn.  The turns are fixed, so the lanes never drift together."""
+        since_last_s = (self._now() - lane / self._pace.rate) % interval_s
+        await asyncio.sleep(interval_s - since_last_s + TIMER_ERROR_S)
 
     async def _next_order(self, lane: int) -> int:
         """Return the number of a new order, as soon as the ledger has room for it."""

@@ -6,6 +6,7 @@ seen.  A cart is a set, so no order is ever doubled.
 """
 
 import asyncio
+import json
 from collections import Counter
 from contextlib import suppress
 
@@ -75,7 +76,8 @@ class KeyValueStore(Client):
         """Delete the carts and the bucket's properties.  All nodes take part, or one could keep a cart as a hint."""
         await self.open()
         for node in self.nodes() * 2:  # a last write may still have been on its way
-            for cart in range(CARTS):
+            keys = json.loads((await self.http(node, f"GET {self.bucket}/keys?local=true")).body)["keys"]
+            for cart in [cart for cart in range(CARTS) if f"cart-{cart}" in keys]:
                 read = await self._get(node, cart, "local=true")
                 if read.status != NOT_FOUND:
                     context = {"x-riak-vclock": read.fields["x-riak-vclock"]}

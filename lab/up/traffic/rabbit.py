@@ -25,6 +25,7 @@ QUEUES = {
 EXPRESS_EVERY, REJECTED_EVERY = 10, 23
 PREFETCH, PACKING_S = 5, 0.08
 GUEST = {"authorization": f"Basic {base64.b64encode(b'guest:guest').decode()}"}
+UNAUTHORIZED, NOT_FOUND = 401, 404
 PERSISTENT = {"delivery-mode": 2}
 
 
@@ -35,7 +36,10 @@ class Rabbit(Client):
         return await self.connect(node, "management")
 
     async def _manage(self, request: str, *allowed: int) -> Response:
-        return await self.http(self.nodes()[0], request, b"{}", GUEST, allowed)
+        response = await self.http(self.nodes()[0], request, b"{}", GUEST, (UNAUTHORIZED, *allowed))
+        if response.status == UNAUTHORIZED:
+            raise Failed("the traffic logs in as guest with the password guest, and rabbit refuses that")
+        return response
 
     async def open(self) -> None:
         await self._manage(f"PUT /api/vhosts/{self.name}")
@@ -93,4 +97,4 @@ class Rabbit(Client):
         return int(queue["messages_unacknowledged"])
 
     async def remove(self) -> None:
-        await self._manage(f"DELETE /api/vhosts/{self.name}", 404)
+        await self._manage(f"DELETE /api/vhosts/{self.name}", NOT_FOUND)

@@ -174,12 +174,12 @@ def test_the_commands_run_traffic_on_all_servers_and_leave_nothing_but_the_users
     assert lab.traffic("check").stdout.count("Nothing was lost.") == len(STORES)
 
     # A dead server has lost nothing, but its data cannot be removed.
-    lab.ask("kill", "redis")
+    lab.ask("kill", "rabbit")
     result = lab.traffic("check")
-    assert (result.exit_code, "cannot be read now: redis does not run" in result.stdout) == (3, True)
-    assert "is still in redis (redis does not run)" in lab.traffic("remove").stderr
-    lab.ask("start", "redis")
-    until(lambda: lab.traffic("remove").exit_code == 0, 60)  # the limiter must find Redis again
+    assert (result.exit_code, "cannot be read now: rabbit does not run" in result.stdout) == (3, True)
+    assert "is still in rabbit (rabbit does not run)" in lab.traffic("remove").stderr
+    lab.ask("start", "rabbit")
+    until(lambda: lab.traffic("remove").exit_code == 0, 60)  # a busy machine may need a second try
     assert everything() == before
     with lab.http("kv") as store:
         assert store.get(f"/buckets/{name}/props").json()["props"]["allow_mult"] is False
