@@ -185,8 +185,9 @@ class Flow:
         async with self._reading:
             ledger, why = self._ledger, "they are on nodes that have not handed them over yet"
             reading = ledger.reading()
+            backlog = max(1, len(reading.expected) / (2 * self._pace.kept))  # more orders than usual get more time
             try:
-                async with asyncio.timeout(self._pace.check_s), self._client() as client:
+                async with asyncio.timeout(self._pace.check_s * backlog), self._client() as client:
                     if reading.expected:
                         await client.open()
                         await client.read_back(reading)

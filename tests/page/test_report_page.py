@@ -1,0 +1,25 @@
+"""The file of `mini chaos run --report` in Chromium."""
+
+import pytest
+
+from tests.lab.up.test_report import MARKUP, breaks_a_promise, run
+from tests.page.chromium import LAUNCH
+
+pytestmark = pytest.mark.page
+
+
+def test_the_report_is_drawn_from_one_file_and_its_texts_stay_text(monkeypatch, tmp_path):
+    from playwright.sync_api import sync_playwright
+
+    file, requests, errors = tmp_path / "drill.html", [], []
+    run(monkeypatch, file, breaks_a_promise)
+    with sync_playwright() as playwright:
+        page = playwright.chromium.launch(**LAUNCH).new_page()
+        page.on("request", lambda request: requests.append(request.url))
+        page.on("pageerror", lambda error: errors.append(error))
+        page.goto(file.as_uri())
+        assert page.inner_text("strong") == "✕ A promise was broken"
+        assert page.inner_text(".violations") == MARKUP
+        assert page.inner_text(".events").count(MARKUP) == 2
+        assert page.locator(".faults line").count() == 1
+        assert (page.title(), requests, errors) == ("redis-kill9: broken", [file.as_uri()], [])
