@@ -52,7 +52,8 @@ def become_kafka(settings: Pairs) -> NoReturn:
     with tempfile.NamedTemporaryFile("w", dir=data, suffix=".properties", delete=False) as file:
         file.writelines(f"{name}={value}\n" for name, value in (properties | given).items())
     if not (data / "meta.properties").exists():
-        kafka.tool("kafka.tools.StorageTool", "format", "--cluster-id", kafka.CLUSTER_ID, "--config", file.name)
+        words = ("format", "--cluster-id", kafka.CLUSTER_ID, "--config", file.name)
+        subprocess.run(kafka.java_command("kafka.tools.StorageTool", *words), check=True)
     os.execv(kafka.java(), kafka.java_command("kafka.Kafka", file.name, log_level="INFO"))
 
 
