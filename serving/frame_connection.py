@@ -147,6 +147,13 @@ class FrameConnection(Link, asyncio.BufferedProtocol):
             self.frame_received(whole)
             now = self.count_work(now)
 
+    def _end(self, error: Exception | None) -> None:
+        """Free the buffers.  The connection is part of reference cycles, so it may wait long for the garbage collector."""
+        super()._end(error)
+        self._shared, self._view = bytearray(), memoryview(b"")
+        self._start = self._filled = 0
+        self._large = self._spare = None
+
     def _work_off_backlog(self) -> None:
         while self.backlog and not self.held:
             buffer = self.get_buffer(-1)

@@ -153,3 +153,13 @@ async def test_bytes_that_begin_no_frame_end_the_connection():
         writer.write(frame(10) + b"\xff\xff\xff\xff")
         assert await within(served.over) == "a negative length"
         assert len(served.frames) == 1
+
+
+async def test_a_connection_that_has_ended_holds_no_buffer():
+    async with Service(OpenConnections(), Frames) as service:
+        _, writer, served = await service.dial()
+        writer.write(frame(200_000) + frame(200_000)[:100_000])
+        await until(lambda: served.frames and served.partly_received == 100_000)
+        writer.close()
+        await within(served.over)
+        assert [value for value in vars(served).values() if isinstance(value, bytearray | memoryview) and value] == []
