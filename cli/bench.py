@@ -163,6 +163,16 @@ def raft(rounds: int) -> None:
 
 
 @bench.command()
+@rounds_option(3)
+@click.option("--seconds", default=3.0, type=SECONDS, help="How long a load runs (3).")
+def up(rounds: int, seconds: float) -> None:
+    """Measure `mini up` with and without relays: its start and stop, memory, and CPU when idle and under load."""
+    from lab.bench import up as benchmark
+
+    show(benchmark.run(rounds, seconds, note))
+
+
+@bench.command()
 @rounds_option(9)
 @click.option("--seconds", default=1, show_default=True, type=COUNT, help="The length of one measurement.")
 @click.option("--rows", default="", help=ONLY + "small,varied,tls,large,tcp,slow,crowd.")

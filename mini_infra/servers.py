@@ -111,6 +111,18 @@ TABLE = (
         beside=("demo",),
         modules=("cli.lb", "uvloop"),
     ),
+    Row(
+        "redis-ha",
+        "a Redis master, two replicas, and three sentinels that promote one",
+        None,
+        port=6390,
+        connect="redis-cli -p {port} role   the nodes 4 to 6 are the sentinels",
+        nodes=6,
+        node_names=tuple(f"redis-ha-{number}" for number in range(1, 7)),
+        linked=True,
+        by_default=False,
+        modules=("cli.redis", "uvloop", "miniredis.main"),
+    ),
 )
 
 FIXTURES = {row.name: row.fixture for row in TABLE if row.fixture}

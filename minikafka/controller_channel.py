@@ -108,6 +108,8 @@ class ControllerChannel:
 
         A request without `try_s` leaves a silent voter once that channel has found another one to be active.
         """
+        self.on_no_majority: Callable[[], None] = lambda: None
+        self._refusing: set[int] = set()  # the voters that have refused the last connection
         self._links: dict[int, PeerLink] = {}
         self._dialling: dict[int, asyncio.Lock] = {voter: asyncio.Lock() for voter in self.voters}
         self._order = sorted(self.voters)
@@ -134,6 +136,10 @@ class ControllerChannel:
                     await asyncio.sleep(RETRY_S / 10 if is_only_voter else RETRY_S)
         except TimeoutError:
             raise ControllerUnavailable(f"no controller answered within {timeout_s:g} s") from None
+
+    def has_no_majority(self) -> bool:
+        """Return whether so many voters refuse connections that the others cannot have an active controller."""
+        return 2 * len(self._refusing) >= len(self.voters)
 
     def _known(self) -> int | None:
         """Return the id of the active controller, or None if it is not known."""
@@ -209,7 +215,14 @@ class ControllerChannel:
             link = self._links.get(voter)
             if link is None or not link.is_open:
                 host, port = self.voters[voter]
-                link = await connect(host, port, f"broker-{self.me}", lambda lost: self._lost(voter, lost))
+                try:
+                    link = await connect(host, port, f"broker-{self.me}", lambda lost: self._lost(voter, lost))
+                except ConnectionRefusedError:
+                    self._refusing.add(voter)
+                    if self.has_no_majority():
+                        self.on_no_majority()
+                    raise
+                self._refusing.discard(voter)
                 self._links[voter] = link
         return link
 

@@ -385,10 +385,12 @@ class Node:
         if self._leaves_in_order():
             assert self.lifecycle is not None
             self.lifecycle.wants_shut_down = True
-            silence_s = self.settings.broker_session_timeout_ms / 1000
-            if not await self.lifecycle.until(
-                lambda state: state.may_stop, CONTROLLED_SHUTDOWN_S, silence_s
-            ):  # the controllers may be stopping, too
+            channel, silence_s = self.lifecycle.channel, self.settings.broker_session_timeout_ms / 1000
+            channel.on_no_majority = self.lifecycle.standing.changed.set  # the controllers may be stopping, too
+            await self.lifecycle.until(
+                lambda state: state.may_stop or channel.has_no_majority(), CONTROLLED_SHUTDOWN_S, silence_s
+            )
+            if not self.lifecycle.standing.may_stop:
                 logger.warning("The controller has not moved our leaderships in time: stopping anyway")
         self.server.stop_accepting()
         if self.coordination is not None:

@@ -9,13 +9,23 @@ import platform
 import re
 import sysconfig
 from collections.abc import Callable, Collection
+from contextlib import suppress
 from pathlib import Path
-from typing import Any, TypeVar
-
-from lab.processes.child import Child
+from typing import Any, NamedTuple, Protocol, TypeVar
 
 TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
 Result = TypeVar("Result")
+
+
+class Process(Protocol):
+    """Anything that has a process id, such as a `Child`."""
+
+    @property
+    def pid(self) -> int | None: ...
+
+
+class Descendant(NamedTuple):
+    pid: int
 
 
 def facts() -> dict[str, Any]:
@@ -32,24 +42,36 @@ def facts() -> dict[str, Any]:
     }
 
 
-def cpu_seconds(child: Child) -> float:
+def family_of(child: Process) -> list[Process]:
+    """Return a process and all its descendants.  Field 4 of /proc/PID/stat is the parent."""
+    parents = {}
+    for stat in Path("/proc").glob("[0-9]*/stat"):
+        with suppress(OSError):
+            parents[int(stat.parent.name)] = int(stat.read_text().rpartition(")")[2].split()[1])
+    family = [child]
+    for each in family:
+        family += [Descendant(pid) for pid, parent in parents.items() if parent == each.pid]
+    return family
+
+
+def cpu_seconds(child: Process) -> float:
     """Return the user and system time of a process.  /proc/PID/stat has it in fields 14 and 15, in clock ticks."""
     fields = Path(f"/proc/{child.pid}/stat").read_text().rpartition(")")[2].split()
     return (int(fields[11]) + int(fields[12])) / TICKS_PER_SECOND
 
 
-def with_cpu(children: Collection[Child], work: Callable[[], Result]) -> tuple[Result, float]:
+def with_cpu(children: Collection[Process], work: Callable[[], Result]) -> tuple[Result, float]:
     """Call `work`.  Return its result, and the CPU seconds that the processes have spent meanwhile."""
     before = sum(map(cpu_seconds, children))
     return work(), sum(map(cpu_seconds, children)) - before
 
 
-def memory_mb(child: Child, kind: str) -> float:
-    """Return the MB of a process that /proc/PID/smaps_rollup lists as `kind`: "Rss" or "Private"."""
-    sizes = re.findall(rf"^{kind}\w*: +(\d+)", Path(f"/proc/{child.pid}/smaps_rollup").read_text(), re.M)
+def memory_mb(child: Process, kind: str) -> float:
+    """Return the MB of a process that /proc/PID/smaps_rollup lists as `kind`: "Rss", "Pss" or "Private"."""
+    sizes = re.findall(rf"^(?!Pss_){kind}\w*: +(\d+)", Path(f"/proc/{child.pid}/smaps_rollup").read_text(), re.M)
     return sum(map(int, sizes)) / 1024
 
 
-def resident_mb(child: Child) -> float:
+def resident_mb(child: Process) -> float:
     """Return the resident memory of a process, in MB."""
     return memory_mb(child, "Rss")

@@ -8,8 +8,7 @@ from lab.up.servers import ALL_SERVERS
 OURS = (
     *("/.gitignore", f"/{control.LOCK}", f"/{control.SOCKET}", "/page.url", "/traffic.name", "/*.added", "/*.nodes"),
     *("/logs/*.log", "/logs/*.log.1", "/kafka-cluster/", "/kv-cluster/"),
-    *(f"/{name}/" for server in ALL_SERVERS for name in server.node_names or [server.name]),
-    *(f"/{server.name}-[0-9]*/" for server in ALL_SERVERS if server.nodes > 1),
+    *(f"/{server.name}{'-[0-9]*' * (server.nodes > 1)}/" for server in ALL_SERVERS),
 )
 """What a lab keeps in its folder, as patterns for git."""
 

@@ -51,7 +51,7 @@ class Start:
 
         lab.servers |= {server.name: server for server in servers}
         self.say(f"{', '.join(ready)}: starting ...")
-        await _together(map(start, servers))
+        await _together(map(start, sorted(servers, key=lambda server: -server.nodes)))  # large clusters form slowly
 
     def add_node(self, server: Server, name: str) -> Member:
         """Give a further node of a cluster its ports and its folder, and return it.  It is not started yet."""

@@ -4,7 +4,7 @@ import pytest
 from click.testing import CliRunner
 
 from cli.main import main
-from lab.up.servers import SERVERS
+from lab.up.servers import ALL_SERVERS
 
 
 @pytest.mark.parametrize("arguments", [["ps"], ["kill", "redis"], ["start", "redis"]])
@@ -18,4 +18,4 @@ def test_without_a_lab_the_second_terminal_is_told_so(tmp_path, arguments):
 def test_a_port_that_is_none_is_refused(tmp_path, word):
     result = CliRunner().invoke(main, ["up", "--data", str(tmp_path), "--port", word])
     assert result.exit_code == 2
-    assert f"{word!r} is not NAME=PORT with NAME one of {', '.join(server.name for server in SERVERS)}" in result.output
+    assert f"{word!r} is not NAME=PORT with NAME one of {', '.join(each.name for each in ALL_SERVERS)}" in result.output
