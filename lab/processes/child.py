@@ -145,11 +145,11 @@ class Child:
         while not self._ready(answers, deadline):
             time.sleep(POLL_S / 4)
 
-    async def until_ready(self, answers: Callable[[], bool], deadline_s: float = 20.0) -> None:
+    async def until_ready(self, answers: Callable[[], bool], deadline_s: float = 20.0, poll_s: float = POLL_S) -> None:
         """Wait as `wait_ready` does, without blocking the event loop.  `answers` runs on a thread."""
         deadline = time.monotonic() + deadline_s
         while not await asyncio.to_thread(self._ready, answers, deadline):  # noqa: ASYNC110  nor does a port
-            await asyncio.sleep(POLL_S)
+            await asyncio.sleep(poll_s)
 
     def _ready(self, answers: Callable[[], bool], deadline: float) -> bool:
         answered = answers()

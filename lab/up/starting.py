@@ -21,6 +21,9 @@ from lab.up.members import Lab, Member
 from lab.up.overview import listed
 from lab.up.servers import ALL_SERVERS, Server
 
+ASK_S = 0.06
+"""The pause between two questions to a node that starts.  Asking fifteen nodes more often would slow them down."""
+
 
 @dataclass
 class Start:
@@ -118,7 +121,7 @@ class Start:
             before = mark.read_text().strip() if mark.exists() else str(usual)
             if before != str(server.nodes) and any(data.glob(f"{server.name}-[0-9]")):
                 advice = f"to begin again with {server.nodes}, delete {data}/{server.name}-[0-9]"
-                raise ChildError(f"{server.name}: was founded with {before} nodes; {advice}")
+                raise ChildError(f"{server.name}: was founded with {before} node(s); {advice}")
             mark.write_text(f"{server.nodes}\n")
 
     def _free(self, name: str, wanted: int, size: int, is_main: bool = True) -> int:
@@ -168,7 +171,7 @@ class Start:
         """
         server, child, ending = member.server, member.child, self.lab.ending
         wait = partial(
-            child.until_ready, lambda: ending.is_set() or server.answers(member.port), server.start_deadline_s
+            child.until_ready, lambda: ending.is_set() or server.answers(member.port), server.start_deadline_s, ASK_S
         )
         try:
             await wait()

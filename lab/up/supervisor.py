@@ -17,6 +17,7 @@ import os
 import signal
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AsyncExitStack, suppress
+from itertools import count
 from pathlib import Path
 from typing import Any
 
@@ -127,7 +128,7 @@ class Supervisor:
     # Watching and stopping
 
     async def _watch(self) -> None:
-        lab = self.lab
+        lab, turns = self.lab, count()
         while not lab.ending.is_set():
             if not control.still_holds(self._lock, self.data):
                 self.say(f"{self.data} was deleted or moved, so the lab ends")
@@ -136,7 +137,8 @@ class Supervisor:
             for member in self.members.values():
                 if member.expected and not member.child.running:
                     self._report_end(member)
-            log_files.limit_sizes(map(lab.log_of, [SUPERVISOR, "up", *self.members]))
+            if next(turns) % 10 == 0:
+                log_files.limit_sizes(map(lab.log_of, [SUPERVISOR, "up", *self.members]))
             with suppress(TimeoutError):
                 await asyncio.wait_for(lab.ending.wait(), WATCH_S)
 

@@ -1,0 +1,83 @@
+"""Breaking a lab by hand, as docs/breaking.md tells it."""
+
+import shutil
+import time
+
+from lab.processes.kafka import brokers_alive
+from lab.processes.kv import stats_at
+from lab.processes.lb import http_status
+from tests.lab.waiting import until
+
+PATIENCE_S = 60
+
+
+def wait_until_sees(row, names):
+    until(lambda: (stats := stats_at(row["port"])) and stats["ring_stable"] and stats["up"] == names, PATIENCE_S)
+
+
+def test_a_store_that_is_cut_in_two_takes_writes_on_both_sides_and_keeps_both(mini):
+    rows = mini.rows("up -d kv --port kv=0")
+    wait_until_sees(rows["kv-1"], list(rows))
+    mini("kv props carts allow_mult=true")
+    assert mini("cut kv-1 kv-2") == "kv-1 and kv-2: cut off from kv-3, kv-4 and kv-5\n"
+    assert mini("ps").count("running, cut off") == 2
+    wait_until_sees(rows["kv-1"], ["kv-1", "kv-2"])
+    wait_until_sees(rows["kv-5"], ["kv-3", "kv-4", "kv-5"])
+
+    mini("kv put carts ann milk --node kv-1")
+    mini("kv put carts ann tea --node kv-5")
+    assert [mini(f"kv get carts ann --node {node}") for node in ("kv-2", "kv-4")] == ["milk\n", "tea\n"]
+    assert "stands in for" in mini("kv inspect carts ann")
+
+    assert mini("heal") == "kv-1 and kv-2: healed\n"
+    until(lambda: {"hint delivered", "siblings"} <= {event["kind"] for event in mini.events("kv")}, PATIENCE_S)
+    until(lambda: sorted(mini("kv get carts ann --node kv-4").split()) == ["milk", "tea"], PATIENCE_S)
+    kinds = [event["kind"] for event in mini.events("kv")]
+    after_the_cut = kinds[kinds.index("cut") :]
+    assert after_the_cut.index("down") < after_the_cut.index("healed") < after_the_cut.index("hint delivered")
+    assert max(map(len, mini("events").splitlines())) <= 80
+
+
+def test_an_added_node_has_relays_is_remembered_and_a_copy_of_the_lab_stays_apart(mini, tmp_path):
+    (tmp_path / "mini.toml").write_text("[kv]\nnodes = 2\nport = 0\nsettings.failure-timeout = 1\n")
+    three = ["kv-1", "kv-2", "kv-3"]
+    mini("up -d")
+    rows = mini.rows("start kv-3")
+    wait_until_sees(rows["kv-1"], three)
+    mini("cut kv-3")
+    wait_until_sees(rows["kv-1"], ["kv-1", "kv-2"])
+    wait_until_sees(rows["kv-3"], ["kv-3"])
+    mini("down")
+
+    shutil.copytree("data", "copy")
+    for how in ("--data data --no-relays", "--data copy"):
+        rows = mini.rows(f"up -d {how}")
+        for row in rows.values():
+            wait_until_sees(row, three)
+    mini(f"kv put carts ann milk --w 3 --node {rows['kv-1']['port']}")
+    assert [stats_at(row["port"])["keys"] for row in mini.rows().values()] == [0, 0, 0]
+    assert "--no-relays" in mini.refusal("cut kv-1")
+
+
+def test_a_broker_that_is_cut_off_is_fenced_and_a_start_does_not_wait_for_it(mini):
+    port = mini.rows("up -d kafka --port kafka=0")["kafka-1"]["port"]
+    mini("cut kafka-2")
+    until(lambda: brokers_alive(port) == 2, PATIENCE_S)
+    mini("kill kafka-2")
+    assert mini("start kafka-2") == "kafka-2: started, and waits to be healed\n"
+    mini("heal kafka")
+    mini("wait")
+    until(lambda: brokers_alive(port) == 3, PATIENCE_S)
+
+
+def test_demo_backends_play_cut_and_slow_themselves(mini):
+    ports = [row["port"] for row in mini.rows("up -d demo --port demo=0").values()]
+    mini("cut demo-1")
+    assert mini.rows("slow demo-2 0.1s")["demo-2"]["slow_ms"] == 100
+    assert http_status(ports[0], "/health", patience_s=0.2) is None
+    since = time.monotonic()
+    assert http_status(ports[1], "/", PATIENCE_S) == 200 and time.monotonic() - since >= 0.19
+    assert mini("heal") == "demo-1 and demo-2: healed\n"
+    assert http_status(ports[0], "/", PATIENCE_S) == 200
+    assert "as in `mini slow kv-1 200ms`" in mini.refusal("slow demo-1 200")
+    assert "a delay is 1 to 60000 ms" in mini.refusal("slow demo-1 100s")

@@ -1,0 +1,49 @@
+"""`mini logs` and `mini events`, on logs that the test writes."""
+
+import pytest
+
+from lab.up import log_files
+from lab.up.events import Logs
+
+
+def line(second, text, kind=""):
+    return f"2020-01-02 10:00:{second:02}.000 notice  x: {text}" + f" [{kind}, x/y.py:1]" * bool(kind) + "\n"
+
+
+@pytest.fixture
+def logs(tmp_path):
+    (tmp_path / "data" / "logs").mkdir(parents=True)
+    return tmp_path / "data" / "logs"
+
+
+def test_logs_are_merged_by_time_and_a_traceback_stays_behind_its_line(mini, logs):
+    (logs / "redis.log").write_text(line(1, "one") + "Traceback\n" + line(3, "three"))
+    (logs / "redis-ha-1.log").write_text(line(2, "two"))
+    assert [each.split()[-1] for each in mini("logs").splitlines()] == ["one", "Traceback", "two", "three"]
+    assert "two" not in mini("logs redis") and "two" in mini("logs redis-ha")
+
+
+def test_events_of_a_node_include_what_was_done_to_it_and_cannot_command_the_terminal(mini, logs):
+    (logs / "kv-1.log").write_text(line(1, "no event") + line(3, "saw \x1b[2J", "siblings"))
+    (logs / "kv-2.log").write_text(line(4, "suspects kv-1", "suspected"))
+    (logs / "lab.log").write_text(line(2, "Paused kv-1 and kv-3", "paused") + line(5, "Paused kv-12", "paused"))
+    assert mini("events kv-1").splitlines() == [
+        "On 2020-01-02:",
+        "10:00:02.00  lab      Paused kv-1 and kv-3",
+        "10:00:03.00  kv-1     saw \\x1b[2J",
+    ]
+    assert [event["node"] for event in mini.events("kv -n 2")] == ["kv-2", "lab"]
+
+
+def test_a_full_log_is_emptied_and_its_readers_miss_nothing(logs, monkeypatch):
+    monkeypatch.setattr(log_files, "LOG_BYTES_MAX", 100)
+    path, follower = logs / "lb.log", Logs(logs)
+    with path.open("ab", buffering=0) as server:
+        server.write(line(1, "one", "a").encode())
+        assert len(follower.new_events()) == 1
+        server.write(line(2, "two", "a").encode())
+        log_files.limit_sizes([path])
+        server.write(line(3, "3", "a").encode())
+    assert path.read_text() == line(3, "3", "a")
+    assert [event.text for event in follower.new_events()] == ["two", "3"]
+    assert [event.text for event in Logs(logs).new_events()] == ["one", "two", "3"]

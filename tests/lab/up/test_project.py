@@ -1,0 +1,120 @@
+"""A lab in a user's project: its folder, its mini.toml, and its growth."""
+
+import os
+import shutil
+import signal
+import socket
+import subprocess
+from pathlib import Path
+
+import pytest
+import redis
+
+from lab.processes.child import environment, free_ports, our_program
+from lab.processes.redis import redis_answers
+from lab.up.project import ProjectError, read_project
+from tests.lab.waiting import until
+
+
+def test_a_lab_grows_is_found_from_below_and_ends_with_its_folder(mini, tmp_path, monkeypatch):
+    data = tmp_path / "data"
+    data.mkdir()
+    (data / "mine.csv").touch()
+    assert f"{data} has files of your own" in mini.run("up -d redis --port redis=0").stderr
+    subprocess.run(["git", "init", "-q"], check=True)
+    assert subprocess.check_output(["git", "status", "--short", "-uall"], text=True) == "?? data/mine.csv\n"
+
+    # Growth, from a folder below.
+    (tmp_path / "src").mkdir()
+    monkeypatch.chdir(tmp_path / "src")
+    assert "`mini start demo` adds it" in mini.refusal("kill demo-1")
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        assert "is taken" in mini.refusal(f"up -d rabbit --strict-ports --port rabbit={taken.getsockname()[1]}")
+    rows = mini.rows("up -d demo --port demo=0")
+    assert list(rows) == ["redis", "demo-1", "demo-2", "demo-3"]
+    assert mini.rows("up -d redis demo") == rows
+
+    # Several names, and what the verbs refuse.
+    assert "no server is called 'demo-4'" in mini.refusal("kill demo-1 demo-4")
+    assert [row["killed"] for row in mini.rows("kill demo-1 demo-3").values()] == [False, True, False, True]
+    assert mini("status").count("killed") == 2
+    assert "`mini pause redis` makes it silent" in mini.refusal("cut redis")
+    mini("pause redis")
+    assert "`mini resume redis`" in mini.refusal("start redis")
+    assert [event["text"] for event in mini.events("demo-3")][-1] == "Killed demo-1 and demo-3 with SIGKILL"
+
+    # Ctrl-Z.
+    pid = int((data / "lab.lock").read_text())
+    os.kill(pid, signal.SIGTSTP)
+    until(lambda: "is suspended; type `fg`" in mini.run("ps").stderr)
+    until(lambda: os.kill(pid, signal.SIGCONT) or mini.run("resume redis").exit_code == 0)
+
+    shutil.rmtree(data)
+    until(lambda: not redis_answers(rows["redis"]["port"]))
+    assert mini("down") == f"nothing runs in {tmp_path / 'src' / 'data'}\n"
+    assert not data.exists()
+
+
+def test_the_verbs_find_a_cluster_that_runs_alone(mini):
+    words = "kafka", "cluster", "--brokers=1", f"--base-port={free_ports(0, 2)}"
+    with subprocess.Popen(our_program("cli.main", *words), env=environment(), stdout=subprocess.DEVNULL) as cluster:
+        try:
+            until(lambda: mini.run("wait --timeout 0").exit_code == 0, 60)
+            assert mini("kill kafka-1") == "kafka-1: gone, by SIGKILL\n"
+            assert Path("data/kafka-cluster/1/meta.properties").exists()
+        finally:
+            cluster.terminate()
+
+
+PROJECT = """
+[redis]
+port = 0
+settings = { maxmemory = "10mb", appendonly = false }
+
+[kafka]
+port = 0
+nodes = 1
+topics.orders = { partitions = 2, settings = { retention.ms = 5000 } }
+
+[rabbit]
+port = 0
+queues.jobs = { arguments = { x-max-length = 5 } }
+"""
+
+
+def test_mini_toml_names_servers_settings_topics_and_queues(mini):
+    Path("mini.toml").write_text(PROJECT)
+    rows = mini.rows("up -d")
+    assert list(rows) == ["redis", "kafka-1", "rabbit"]
+    with redis.Redis(port=rows["redis"]["port"], decode_responses=True) as client:
+        assert client.config_get("maxmemory", "appendonly") == {"maxmemory": "10485760", "appendonly": "no"}
+    described = mini("kafka topics describe orders")
+    assert "PartitionCount: 2" in described and "retention.ms=5000" in described
+    assert "jobs" in mini(f"rabbit queues --api http://127.0.0.1:{rows['rabbit']['other_ports']['management']}")
+    mini("down")
+
+    Path("mini.toml").write_text(PROJECT.replace("nodes = 1", "nodes = 3"))
+    assert "kafka: was founded with 1 node" in mini.refusal("up -d kafka")
+    Path("mini.toml").write_text(PROJECT.replace("\n\n[rabbit]", "\ntopics.more = { replicas = 2 }\n[rabbit]"))
+    assert "mini.toml, line 10: kafka.topics.more: " in mini.refusal("up -d kafka")
+
+
+@pytest.mark.parametrize(
+    ("content", "message"),
+    [
+        ("[reddis]", ", line 1: reddis: unknown; do you mean redis?"),
+        ("[redis]\nnodes = 2", ", line 2: redis.nodes: unknown"),
+        ("[kv]\n\nnodes = 0", ", line 3: kv.nodes: expected 1 to 9, not 0"),
+        ("[redis.settings]\nmaxmemroy = 1", ", line 2: redis.settings.maxmemroy: unknown; do you mean maxmemory?"),
+        ("[redis.settings]\nport = 1", ", line 2: redis.settings.port: the lab sets this"),
+        ('[kafka.settings]\n\n"num.partitions" = "many"', ", line 3: kafka.settings.num.partitions: "),
+        ('[kafka]\ntopics = ["a"]', ", line 2: kafka.topics: expected a table"),
+        ("[rabbit.queues]\njobs = { durabel = true }", ", line 2: rabbit.queues.jobs.durabel: unknown; do you mean"),
+        ("[redis]\nport =", ": Invalid value (at end of document)"),
+    ],
+)
+def test_a_mistake_in_mini_toml_is_told_with_its_line(tmp_path, content, message):
+    (tmp_path / "mini.toml").write_text(content)
+    with pytest.raises(ProjectError) as caught:
+        read_project(tmp_path / "mini.toml")
+    assert str(caught.value).startswith(f"{tmp_path / 'mini.toml'}{message}")
