@@ -44,7 +44,7 @@ data_option = click.option(
     callback=found_data,
     envvar="MINI_DATA",
     show_envvar=True,
-    help="The folder of the servers' files and logs.  By default, `data` in this folder, or the lab above it.",
+    help="The folder of the servers' files and logs.  By default, `data` in this folder or in the project above it.",
 )
 json_option = click.option("--json", "as_json", is_flag=True, help="Print the servers as a JSON list.")
 

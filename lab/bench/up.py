@@ -20,7 +20,7 @@ from lab.bench.kv.load import Load
 from lab.bench.machine import family_of, memory_mb, with_cpu
 from lab.bench.printer import heading, medians, table
 from lab.bench.runner import Note, collect
-from lab.processes.child import Child, our_program
+from lab.processes.child import Child, environment, our_program
 from mini_infra.servers import TABLE
 
 WAYS = {"with relays": (), "--no-relays": ("--no-relays",)}
@@ -30,8 +30,8 @@ KAFKA_MB = 50
 
 def mini(data: Path, *words: str, lines: bytes = b"") -> bytes:
     """Run a command beside the lab in `data`, and return its output.  Raises CalledProcessError."""
-    command = our_program("cli.main", *words)
-    return subprocess.run(command, input=lines, cwd=data.parent, capture_output=True, check=True).stdout
+    command, variables = our_program("cli.main", *words), environment() | {"MINI_DATA": str(data)}
+    return subprocess.run(command, input=lines, env=variables, capture_output=True, check=True).stdout
 
 
 @contextmanager

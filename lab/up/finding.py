@@ -55,10 +55,9 @@ def last_lab(name: str = "") -> Path:
 
 
 def project_for_up() -> Path:
-    """Return the project of `mini up`.  One above this folder counts only if it has a mini.toml or a running lab."""
+    """Return the project of `mini up`.  One above this folder counts only if it has a mini.toml."""
     project = project_folder()
-    is_shared = (project / PROJECT_FILE).exists() or control.is_held(project / DATA)
-    return project if is_shared else Path.cwd()
+    return project if (project / PROJECT_FILE).exists() else Path.cwd()
 
 
 def nodes_of(data: Path, server: str) -> list[dict[str, Any]]:

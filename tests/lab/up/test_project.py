@@ -24,9 +24,7 @@ def test_a_lab_grows_is_found_from_below_and_ends_with_its_folder(mini, tmp_path
     subprocess.run(["git", "init", "-q"], check=True)
     assert subprocess.check_output(["git", "status", "--short", "-uall"], text=True) == "?? data/mine.csv\n"
 
-    # Growth, from a folder below.
-    (tmp_path / "src").mkdir()
-    monkeypatch.chdir(tmp_path / "src")
+    # Growth.
     assert "`mini start demo` adds it" in mini.refusal("kill demo-1")
     with socket.create_server(("127.0.0.1", 0)) as taken:
         assert "is taken" in mini.refusal(f"up -d rabbit --strict-ports --port rabbit={taken.getsockname()[1]}")
@@ -34,7 +32,9 @@ def test_a_lab_grows_is_found_from_below_and_ends_with_its_folder(mini, tmp_path
     assert list(rows) == ["redis", "demo-1", "demo-2", "demo-3"]
     assert mini.rows("up -d redis demo") == rows
 
-    # Several names, and what the verbs refuse.
+    # Several names, and what the verbs refuse, from a folder below.
+    (tmp_path / "src").mkdir()
+    monkeypatch.chdir(tmp_path / "src")
     assert "no server is called 'demo-4'" in mini.refusal("kill demo-1 demo-4")
     assert [row["killed"] for row in mini.rows("kill demo-1 demo-3").values()] == [False, True, False, True]
     assert mini("status").count("killed") == 2
