@@ -6,12 +6,14 @@ from pathlib import Path
 from lab.processes.child import our_program
 from lab.processes.lb import http_status
 
+PATIENT = "\n[server]\nstore_timeout_ms = 500  # all servers share this machine, so Redis may answer late\n"
+
 
 def ratelimit_command(port: int, directory: Path, redis_port: int) -> list[str]:
     """Return the command of the limiter, which counts in miniredis.  Example rules are written if there are none."""
     rules = directory / "rules.toml"
     if not rules.exists():
-        rules.write_text(resources.files("ratelimit").joinpath("example.toml").read_text())
+        rules.write_text(resources.files("ratelimit").joinpath("example.toml").read_text() + PATIENT)
     options = ("--port", str(port), "--store", f"redis://127.0.0.1:{redis_port}")
     return our_program("cli.main", "ratelimit", "start", str(rules), *options)
 
