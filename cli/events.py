@@ -25,15 +25,15 @@ from lab.up.events import SUPERVISOR, Event, Logs
 @click.option("--json", "as_json", is_flag=True, help="Print a JSON object for each, with its kind and source line.")
 def events(names: tuple[str, ...], data: Path, follow: bool, lines: int | None, as_json: bool) -> None:
     """Tell what has happened to the named servers, or to all, in order of time."""
-    logs, today = Logs(log_folder(data, names, follow)), datetime.now().date()
-    day = today
+    logs, day, width = Logs(log_folder(data, names, follow)), datetime.now().date(), len("kafka-1")
     with suppress(KeyboardInterrupt):
         while True:
             news = [event for event in logs.new_events() if concerns(event, names)]
+            width = max([width, *(len(event.node) for event in news)])
             for event in news if lines is None else news[max(len(news) - lines, 0) :]:
                 if not as_json and day != (day := datetime.fromtimestamp(event.time).date()):
                     click.echo(f"On {day}:")
-                click.echo(json.dumps(event._asdict()) if as_json else told(event))
+                click.echo(json.dumps(event._asdict()) if as_json else told(event, width))
             if not follow:
                 return
             lines = None
@@ -46,9 +46,9 @@ def concerns(event: Event, names: Sequence[str]) -> bool:
     return not names or not processes_of(names).isdisjoint(nodes)
 
 
-def told(event: Event) -> str:
+def told(event: Event, name_width: int) -> str:
     """Return an event as lines within the width of a terminal.  What the user has done is bold."""
-    head = f"{datetime.fromtimestamp(event.time):%H:%M:%S.%f}"[:-4] + f"  {event.node:7}  "
+    head = f"{datetime.fromtimestamp(event.time):%H:%M:%S.%f}"[:-4] + f"  {event.node:{name_width}}  "
     text = textwrap.fill(
         printable(event.text), WIDTH, initial_indent=head, subsequent_indent=" " * len(head), break_on_hyphens=False
     )

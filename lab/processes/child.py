@@ -229,7 +229,11 @@ def free_ports(preferred: int, count: int, host: str = "127.0.0.1") -> int:
     """Return the first of `count` consecutive free ports, from `preferred` on or anywhere for 0.  Raises ChildError."""
     for _ in range(100):
         first = free_port(preferred, host)
-        if all(free_port(port, host) == port for port in range(first + 1, min(first + count, 65536))):
+        others = range(first + 1, min(first + count, 65536))
+        if all(free_port(port, host) == port for port in others):
+            for port in () if preferred else others:  # or the kernel might give one of them to a relay
+                with suppress(OSError), socket.create_server((host, port)) as probe:
+                    _hold_back(probe)
             return first
         preferred = first + 1 if preferred else 0
     raise ChildError(f"{host} has no {count} neighbouring ports free")

@@ -79,6 +79,8 @@ def cut(lab: Lab, members: Sequence[Member]) -> list[str]:
         rest = [member for member in lab.members_of(server.name) if member not in nodes]
         if server.plays_faults:
             others = "all clients, lb among them"
+        elif len(rest) > 4:
+            others = f"the rest of {server.name}"
         else:
             others = _names(rest) if rest else "each other"
         lab.log.info("Cut %s off from %s", _names(nodes), others, extra={"event": "cut"})

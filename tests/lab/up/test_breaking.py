@@ -1,4 +1,4 @@
-"""Breaking a lab by hand, as docs/breaking.md tells it."""
+"""Breaking a lab by hand.  The store that is cut in two is in docs/breaking.md, which tests/test_tours.py follows."""
 
 import shutil
 import time
@@ -13,29 +13,6 @@ PATIENCE_S = 60
 
 def wait_until_sees(row, names):
     until(lambda: (stats := stats_at(row["port"])) and stats["ring_stable"] and stats["up"] == names, PATIENCE_S)
-
-
-def test_a_store_that_is_cut_in_two_takes_writes_on_both_sides_and_keeps_both(mini):
-    rows = mini.rows("up -d kv --port kv=0")
-    wait_until_sees(rows["kv-1"], list(rows))
-    mini("kv props carts allow_mult=true")
-    assert mini("cut kv-1 kv-2") == "kv-1 and kv-2: cut off from kv-3, kv-4 and kv-5\n"
-    assert mini("ps").count("running, cut off") == 2
-    wait_until_sees(rows["kv-1"], ["kv-1", "kv-2"])
-    wait_until_sees(rows["kv-5"], ["kv-3", "kv-4", "kv-5"])
-
-    mini("kv put carts ann milk --node kv-1")
-    mini("kv put carts ann tea --node kv-5")
-    assert [mini(f"kv get carts ann --node {node}") for node in ("kv-2", "kv-4")] == ["milk\n", "tea\n"]
-    assert "stands in for" in mini("kv inspect carts ann")
-
-    assert mini("heal") == "kv-1 and kv-2: healed\n"
-    until(lambda: {"hint delivered", "siblings"} <= {event["kind"] for event in mini.events("kv")}, PATIENCE_S)
-    until(lambda: sorted(mini("kv get carts ann --node kv-4").split()) == ["milk", "tea"], PATIENCE_S)
-    kinds = [event["kind"] for event in mini.events("kv")]
-    after_the_cut = kinds[kinds.index("cut") :]
-    assert after_the_cut.index("down") < after_the_cut.index("healed") < after_the_cut.index("hint delivered")
-    assert max(map(len, mini("events").splitlines())) <= 80
 
 
 def test_an_added_node_has_relays_is_remembered_and_a_copy_of_the_lab_stays_apart(mini, tmp_path):

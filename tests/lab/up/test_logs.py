@@ -25,7 +25,7 @@ def test_logs_are_merged_by_time_and_a_traceback_stays_behind_its_line(mini, log
 
 def test_events_of_a_node_include_what_was_done_to_it_and_cannot_command_the_terminal(mini, logs):
     (logs / "kv-1.log").write_text(line(1, "no event") + line(3, "saw \x1b[2J", "siblings"))
-    (logs / "kv-2.log").write_text(line(4, "suspects kv-1", "suspected"))
+    (logs / "kv-2.log").write_text(line(4, "suspects kv-1 " * 9, "suspected"))
     (logs / "lab.log").write_text(line(2, "Paused kv-1 and kv-3", "paused") + line(5, "Paused kv-12", "paused"))
     assert mini("events kv-1").splitlines() == [
         "On 2020-01-02:",
@@ -33,6 +33,7 @@ def test_events_of_a_node_include_what_was_done_to_it_and_cannot_command_the_ter
         "10:00:03.00  kv-1     saw \\x1b[2J",
     ]
     assert [event["node"] for event in mini.events("kv -n 2")] == ["kv-2", "lab"]
+    assert 70 < max(map(len, mini("events").splitlines())) <= 80
 
 
 def test_a_full_log_is_emptied_and_its_readers_miss_nothing(logs, monkeypatch):
