@@ -115,13 +115,13 @@ TABLE = (
         "redis-ha",
         "a Redis master, two replicas, and three sentinels that promote one",
         None,
-        port=6390,
-        connect="redis-cli -p {port} role   the nodes 4 to 6 are the sentinels",
+        port=6400,
+        connect="redis-cli -p {port} role   the sentinels call the master `mymaster`",
         nodes=6,
-        node_names=tuple(f"redis-ha-{number}" for number in range(1, 7)),
+        node_names=("ha-1", "ha-2", "ha-3", "sentinel-1", "sentinel-2", "sentinel-3"),
         linked=True,
         by_default=False,
-        modules=("cli.redis", "uvloop", "miniredis.main"),
+        modules=("cli.redis", "uvloop", "miniredis.main", "miniredis.sentinel.main"),
     ),
 )
 

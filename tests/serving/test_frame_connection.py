@@ -113,7 +113,8 @@ async def test_held_frames_wait_and_go_on(hold_at):
         _, writer, served = await service.dial()
         served.hold_at = hold_at
         writer.write(b"".join(STREAM))
-        await until(lambda: served.held)
+        await until(lambda: len(served.frames) >= hold_at)  # on a busy machine, the end of a turn holds it earlier
+        assert served.held
         assert served.frames == STREAM[:hold_at]
         served.resume("blocked")
         await until(lambda: len(served.frames) == len(STREAM))
