@@ -70,6 +70,17 @@ def redis(quick: bool, rounds: int | None, json_file: Path | None) -> None:
     show_and_save(benchmark, benchmark.run(replace(size, rounds=rounds or size.rounds), note), json_file)
 
 
+@bench.command("redis-replication", context_settings={"show_default": True})
+@rounds_option(3)
+@click.option("--requests", default=50_000, type=COUNT, help="SETs without a pipeline; five times as many with one.")
+@click.option("--keys", default=1_000_000, type=COUNT, help="The keys that are copied, and loaded at a start.")
+def redis_replication(rounds: int, requests: int, keys: int) -> None:
+    """Measure what a replica costs miniredis and redis-server, and time a full copy and a start."""
+    from lab.bench.redis import replication as benchmark
+
+    show(benchmark.run(rounds, requests, keys, note))
+
+
 @bench.command()
 @click.option("--quick", is_flag=True, help=ROUGH)
 @click.option("--rounds", type=COUNT, help="How often each server is measured after its warm-up (3).")

@@ -32,6 +32,8 @@ if TYPE_CHECKING:
 Value = Any
 Kind = TypeVar("Kind")
 
+RESERVED_AT_ONCE = 5_000  # keys for which buckets are made in one step
+
 
 class Database:
     """The keyspace of one SELECT number."""
@@ -226,6 +228,14 @@ class Database:
         if engine.notifying:
             engine.notify("new", key, self.index)
 
+    def reserve(self, count: int) -> Iterator[None]:
+        """Prepare for `count` keys, a part at each `next`.  Splitting is cheap while there is nothing to move."""
+        if count > SPLIT_KEYS and not self.shards:
+            self._split()
+        for part in range(RESERVED_AT_ONCE, count, RESERVED_AT_ONCE):
+            self.keys.reserve(part)
+            yield
+
     def _split(self) -> None:
         """Move all keys into shards."""
         self.shards = shards = [Shard() for _ in range(SHARDS)]
@@ -237,14 +247,20 @@ class Database:
     def store_strings(self, pairs: Sequence[bytes]) -> None:
         """Store alternating keys and values, for MSET.  This equals `store` and `changed` for each, but is faster."""
         engine = self.engine
-        shards, stamp = self.shards, engine.first_stamp
-        words = iter(pairs)
         observed = engine.weighing or engine.notifying or engine.counting_uses or engine.tracked
         if observed or self.expiring.count or self.watchers or self.blocked:
+            words = iter(pairs)
             for key in words:
                 self.store(key, next(words))
                 self.changed(key, "set")
             return
+        self.put_quietly(pairs)
+        engine.dirty += len(pairs) // 2
+
+    def put_quietly(self, pairs: Sequence[Any]) -> None:
+        """Put alternating keys and values in, and tell nobody.  None of the keys may have a time to live."""
+        shards, stamp = self.shards, self.engine.first_stamp
+        words = iter(pairs)
         for key in words:
             shard = shards[hash_bytes(key)[0]] if shards else self
             if key not in shard.values:
@@ -253,7 +269,6 @@ class Database:
             shard.touched[key] = stamp
         if not shards and self.keys.count > SPLIT_KEYS:
             self._split()
-        engine.dirty += len(pairs) // 2
 
     def delete(self, key: bytes) -> bool:
         """Remove `key`, and return whether it existed.  The caller reports the change."""

@@ -163,7 +163,7 @@ class Engine:
         settings.on_change(self.take_settings)
         settings.on_change(lambda _: self.tracking.shrink(), "tracking-table-max-keys")
         settings.on_change(lambda _: self.eviction.configure(), "maxmemory", "maxmemory-policy")
-        settings.on_change(lambda _: self.replication.take_settings())
+        settings.on_change(lambda _: self.replication.judge())
         self.replication.start_as_configured()
 
     @cached_property
@@ -266,9 +266,8 @@ class Engine:
 
     def propagate_to_replicas(self, database: int, request: Request) -> None:
         """Queue `request` for the replicas alone.  It changes no data, so the log does not need it."""
-        if self.replicate_to is not None:
-            self.pending.append((database, request))
-            self.restrict(len(self.pending) - 1, TO_REPLICAS)
+        self.pending.append((database, request))
+        self.restrict(len(self.pending) - 1, TO_REPLICAS)
 
     def restrict(self, first: int, targets: int) -> None:
         """Let the pending commands from the place `first` on go only to `targets`."""

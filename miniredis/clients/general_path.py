@@ -120,7 +120,7 @@ def _check(session: Session, command: Command | None, request: Request) -> None:
     # Does the present state of the server and the session allow it?
     if engine.guards:
         engine.check_memory_and_disk(session, command)
-    if engine.guards or engine.replication.replica is not None:
+    if engine.replication.may_refuse:
         engine.replication.check(session.flags_of(command))
     if session.protocol == 2 and session.subscriptions and command.name not in IN_SUBSCRIPTION:
         raise RedisError(

@@ -31,7 +31,7 @@ def _offset(db: Database, text: bytes, width: int = 0) -> int:
     offset = parse_integer(text[scaled:])
     if offset is not None and scaled:
         offset *= width
-    if offset is None or offset < 0 or offset >> 3 >= db.engine.settings.proto_max_bulk_len:
+    if offset is None or offset < 0 or (offset >> 3 >= db.engine.settings.proto_max_bulk_len and not db.engine.obeying):
         raise RedisError("ERR bit offset is not an integer or out of range")
     return offset
 

@@ -158,7 +158,7 @@ def memory_stats(session: Session) -> dict[str, Any]:
         "peak.allocated": use.peak,
         "total.allocated": use.data,
         "startup.allocated": 0,
-        "replication.backlog": 0,
+        "replication.backlog": len(engine.replication.history.backlog),
         "clients.slaves": 0,
         "clients.normal": use.clients,
         "cluster.links": 0,

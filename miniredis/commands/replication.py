@@ -95,8 +95,8 @@ def replconf(session: Session, *words: bytes) -> Any:
                 replication.master.acknowledge(_introduction(session), offset, durable)
             return NO_REPLY
         if option == b"getack":
-            if replication.replica is not None and replication.replica.state == CONNECTED:
-                replication.replica.acknowledge()
+            if replication.replica is not None:
+                replication.replica.is_asked = True
             return NO_REPLY
         _introduce(_introduction(session), option, value)
     return OK

@@ -226,7 +226,7 @@ def changeable(db: Database, key: bytes, value: bytes | bytearray) -> bytearray:
 
 
 def check_length(db: Database, size: int) -> None:
-    if size > db.engine.settings.proto_max_bulk_len:
+    if size > db.engine.settings.proto_max_bulk_len and not db.engine.obeying:
         raise StringTooLong
 
 

@@ -53,6 +53,11 @@ class Buckets:
         if self.count > self._full:
             self._split_next()
 
+    def reserve(self, count: int) -> None:
+        """Make buckets for `count` keys that are about to come."""
+        while self._full < count:
+            self._split_next()
+
     def discard(self, key: bytes) -> None:
         digest = xxh3_64_intdigest(key, self._seed)
         index = digest & self._mask

@@ -11,14 +11,14 @@ on.
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from miniredis import REDIS_VERSION
 from miniredis.errors import RedisError
 from miniredis.persistence.rdb_format import Position, RdbError
-from miniredis.persistence.rdb_reader import Aux, Entry, LibraryCode, Notice, RdbReader, TableSizes
+from miniredis.persistence.rdb_reader import Aux, Entry, LibraryCode, Notice, RdbReader, Strings, TableSizes
 from miniredis.persistence.rdb_writer import Encoding, Keyspace, aux_fields, write
 from miniredis.persistence.snapshotter import Progress
 
@@ -77,9 +77,10 @@ def _keyspace(database: Database, progress: Progress) -> Keyspace:
 
 
 def _counted(database: Database, progress: Progress) -> Iterator[tuple[bytes, Any, int | None]]:
-    for entry in database.items():
-        progress.keys += 1
-        yield entry
+    """Yield the entries of `database`, and count them shard by shard."""
+    for shard in database.all_shards:
+        yield from zip(shard.values, shard.values.values(), map(shard.expires.get, shard.values), strict=True)
+        progress.keys += len(shard.values)
 
 
 class Loading:
@@ -109,6 +110,7 @@ class Loading:
         self.keys_expired = 0  # skipped because they had expired
         self.notices: list[str] = []  # lines for the log
         self._databases, self._functions = beside or (engine.databases, engine.functions)
+        self._is_merging = any(self._databases)
         self._weighs = beside is None
         self._aux: dict[bytes, bytes] = {}
 
@@ -127,15 +129,21 @@ class Loading:
         return self.reader.position
 
     def steps(self) -> Iterator[None]:
-        """Load one key, or a part of a large one, at each `next`.  Raises RdbError, and keeps what was loaded."""
+        """Load some keys, or a part of a large one, at each `next`.  Raises RdbError, and keeps what was loaded."""
         databases, now_ms = self._databases, self.engine.now_ms
-        for event in self.reader.events():
+        for event in self.reader.events(runs=not (self.replace or self._is_merging)):
             if type(event) is Entry:
                 expires_at_ms = event.expires_at_ms
                 if expires_at_ms is not None and expires_at_ms < now_ms and not self.keep_expired:
                     self.keys_expired += 1
                 else:
                     self._store(databases[event.database], event)
+            elif type(event) is Strings:
+                self._put(databases[event.database], event.pairs)
+            elif type(event) is TableSizes:
+                # The numbers may be damaged, but a key takes at least three bytes.  Keys that expire may be left out.
+                expected = min(event.keys - event.expiring, (self.reader.size or 0) // 3)
+                yield from databases[event.database].reserve(expected)
             elif type(event) is LibraryCode:
                 try:
                     self._functions.load(event.code, replace=self.replace)
@@ -149,12 +157,14 @@ class Loading:
             yield
 
     def _store(self, database: Database, entry: Entry) -> None:
+        """Put one key into `database`, with its time to live and its stamp."""
         key = entry.key
-        if key in database.values:
-            if not self.replace:
-                raise RdbError(f"database {entry.database} has the key {key[:100]!r} twice", self.position)
+        if self.replace:
             database.delete(key)
-        database.store(key, entry.value)
+        elif self._is_merging and key in database.values:  # the key that is there must stay as it is
+            raise RdbError(f"database {database.index} has the key {key[:100]!r} twice", self.position)
+        self._put(database, (key, entry.value))
+        database.wake(key)
         if entry.expires_at_ms is not None:
             database.set_expiry(key, entry.expires_at_ms)
         eviction = self.engine.eviction
@@ -162,6 +172,15 @@ class Loading:
             database.touched[key] = eviction.stamp_of_frequency(entry.frequency)
         elif entry.idle_seconds is not None and not eviction.frequency:
             database.touched[key] = eviction.stamp_of_idle(entry.idle_seconds)
+
+    def _put(self, database: Database, pairs: Sequence[Any]) -> None:
+        """Put alternating keys and values into `database`.  Raises RdbError if one of the keys is there already."""
+        count, before = len(pairs) // 2, database.keys.count
+        database.put_quietly(pairs)
+        if database.keys.count != before + count:
+            which = "the key" if count == 1 else "one of the keys after"
+            raise RdbError(f"database {database.index} has {which} {pairs[0][:100]!r} twice", self.position)
         if self.engine.weighing and self._weighs:
-            self.engine.weigh(database, key)
-        self.keys_loaded += 1
+            for key in pairs[::2]:
+                self.engine.weigh(database, key)
+        self.keys_loaded += count

@@ -31,6 +31,7 @@ from miniredis.persistence.rdb_streams import read_stream
 from miniredis.persistence.rdb_values import make_hash, make_list, make_set, make_sorted_set
 
 STEP = 1024  # elements of one collection between two pauses
+RUN_BYTES = 4096  # of the file in one `Strings`
 
 _DOUBLE = struct.Struct("<d")
 
@@ -44,6 +45,13 @@ class Entry(NamedTuple):
     expires_at_ms: int | None
     idle_seconds: int | None
     frequency: int | None
+
+
+class Strings(NamedTuple):
+    """Many keys that hold strings and do not expire: a key, its value, the next key, and so on."""
+
+    database: int
+    pairs: list[bytes]
 
 
 class Aux(NamedTuple):
@@ -73,7 +81,7 @@ class TableSizes(NamedTuple):
     expiring: int
 
 
-Event = Entry | Aux | LibraryCode | Notice | TableSizes | None
+Event = Entry | Strings | Aux | LibraryCode | Notice | TableSizes | None
 """What the reader yields.  None is only a pause."""
 
 Steps = Generator[None, None, Any]
@@ -105,6 +113,7 @@ class RdbReader:
         self._limits = limits
         self.databases = databases
         self._verify = verify
+        self.size = size
         self.version = 0
 
     @classmethod
@@ -127,8 +136,11 @@ class RdbReader:
         """How far the file has been read.  Once `events` has ended, this is the end of the checksum."""
         return self._source.position
 
-    def events(self) -> Iterator[Event]:
-        """Yield the contents of the file in order.  Raises RdbError, or RdbRefused for valid but unsupported content."""
+    def events(self, runs: bool = False) -> Iterator[Event]:
+        """Yield the contents of the file in order.  Raises RdbError, or RdbRefused for valid but unsupported content.
+
+        runs  many plain keys may come as one `Strings`, which is faster than an `Entry` for each
+        """
         source, limits = self._source, self._limits
         self._read_header()
         database = 0
@@ -141,6 +153,8 @@ class RdbReader:
                 key, value = source.string(), source.string()
                 yield Entry(database, key, value, expires_at_ms, idle_seconds, frequency)
                 expires_at_ms = idle_seconds = frequency = None
+                while runs and (pairs := source.plain_strings(RUN_BYTES)):
+                    yield Strings(database, pairs)
             # These four opcodes describe the next key.
             elif kind == rdb.EXPIRES_MS:
                 expires_at_ms = int.from_bytes(source.take(8), "little", signed=True)

@@ -15,6 +15,7 @@ from miniredis.persistence.damage import Damaged
 from miniredis.persistence.rdb_format import RdbError
 
 CHUNK = 256 * 1024  # bytes read at once
+SHORT_MAX = 0x3F  # the longest string whose length takes one byte
 
 
 class Source:
@@ -90,11 +91,36 @@ class Source:
             return int.from_bytes(self.take(8), "big")
         raise RdbError(f"{first:#04x} is not a length", self.position - 1)
 
+    def plain_strings(self, most_bytes: int) -> list[bytes]:
+        """Read the next keys as long as they are short, hold strings and do not expire.  Return keys and values in turn.
+
+        Most keys of a large file are of this kind.  This loop reads them several times faster than `string` would.
+        """
+        found: list[bytes] = []
+        data, at = self._data, self._at
+        end = min(at + most_bytes, len(data) - 2 * SHORT_MAX - 3)
+        while at < end and data[at] == rdb.STRING and (size := data[at + 1]) <= SHORT_MAX:
+            middle = at + 2 + size
+            found.append(data[at + 2 : middle])
+            if (size := data[middle]) <= SHORT_MAX:
+                at = middle + 1 + size
+                found.append(data[middle + 1 : at])
+            else:
+                self._at = middle
+                found.append(self.string())
+                if self._data is not data:  # it has read on in the file
+                    return found
+                at = self._at
+        self._at = at
+        return found
+
     def string(self) -> bytes:
         """Read a string in any of its encodings.  Raises RdbError."""
+        data, at = self._data, self._at
+        if at + SHORT_MAX < len(data) and (size := data[at]) <= SHORT_MAX:  # the usual case, without further calls
+            self._at = end = at + 1 + size
+            return data[at + 1 : end]
         first = self.byte()
-        if first < 0x40:
-            return self.take(first)
         if first < 0xC0:
             self._at -= 1
             return self.take(self.length())

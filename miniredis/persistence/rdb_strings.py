@@ -8,6 +8,7 @@ COMPRESSED_FROM = 21  # bytes; as in Redis, shorter strings are not worth compre
 INTEGER_LONGEST = 11  # "-2147483648"
 
 _INTEGERS = ((rdb.INT8, 1), (rdb.INT16, 2), (rdb.INT32, 4))
+_SHORT_LENGTHS = [b"%c" % size for size in range(COMPRESSED_FROM)]
 
 
 def length(number: int) -> bytes:
@@ -24,12 +25,12 @@ def length(number: int) -> bytes:
 def string(text: bytes | bytearray, compress: bool = True) -> bytes:
     """Encode `text` in its shortest form: as an integer, compressed, or unchanged."""
     size = len(text)
-    if size <= INTEGER_LONGEST:
-        if size and text[0] < 0x3A and (number := parse_integer(text)) is not None:
+    if size < COMPRESSED_FROM:
+        if 0 < size <= INTEGER_LONGEST and text[0] < 0x3A and (number := parse_integer(text)) is not None:
             for code, width in _INTEGERS:
                 if -(1 << 8 * width - 1) <= number < 1 << 8 * width - 1:
                     return b"%c%b" % (code, number.to_bytes(width, "little", signed=True))
-        return b"%c%b" % (size, bytes(text))
-    if compress and size >= COMPRESSED_FROM and (packed := lzf.compress(text)) is not None:
+        return _SHORT_LENGTHS[size] + text
+    if compress and (packed := lzf.compress(text)) is not None:
         return b"%c%b%b%b" % (rdb.LZF, length(len(packed)), length(size), packed)
     return length(size) + text

@@ -232,7 +232,7 @@ class Master:
         replica.state = ONLINE
         self._event("replica-connected", "sends its changes to replica %s from now on", replica.name)
         self.flush()
-        self.judge_writes()
+        self.engine.replication.judge()
 
     # -- a replica leaves -----------------------------------------------------------------------------------------
 
@@ -249,7 +249,7 @@ class Master:
             self.engine.persistence.cancel_copy()
         if not replica.session.closing:
             replica.session.close(reason)
-        self.judge_writes()
+        self.engine.replication.judge()
 
     def drop_all(self, reason: str) -> None:
         for replica in list(self.replicas):
@@ -266,7 +266,7 @@ class Master:
         """Note that `replica` has applied the stream up to `offset`, and has it on its disk up to `fsynced`."""
         replica.acknowledged, replica.fsynced = max(replica.acknowledged, offset), max(replica.fsynced, fsynced)
         self.hear(replica)
-        self.judge_writes()
+        self.engine.replication.judge()
         self.end_waits()
 
     def online(self) -> list[ConnectedReplica]:
@@ -280,12 +280,10 @@ class Master:
         """Count the replicas that were heard within `min-replicas-max-lag`."""
         return sum(self.lag_s(replica) <= self.settings.min_replicas_max_lag for replica in self.online())
 
-    def judge_writes(self) -> None:
-        """Refuse writes while there are fewer good replicas than `min-replicas-to-write`, and allow them otherwise."""
-        engine, settings = self.engine, self.settings
-        asked = settings.min_replicas_to_write and settings.min_replicas_max_lag and engine.replication.is_master
-        too_few = asked and self.good_replicas() < settings.min_replicas_to_write
-        (engine.guards.add if too_few else engine.guards.discard)("too few replicas")
+    def has_too_few(self) -> bool:
+        """Return whether there are fewer good replicas than `min-replicas-to-write`."""
+        wanted = self.settings.min_replicas_to_write if self.settings.min_replicas_max_lag else 0
+        return bool(wanted and self.good_replicas() < wanted)
 
     def wait(self, session: Session, wait: Wait, is_over: Callable[[], bool]) -> Wait:
         """Return `wait`, which will end as soon as `is_over()`.  All replicas are asked to acknowledge at once."""
@@ -327,7 +325,7 @@ class Master:
             self.engine.replicate_to = None
         self._begin_copy()
         self.flush()
-        self.judge_writes()
+        self.engine.replication.judge()
         self.end_waits()
 
     def _reason_to_drop(self, replica: ConnectedReplica, now_s: float) -> str | None:

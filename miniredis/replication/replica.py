@@ -66,9 +66,12 @@ class Replica:
         self.copy: FullCopy | None = None  # while a snapshot arrives or is loaded
         self.heard_s = self._acknowledged_s = self._next_attempt_s = self.now_s()
         self.down_since_s: float | None = None  # None until the link has been up
+        self.is_asked = False  # the master has sent GETACK, and waits for an acknowledgement
         self._connecting: Timer | None = None
         self._conversation: Steps | None = None
         self._input = bytearray()
+        self._transaction: list[Request] = []  # from MULTI on, until EXEC comes
+        self._transaction_bytes = 0
         self._failure = ""  # the last one in the log
         self._fsynced = -1  # the offset that is durable in the append-only file
         self._unsynced: deque[tuple[int, int]] = deque(maxlen=1000)  # (offset in the log, offset in the stream)
@@ -112,7 +115,9 @@ class Replica:
         if self._conversation is None or self.session is None or self.session.blocked or self.session.closing:
             return
         try:
-            next(self._conversation, None)
+            next(self._conversation)
+        except StopIteration:  # it never ends by itself, so a bug has ended it
+            self.lose("internal error")
         except LinkError as error:
             self.lose(str(error))
         except (RdbError, OSError) as error:
@@ -141,7 +146,7 @@ class Replica:
             self.session.close("the link to the master has ended")
         self.state = CONNECT
         self.session = self.copy = self._connecting = self._conversation = None
-        self._input = bytearray()
+        self._input, self._transaction, self._transaction_bytes = bytearray(), [], 0
 
     # -- the conversation -----------------------------------------------------------------------------------------
 
@@ -223,73 +228,76 @@ class Replica:
             raise LinkError(f"the master sends {header!r} instead of a snapshot")
 
     def _follow(self, session: Session) -> Steps:
-        """Apply the stream.  A transaction is applied and counted only when its EXEC has come."""
-        engine = self.engine
+        """Apply the stream, and add the applied bytes to the history.  A transaction waits until its EXEC has come."""
+        engine, history = self.engine, self.history
         reader = RequestReader(bulk_max=INT64_MAX)
-        unit: list[Request] = []
-        in_transaction = False
-        while reader.error is None:
-            yield from self._respect_pause(session)
-            engine.refresh_time()
-            session.last_used_ms = engine.now_ms
-            for request in reader.receive(self._take(len(self._input))):
-                unit.append(request)
-                if len(request) == 1:
-                    name = request[0].upper()
-                    in_transaction = name == b"MULTI" or (in_transaction and name != b"EXEC")
-                if not in_transaction:
-                    self._apply(session, unit)
-                    unit.clear()
-                    if session.closing:
-                        return
-            if reader.error is None:
+        unapplied = bytearray()  # the bytes of an open transaction and of an unfinished command
+        while True:
+            while engine.pause.what is not None:  # the data must not change during CLIENT PAUSE
+                engine.pause.hold(session)
                 yield
-        raise LinkError(f"the stream is damaged: {reader.error}")
-
-    def _respect_pause(self, session: Session) -> Steps:
-        while self.engine.pause.what is not None:  # the data must not change during CLIENT PAUSE
-            self.engine.pause.hold(session)
+            data = self._take(len(self._input))
+            unapplied += data
+            try:
+                self._apply(session, reader.receive(data))
+                if reader.error is not None:
+                    raise LinkError(f"the stream is damaged: {reader.error}")
+            except Exception:
+                history.end()  # only a part of these bytes was applied, so no offset describes the data
+                engine.replication.master.drop_all("its master needs a full copy")
+                raise
+            applied = len(unapplied) - self._transaction_bytes - reader.buffered
+            history.backlog += unapplied[:applied]
+            history.database = session.database.index
+            del unapplied[:applied]
+            if self.is_asked:
+                self.acknowledge()
             yield
 
-    def _apply(self, session: Session, unit: list[Request]) -> None:
-        """Run one command, or the commands between MULTI and EXEC.  Then add the unit to the history."""
-        engine, history = self.engine, self.history
-        engine.obeying = True
-        try:
-            for request in unit if len(unit) == 1 else unit[1:-1]:
-                self._run(session, request)
-        except LinkError:
-            history.end()  # a part of the unit may have run, so no offset describes the data
-            engine.replication.master.drop_all("this server needs a full copy")
-            raise
-        finally:
-            engine.obeying = False
-        for request in unit:
-            history.backlog += encode(request)
-        history.database = session.database.index
-        engine.end_unit()
+    def _apply(self, session: Session, requests: list[Request]) -> None:
+        """Run `requests`.  Those between MULTI and EXEC run together, as one unit."""
+        engine, transaction = self.engine, self._transaction
+        engine.refresh_time()
+        session.last_used_ms = engine.now_ms
+        for request in requests:
+            name = request[0].upper() if len(request) == 1 else b""
+            if name == b"EXEC":
+                for queued in transaction[1:]:
+                    self._obey(session, queued)
+                transaction.clear()
+                self._transaction_bytes = 0
+            elif transaction or name == b"MULTI":
+                transaction.append(request)
+                self._transaction_bytes += len(encode(request))
+            else:
+                self._obey(session, request)
+            if engine.pending or engine.ready:
+                engine.end_unit()
 
-    def _run(self, session: Session, request: Request) -> None:
+    def _obey(self, session: Session, request: Request) -> None:
         """Run a command of the master.  As in Redis, a failure is only logged.  A failed SELECT raises LinkError."""
-        command = self.engine.commands.get(request[0])
+        engine = self.engine
+        command = engine.commands.get(request[0])
         if command is None or command.subcommands:
-            command = find(request, self.engine.commands) or find(request)
-        if command is None or command.handler is None or not command.accepts(len(request)):
+            command = find(request, engine.commands) or find(request)
+        if command is None or not command.fewest <= len(request) <= command.most:
             reply = RedisError("ERR unknown command, or wrong number of arguments")
         else:
             session.last_command = command.name
+            engine.obeying = True
             reply = session.carry_out(command, request)
+            engine.obeying = False
         if isinstance(reply, RedisError):
             if request[0].upper() == b"SELECT":
                 raise LinkError("the master uses more databases than this replica has")
-            self.engine.stats.unexpected_errors += 1
+            engine.stats.unexpected_errors += 1
             logger.error("the master's %r failed here, so the data may differ: %s", printed(request[0]), reply.text)
 
     # -- acknowledgements -----------------------------------------------------------------------------------------
 
     def acknowledge(self) -> None:
         """Tell the master up to which offset the stream is applied, and up to which it is in the durable log."""
-        self._acknowledged_s = self.now_s()
+        self._acknowledged_s, self.is_asked = self.now_s(), False
         words = [b"REPLCONF", b"ACK", b"%d" % self.history.offset]
         if self.settings.appendonly:
             if not self._unsynced or self._unsynced[-1][1] < self.history.offset:

@@ -45,6 +45,7 @@ class Replication:
         self.history = History(engine.random)
         self.master = Master(engine, self.history)
         self.replica: Replica | None = None
+        self.may_refuse = False  # whether `check` is needed at all
         self.dial: Callable[[Replica], Timer] | None = None  # set by the server: begin to connect to the master
         self.own_keys: dict[tuple[Database, bytes], None] = {}  # what clients have written to a writable replica
 
@@ -91,14 +92,14 @@ class Replication:
         self.own_keys.clear()
         self.settings.replicaof = (replica.host, str(replica.port)) if replica else ()  # for CONFIG REWRITE
         self.engine.acl.choose_paths()
-        self.take_settings()
+        self.judge()
 
     def start_as_configured(self) -> None:
         """Take the role that the setting `replicaof` names.  This happens before the data is loaded."""
         if self.settings.replicaof:
             host, port = self.settings.replicaof
             self._take_role(Replica(self.engine, host, int(port)))
-        self.take_settings()
+        self.judge()
 
     def stop(self) -> None:
         """Hang up on the master for good, because the server is stopping."""
@@ -126,11 +127,14 @@ class Replication:
 
     # -- what is refused ------------------------------------------------------------------------------------------
 
-    def take_settings(self) -> None:
-        """Decide again whether commands must be checked with `check`.  Writes on a replica always are."""
-        self.master.judge_writes()
-        refuses_reads = self.replica is not None and not self.settings.replica_serve_stale_data
-        (self.engine.guards.add if refuses_reads else self.engine.guards.discard)("no stale data")
+    def judge(self) -> None:
+        """Decide again which commands `check` must see, after a change of the role, the settings or the replicas."""
+        guards = self.engine.guards
+        guarded = self.master.has_too_few() if self.is_master else not self.settings.replica_serve_stale_data
+        (guards.add if guarded else guards.discard)("replication")
+        self.may_refuse = (
+            guarded or not self.is_master
+        )  # on a replica, writes take the general path even without a guard
 
     def check(self, flags: Flag) -> None:
         """Raise RedisError if a client may not run a command with these `flags` now."""
@@ -143,7 +147,7 @@ class Replication:
         """Raise RedisError if this is a read-only replica, or a master with too few replicas."""
         if self.replica is not None and self.settings.replica_read_only:
             raise RedisError(READONLY)
-        if "too few replicas" in self.engine.guards:
+        if self.replica is None and self.may_refuse:
             raise RedisError(NOREPLICAS)
 
     @property

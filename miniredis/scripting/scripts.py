@@ -174,7 +174,7 @@ class Scripts:
         self.memory_full = "maxmemory" in engine.guards and engine.eviction.full
         if script.declared is not None:
             self._check_declared(script.declared, read_only)
-        elif not engine.replaying:
+        elif engine.replication.may_refuse and not engine.replaying:
             engine.replication.check(Flag(0))
         self.caller = caller
         session.database, session.account = caller.database, caller.account
@@ -204,7 +204,7 @@ class Scripts:
             return
         if self.engine.write_error is not None:
             raise RedisError(self.engine.write_error)
-        if not self.engine.replaying:
+        if self.engine.replication.may_refuse and not self.engine.replaying:
             self.engine.replication.check_write()
         if read_only:
             raise RedisError("ERR Can not execute a script with write flag using *_ro command.")
@@ -321,15 +321,16 @@ class Scripts:
             raise RedisError("ERR This Redis command is not allowed from script")
         if not self.engine.replaying:  # an old Redis logs and replicates scripts, which it has allowed before
             self.engine.acl.check(self.session, command, request)
-            if self.engine.replication.is_stale and not command.flags & Flag.STALE:
-                raise RedisError("ERR Can not execute the command on a stale replica")
+        role = self.engine.replication
+        if role.may_refuse and role.is_stale and not command.flags & Flag.STALE:
+            raise RedisError("ERR Can not execute the command on a stale replica")
         if changes and self.read_only:
             raise RedisError("ERR Write commands are not allowed from read-only scripts.")
         if not self.wrote:  # once it has written, a script is not stopped half way
             if command.writes and self.engine.write_error is not None:
                 raise RedisError(self.engine.write_error)
-            if command.writes and not self.engine.replaying:
-                self.engine.replication.check_write()
+            if role.may_refuse and command.writes and not self.engine.replaying:
+                role.check_write()
             if self.memory_full and grows:
                 raise OutOfMemory
             self.wrote = command.writes

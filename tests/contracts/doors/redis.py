@@ -115,6 +115,22 @@ def granted(action, user, loss, server):
         yield Use(works, partial(as_admin, server, loss), begin)
 
 
+@contextmanager
+def streamed(loss, server):
+    """The right of a replica to get every write."""
+
+    def works():
+        as_admin(server, "SET k hidden")
+        return b"hidden" in client.read_until(b"hidden")
+
+    as_admin(server, "FLUSHALL", "ACL SETUSER ann reset on >one +sync")
+    client = Client(server.port)
+    with client.socket:
+        client.send("AUTH ann one", "SYNC")
+        client.read_until(b"REDIS")
+        yield Use(works, partial(as_admin, server, loss))
+
+
 class WithAdmin(WithAclFile):
     """A server whose ACL file has an administrator, and gives the other users no rights."""
 
@@ -138,7 +154,11 @@ def grants_of(name, action):
 
 RIGHTS = Rights(
     WithAdmin,
-    {name: grant for each in ACTIONS.items() for name, grant in grants_of(*each).items()},
+    {name: grant for each in ACTIONS.items() for name, grant in grants_of(*each).items()}
+    | {
+        "replica: ACL DELUSER": partial(streamed, "ACL DELUSER ann"),
+        "replica: -sync": partial(streamed, "ACL SETUSER ann -sync"),
+    },
     kept={
         ("*: off", "*: resetpass >two", "*: requirepass"): (
             "a client that has logged in stays logged in when its user gets another password or is turned `off`"
@@ -149,7 +169,10 @@ RIGHTS = Rights(
             "tracking: resetkeys",
             "tracking: default*",
             "channel: -subscribe",
-        ): ("`MONITOR`, `CLIENT TRACKING` and a subscription go on when their user loses the command or the keys"),
+            "replica: -sync",
+        ): (
+            "`MONITOR`, `CLIENT TRACKING`, a subscription and a replica go on when their user loses the command or the keys"
+        ),
     },
 )
 

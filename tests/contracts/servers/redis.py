@@ -6,6 +6,7 @@ CONFIG REWRITE and ACL SAVE have no case in POWER, because they do not write to 
 import asyncio
 from contextlib import suppress
 from contextvars import Context
+from functools import partial
 
 import pytest
 
@@ -43,13 +44,17 @@ class WithLog(Subject):
 
     def build(self, host, request_stop):
         host.disk.mkdir(self.folder)
-        line = f"--bind * --protected-mode no --dir data --rdbcompression no --enable-debug-command yes {self.options}"
+        line = "--bind * --protected-mode no --dir data --rdbcompression no --enable-debug-command yes"
+        line += f" --repl-diskless-sync-delay 0 {self.options_of(host.name)}"
         settings = OPTIONS.load(read_arguments(line.split() + [""] * line.endswith("--save")).given)
         snapshotter = ChildSnapshotter(host.disk, asyncio.get_running_loop().call_later)
         server = Server(settings, clock=host.clock, random=host.random, disk=host.disk, snapshotter=snapshotter)
         server.use_host(EndedByClients(server))
         server.request_stop = request_stop
         return server
+
+    def options_of(self, name):
+        return self.options
 
     @property
     def engine(self):
@@ -59,12 +64,12 @@ class WithLog(Subject):
     def disk(self):
         return self.world.host("n1").disk
 
-    async def connect(self):
-        return Client(await asyncio.open_connection("n1", PORT))
+    async def connect(self, name="n1"):
+        return Client(await asyncio.open_connection(name, PORT))
 
-    async def send(self, *commands):
+    async def send(self, *commands, to="n1"):
         """Send commands as one pipeline, and return their replies.  A command is a tuple or a line.  Raises Refused."""
-        client = await self.connect()
+        client = await self.connect(to)
         try:
             replies = await client.pipeline(as_bytes(each.split() if type(each) is str else each) for each in commands)
         finally:
@@ -111,9 +116,9 @@ class WithSnapshots(WithLog):
     options = "--save 1 1"
     until_durable = ("SAVE",)
 
-    async def send(self, *commands):
+    async def send(self, *commands, to="n1"):
         await self.child_ends()  # or SAVE would be refused
-        return await super().send(*commands)
+        return await super().send(*commands, to=to)
 
     async def delete(self, numbers):
         """Delete as the text of MISCONF advises: that error refuses DEL too."""
@@ -124,6 +129,28 @@ class WithSnapshots(WithLog):
 
 class WithDefaults(WithLog):
     options = ""
+
+
+class AsReplica(WithEverysec):
+    """A replica.  Clients write to its master, n2, and wait until the replica has their writes on its disk."""
+
+    hosts = ("n1", "n2")
+
+    def options_of(self, name):
+        return f"--replicaof n2 {PORT} {self.options}" if name == "n1" else "--save"
+
+    async def write(self, items):
+        await self.send(*(("SET", number, item) for number, item in items.items()), "WAITAOF 0 1 0", to="n2")
+
+    async def delete(self, numbers):
+        await self.send(("DEL", *numbers), "WAITAOF 0 1 0", to="n2")
+
+
+async def copy(subject, replica, master):
+    """Let `replica` follow `master`, and wait until it has its full copy."""
+    await subject.send(f"REPLICAOF {master} {PORT}", to=replica)
+    link = subject.servers[replica].engine.replication.replica
+    await wait_until("the full copy", lambda: link.state == "connected", PATIENCE_S, 0.001)
 
 
 # -- folders --------------------------------------------------------------------------------------------------------
@@ -268,6 +295,18 @@ async def start_and_write(subject):
     await subject.put([2])
 
 
+async def master_with_other_items(subject):
+    await subject.put([0, 1])
+    await subject.start("n2")
+    await subject.send(*(("SET", number, subject.item(number)) for number in (1, 2)), to="n2")
+
+
+async def take_a_full_copy(subject):
+    subject.owed, subject.allowed = {subject.item(1)}, set(map(subject.item, (0, 1, 2)))
+    await copy(subject, "n1", "n2")
+    subject.owed = subject.allowed = {subject.item(1), subject.item(2)}
+
+
 async def nothing(subject):
     pass
 
@@ -283,6 +322,8 @@ POWER = {
     "appendonly off and on": Procedure(WithLog, two_items, switch_off_and_on),
     "upgrade of a single file": Procedure(WithLog, log_of_redis_6, start_and_write),
     "torn tail": Procedure(WithLog, kill_during_a_write, start_and_write),
+    "full copy into the log": Procedure(WithLog, master_with_other_items, take_a_full_copy),
+    "full copy into the snapshot": Procedure(WithSnapshots, master_with_other_items, take_a_full_copy),
 }
 IN_NO_PROCEDURE = {
     "miniredis/persistence/fork_snapshotter.py: _remove": "It deletes the temporary file of a real child process.",
@@ -359,6 +400,14 @@ def stopped_after(*commands):
     return prepare
 
 
+def beside_n2(*commands, to):
+    async def prepare(subject):
+        await subject.start("n2")
+        await subject.send(*commands, to=to)
+
+    return prepare
+
+
 SETS = [("SET", number, "") for number in range(9000)]
 FAIRNESS = {
     "pipeline": Job(WithLog, nothing, sending(*SETS)),
@@ -371,8 +420,15 @@ FAIRNESS = {
     "shrinking the tracking table": Job(WithDefaults, many_tracked_keys, shrink_the_tracking_table),
     "FLUSHALL ASYNC": Job(WithLog, sending("DEBUG POPULATE 25000"), sending("FLUSHALL ASYNC"), constant=True),
     "snapshots": Job(WithLog, sending("DEBUG POPULATE 15000"), snapshot_and_rewrite, constant=True),
-    "loading a snapshot": Job(WithDefaults, stopped_after("DEBUG POPULATE 8000"), Subject.start),
+    "loading a snapshot": Job(WithDefaults, stopped_after("DEBUG POPULATE 30000"), Subject.start),
     "loading the log": Job(WithLog, stopped_after(*SETS), Subject.start),
+    "giving a full copy": Job(
+        WithLog, beside_n2("DEBUG POPULATE 2000", to="n1"), partial(copy, replica="n2", master="n1"), constant=True
+    ),
+    "taking a full copy": Job(
+        WithLog, beside_n2("DEBUG POPULATE 30000", to="n2"), partial(copy, replica="n1", master="n2")
+    ),
+    "following a master": Job(AsReplica, lambda subject: subject.put([0]), lambda subject: subject.put(range(5000))),
 }
 
 # -- limits ---------------------------------------------------------------------------------------------------------
@@ -386,6 +442,7 @@ class WithLittleMemory(WithLog):
 FULL_DISK = {
     "log": Limit(WithEverysec, 10_000, needs_room="A deletion is appended to the log, so MISCONF refuses it too."),
     "snapshots": Limit(WithSnapshots, 10_000, needs_room="A new snapshot is written before the old one is deleted."),
+    "replica": Limit(AsReplica, 10_000, needs_room="A full copy is written before the old log is deleted."),
 }
 MEMORY_LIMIT = {"noeviction": Limit(WithLittleMemory)}
 

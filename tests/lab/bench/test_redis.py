@@ -5,6 +5,7 @@ import json
 from click.testing import CliRunner
 
 from cli.main import main
+from lab.bench.redis import replication
 from lab.bench.redis import rows as redis
 from lab.bench.redis.rows import FLOOR, OURS, REAL, Figures, Load, Results, Size
 from lab.processes.peer import running
@@ -91,3 +92,9 @@ def test_the_command_prints_the_tables_and_keeps_every_figure(tmp_path, monkeypa
     assert [(row["test"], row["requests_per_s"]) for row in json.loads(file.read_text())["rates"]] == [
         ("GET", [5.0])
     ] * 2
+
+
+def test_replication_is_measured_and_judged(monkeypatch):
+    monkeypatch.setitem(replication.SERVERS, "mini", REAL.start)
+    report = "\n".join(replication.run(1, 800, 100, lambda _: None))
+    assert "kept >=0.55" in report and "start CPU s <=6 of redis-server" in report

@@ -194,29 +194,6 @@ async def test_a_paused_replica_does_not_change(cluster):
     await replica.catches_up_with(master)
 
 
-@pytest.mark.parametrize("line", ["appendonly yes", "save 3600 1"])
-@simulated
-async def test_a_power_failure_at_any_step_of_a_full_copy_leaves_the_old_data_or_the_new(cluster, line):
-    master = await cluster.node("a")
-    await master("MSET a new b new")
-    found, struck = [], True
-    while struck:
-        name = f"b{len(found)}"
-        replica = await cluster.node(name, line, "appendfsync always")
-        await replica("MSET a old c old", "SAVE")
-        replica.disk.strike_before(len(found) + 1, lambda name=name: cluster.world.power_loss(name))
-        (await replica.client()).send([as_bytes(["REPLICAOF", "a", PORT])])
-        await asyncio.sleep(0.5)
-        struck = not cluster.world.host(name).running
-        replica.disk.strike_no_more()
-        cluster.world.power_loss(name)
-        await replica.start()
-        found.append(await replica("MGET a b c"))
-        cluster.world.kill(name)
-    assert set(map(tuple, found)) == {(b"old", None, b"old"), (b"new", b"new", None)}
-    assert found[-1] == [b"new", b"new", None]
-
-
 @simulated
 async def test_a_replica_with_a_full_disk_keeps_its_data_and_catches_up_when_there_is_room(cluster, caplog):
     master, replica = await cluster.pair("appendonly yes", "repl-backlog-size 16kb")

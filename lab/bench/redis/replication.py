@@ -1,0 +1,109 @@
+"""`mini bench redis-replication`: what a replica costs its master, and how long a million keys take to arrive."""
+
+import time
+from collections.abc import Callable
+from contextlib import AbstractContextManager, ExitStack
+from functools import partial
+
+from redis import Redis
+
+from lab.bench.printer import MINI, Aim, compared, heading, judged, table
+from lab.bench.redis.rows import BENCHMARK_DEADLINE_S, Test, measure
+from lab.bench.runner import Note, collect
+from lab.processes.child import ChildError
+from lab.processes.peer import Peer
+from lab.processes.redis import mini_redis, redis_server
+
+Start = Callable[..., AbstractContextManager[Peer]]
+
+REAL = "redis-server"
+SERVERS: dict[str, Start] = {REAL: redis_server, MINI: mini_redis}
+DIRECTIVES = ("--repl-diskless-sync-delay", "0", "--enable-debug-command", "yes")
+KEPT_MIN = {1: 0.75, 16: 0.55}  # by the depth of the pipeline
+TIMES_MAX = 6
+
+
+def client_of(peer: Peer) -> Redis:
+    return Redis(port=peer.port, protocol=2, socket_timeout=BENCHMARK_DEADLINE_S)
+
+
+def cpu_s(client: Redis) -> float:
+    """Return the CPU seconds of a server and of its ended children."""
+    used = client.info("cpu")
+    return float(sum(used[f"used_cpu_{kind}"] for kind in ("sys", "user", "sys_children", "user_children")))
+
+
+def longest_wait_until_copied(master: Redis, replica: Redis) -> float:
+    """Ask both servers in turn until the replica has its copy.  Return the longest wait for a reply, in seconds."""
+    longest, deadline = 0.0, time.monotonic() + BENCHMARK_DEADLINE_S
+    while time.monotonic() < deadline:
+        for server in (master, replica):
+            began = time.monotonic()
+            link = server.info("replication").get("master_link_status")
+            longest = max(longest, time.monotonic() - began)
+        if link == "up":
+            return longest
+        time.sleep(0.01)
+    raise ChildError("the replica did not get its copy")
+
+
+def cost_of_a_replica(start: Start, depth: int, requests: int) -> dict[str, float]:
+    """Measure the master's CPU time for a SET, first alone and then with a replica.  The replica is a redis-server."""
+    with start(*DIRECTIVES) as master, redis_server() as replica:
+        count = requests * (5 if depth > 1 else 1)
+        _, alone_us = measure(master, Test("SET"), depth, count)
+        with client_of(master) as to_master, client_of(replica) as to_replica:
+            to_replica.replicaof("127.0.0.1", master.port)
+            longest_wait_until_copied(to_master, to_replica)
+        _, feeding_us = measure(master, Test("SET"), depth, count)
+    return {"kept": alone_us / feeding_us if feeding_us else 1}
+
+
+def copy_and_start(start: Start, keys: int) -> dict[str, float]:
+    """Time a full copy between two servers of one kind, and then the loading of the same keys at a start."""
+    with ExitStack() as stack:
+        peers = [stack.enter_context(start(*DIRECTIVES, save="3600 1")) for _ in range(2)]
+        master, replica = (stack.enter_context(client_of(peer)) for peer in peers)
+        master.execute_command("DEBUG", "POPULATE", keys)
+        began, used = time.monotonic(), cpu_s(master) + cpu_s(replica)
+        replica.replicaof("127.0.0.1", peers[0].port)
+        figures = {"wait_ms": 1000 * longest_wait_until_copied(master, replica)}
+        figures |= {"copy_s": time.monotonic() - began, "copy_cpu_s": cpu_s(master) + cpu_s(replica) - used}
+        # The replica has kept the snapshot as its own, and loads it at its next start.
+        for peer in peers:
+            peer.child.kill()
+        began = time.monotonic()
+        peers[1].child.start()
+        peers[1].child.wait_ready(lambda: peers[1].answers(peers[1].port), BENCHMARK_DEADLINE_S)
+        with client_of(peers[1]) as restarted:
+            figures |= {"start_s": time.monotonic() - began, "start_cpu_s": cpu_s(restarted)}
+            if (found := restarted.dbsize()) != keys:
+                raise ChildError(f"{found} of {keys} keys have arrived")
+    return figures
+
+
+def run(rounds: int, requests: int, keys: int, note: Note) -> list[str]:
+    """Measure both servers, and return the report."""
+    depths = {f"-P {depth}": depth for depth in KEPT_MIN}
+    costs = collect(rounds, depths, SERVERS, partial(cost_of_a_replica, requests=requests), note)
+    kept = {
+        title: compared(measured, "kept") | judged(measured, Aim("kept", KEPT_MIN[depths[title]], at_least=True))
+        for title, measured in costs.items()
+    }
+    measured = collect(rounds, {"copy": keys}, SERVERS, copy_and_start, note)["copy"]
+    titles = {
+        "copy_s": "a full copy, seconds",
+        "copy_cpu_s": "a full copy, CPU seconds of both",
+        "start_s": "a start, seconds",
+        "start_cpu_s": "a start, CPU seconds",
+    }
+    times = {
+        title: compared(measured, figure, REAL) | judged(measured, Aim(figure, TIMES_MAX, against=REAL))
+        for figure, title in titles.items()
+    }
+    times["longest wait for a reply during the copy, ms"] = compared(measured, "wait_ms", REAL)
+    return [
+        *heading(f"Medians of {rounds} interleaved rounds."),
+        *table("The share of its SETs for each CPU-second that a master keeps with one replica.", kept),
+        *table(f"{keys:,} short keys.", times),
+    ]
