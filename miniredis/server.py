@@ -159,6 +159,7 @@ class Server:
         """Run no further request.  The data is saved, but the event loop still runs for some turns, and a write that is
         acknowledged in them would be lost."""
         self.ending = True
+        self.engine.replication.master.flush()
         self.listener.stop_accepting()
         for connection in self.connections:
             connection.hold(ENDING)

@@ -128,13 +128,14 @@ class Replication:
     # -- what is refused ------------------------------------------------------------------------------------------
 
     def judge(self) -> None:
-        """Decide again which commands `check` must see, after a change of the role, the settings or the replicas."""
+        """Decide again which commands `check` must see, after a change of the role, the settings or the replicas.
+
+        The guard sends all commands down the general path.  The writes on a replica take that path even without it.
+        """
         guards = self.engine.guards
         guarded = self.master.has_too_few() if self.is_master else not self.settings.replica_serve_stale_data
         (guards.add if guarded else guards.discard)("replication")
-        self.may_refuse = (
-            guarded or not self.is_master
-        )  # on a replica, writes take the general path even without a guard
+        self.may_refuse = guarded or not self.is_master
 
     def check(self, flags: Flag) -> None:
         """Raise RedisError if a client may not run a command with these `flags` now."""

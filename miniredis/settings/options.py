@@ -365,7 +365,7 @@ OBSERVATION = [
 ]  # fmt: skip
 
 DIAL = Option("dial", Relays, "", "Reach an address through a relay, as HOST:PORT=HOST:PORT; may be repeated.", ours=True,
-              multiple=True)  # fmt: skip
+              multiple=True, hidden=True)  # fmt: skip
 
 OURS = [
     *OUR_OPTIONS,

@@ -40,7 +40,7 @@ ELSEWHERE = {"bind", "dir", "port", "save"}  # the test's own server is told the
 DANGEROUS = ELSEWHERE | {"appendonly", "logfile", "loglevel", "maxclients", "oom-score-adj", "oom-score-adj-values",
                          "requirepass", "tls-port"}  # fmt: skip
 CLAMPED = {"repl-backlog-size", "tls-cluster", "tls-replication", "activedefrag"}
-"""Options whose values Redis refuses or clamps because of their effect.  Here they have none, so we do neither."""
+"""Options whose values Redis refuses or clamps because of how it is built.  We do neither."""
 
 VALUES = ("foo", "", "-1", "0", "1", "99999999999999999999", "YES", "100mb", "1 2", "a/b", "50%", "1.5", "101")
 

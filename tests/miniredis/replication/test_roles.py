@@ -119,8 +119,10 @@ async def test_a_restart_from_a_snapshot_continues(cluster, restarted):
     master, replica = await cluster.pair()
     await master("SELECT 2", "SET k 1", "SET short 1 PX 900", "WAIT 1 0")
     node = master if restarted == "a" else replica
-    (await node.client()).send([(b"SHUTDOWN", b"SAVE")])
+    (await node.client()).send([(b"SET", b"last", b"1"), (b"SHUTDOWN", b"SAVE")])
     await asyncio.sleep(2)
+    if node is master:
+        assert await replica("GET last") == b"1"
     await node.start()
     await master("SELECT 2", "INCR k")
     await replica.catches_up_with(master)
