@@ -66,9 +66,9 @@ class Engine:
     # Without slots, CPython reads the attributes of an object more slowly once it has more than 30.
     __slots__ = (
         "__dict__", "__weakref__", "acl", "bucket_seed", "call_later", "clock", "commands", "counting_uses",
-        "cron_paused", "databases", "dirty", "eviction", "expired_keys", "expiry", "first_stamp",
-        "functions", "guards", "host", "interrupted", "keyspace_hits", "keyspace_misses", "latency", "loading",
-        "monitors", "next_session_id", "notifications", "notifying", "now_ms", "obeying", "ordinary_us", "packed_threshold",
+        "cron_paused", "databases", "dirty", "eviction", "expired_keys", "expiry", "first_stamp", "functions",
+        "guards", "host", "interrupted", "keyspace_hits", "keyspace_misses", "latency", "loading", "monitors",
+        "next_session_id", "notifications", "notifying", "now_ms", "obeying", "ordinary_us", "packed_threshold",
         "pause", "peak_memory", "pending", "persistence", "propagate_to", "pubsub", "random", "rates", "ready",
         "refresh_at_us", "replaced", "replicate_to", "replication", "request", "restricted", "run_id",
         "script_instructions_max", "secret_random", "serve_while_busy", "session", "sessions", "settings", "slowlog",
@@ -119,9 +119,7 @@ class Engine:
         self.replaced = False  # the running command has called `propagate_instead`
         self.propagate_to: Callable[[Unit], None] | None = None  # the append-only file, once it is open
         self.replicate_to: Callable[[Unit], None] | None = None  # the stream of a master, once a replica has come
-        self.restricted: dict[
-            int, int
-        ] = {}  # the places in `pending` that do not go to both targets, and where they go
+        self.restricted: dict[int, int] = {}  # the targets of those places in `pending` that do not have both
         self.obeying = False  # the running command comes from this server's master
 
         # A real server replaces these two.
