@@ -10,7 +10,7 @@ All nodes are asked at the same time.  A node that fails is left out of the late
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import closing, suppress
 from typing import Any
 
@@ -42,6 +42,9 @@ TEXT_BYTES = 200  # of each key and value
 
 Status = dict[str, Any]
 
+_responses: dict[tuple[Address, type], tuple[tuple[str, int], Any]] = {}
+"""The last responses that depend only on a broker's metadata.  Describing 3,000 partitions is costly."""
+
 
 def read(addresses: Sequence[str], patience_s: float = 1.0, limit: int = 100, topic: str | None = None) -> Status:
     """Return the brokers, the controller, the first `limit` partitions, the groups, and totals.
@@ -66,7 +69,7 @@ def last_records(addresses: Sequence[str], topic: str, count: int = 10, patience
     async def run() -> list[Consumed]:
         with closing(Nodes(patience_s)) as nodes:
             await nodes.find(addresses)
-            found = await nodes.topics(topic)
+            found = [each for each in await nodes.topics() if each.name == topic]
             tails = [tails_of(nodes, broker, each, count) for each in found for broker in nodes.brokers]
             return [record for tail in await asyncio.gather(*tails) for record in tail]
 
@@ -89,6 +92,7 @@ class Nodes:
         self.brokers: dict[int, Any] = {}  # as DescribeCluster lists them, with the fenced ones
         self._connections: dict[Address, ClientConnection | None] = {}
         self._metadata_offsets: dict[Address, int] = {}
+        self._cluster_id = ""
 
     def close(self) -> None:
         for connection in self._connections.values():
@@ -98,8 +102,6 @@ class Nodes:
     async def ask(self, node: int | Address, request: Any) -> Any:
         """Return the response of the broker with that id, or of the node at that address.  Return None if it fails."""
         address = self.address_of(node) if isinstance(node, int) else node
-        if address is None:
-            return None
         with suppress(OSError, KafkaError):
             if address not in self._connections:
                 self._connections[address] = None
@@ -108,8 +110,8 @@ class Nodes:
                 return await connection.ask(request, self.patience_s)
         return None
 
-    def address_of(self, broker: int) -> Address | None:
-        return (self.brokers[broker].host, self.brokers[broker].port) if broker in self.brokers else None
+    def address_of(self, broker: int) -> Address:
+        return self.brokers[broker].host, self.brokers[broker].port
 
     def answers(self, broker: int) -> bool:
         return self.address_of(broker) in self._metadata_offsets
@@ -117,25 +119,33 @@ class Nodes:
     async def find(self, addresses: Sequence[str]) -> None:
         """Connect to `addresses`, and to the further brokers that they name.  Raises ConnectionError."""
         await asyncio.gather(*map(self._greet, set(parse_bootstrap(",".join(addresses)))))
-        described = await self._ask_freshest(DescribeClusterRequest(include_fenced_brokers=True))
+        described = await self._ask_freshest(self.ask, DescribeClusterRequest(include_fenced_brokers=True))
+        self._cluster_id = described.cluster_id
         self.brokers = {each.broker_id: each for each in sorted(described.brokers, key=lambda each: each.broker_id)}
         further = {(each.host, each.port) for each in described.brokers} - self._connections.keys()
         await asyncio.gather(*map(self._greet, further))
 
-    async def topics(self, name: str | None) -> list[MetadataResponse.Topic]:
-        """Return the topic of that name if it exists, or all topics.  Raises ConnectionError."""
-        names = None if name is None else [MetadataRequest.Topic(name=name)]
-        response = await self._ask_freshest(MetadataRequest(topics=names, allow_auto_topic_creation=False))
+    async def topics(self) -> list[MetadataResponse.Topic]:
+        """Return all topics, sorted by name.  Raises ConnectionError."""
+        response = await self._ask_freshest(self.recall, MetadataRequest(topics=None, allow_auto_topic_creation=False))
         return sorted((each for each in response.topics if each.partitions), key=lambda each: each.name)
+
+    async def recall(self, address: Address, request: Any) -> Any:
+        """Return a broker's earlier response to this kind of request if its metadata is still the same, or else ask."""
+        key, version = (address, type(request)), (self._cluster_id, self._metadata_offsets[address])
+        remembered, response = _responses.get(key, (None, None))
+        if remembered != version and (response := await self.ask(address, request)):
+            _responses[key] = version, response
+        return response
 
     async def _greet(self, address: Address) -> None:
         hello = ApiVersionsRequest(client_software_name="mini", client_software_version="1")
         if response := await self.ask(address, hello):
             self._metadata_offsets[address] = response.finalized_features_epoch
 
-    async def _ask_freshest(self, request: Any) -> Any:
-        for address in sorted(self._metadata_offsets, key=lambda each: -self._metadata_offsets[each]):
-            if response := await self.ask(address, request):
+    async def _ask_freshest(self, ask: Callable[[Address, Any], Awaitable[Any]], request: Any) -> Any:
+        for address in sorted(self._metadata_offsets, key=lambda each: (-self._metadata_offsets[each], each)):
+            if response := await ask(address, request):
                 return response
         asked = ", ".join(f"{host}:{port}" for host, port in sorted(self._connections))
         raise ConnectionError(f"no broker answers at {asked}")
@@ -150,20 +160,21 @@ async def active_controller(nodes: Nodes) -> Status | None:
     async def voters_known_to(broker: int) -> list[Address]:
         keys = ["controller.quorum.voters"]
         own = DescribeConfigsRequest.Resource(resource_type=BROKER, resource_name=str(broker), configuration_keys=keys)
-        response = await nodes.ask(broker, DescribeConfigsRequest(resources=[own]))
+        response = await nodes.recall(nodes.address_of(broker), DescribeConfigsRequest(resources=[own]))
         text = "".join(each.value or "" for each in response.results[0].configs) if response else ""
         voters = dict(voter.split("@") for voter in text.split(",") if "@" in voter)
         # A broker that is a controller names only itself, because it may reach the others through relays.
         return parse_bootstrap(voters.get(str(broker)) or ",".join(voters.values())) if voters else []
 
-    voters = {voter for some in await asyncio.gather(*map(voters_known_to, nodes.brokers)) for voter in some}
+    answering = list(filter(nodes.answers, nodes.brokers))
+    voters = {voter for some in await asyncio.gather(*map(voters_known_to, answering)) for voter in some}
     Topic = DescribeQuorumRequest.Topic
     request = DescribeQuorumRequest(
         topics=[Topic(topic_name=METADATA, partitions=[Topic.Partition(partition_index=0)])]
     )
     responses = await asyncio.gather(*(ask_controller(voter, request, nodes.patience_s) for voter in voters))
     if not any(responses):  # a single broker names no voters, and Apache Kafka's controllers take no such Envelope
-        responses = [await nodes.ask(next(filter(nodes.answers, nodes.brokers), -1), request)]
+        responses = [await nodes.ask(broker, request) for broker in answering[:1]]
     logs = [
         log for each in responses if each for topic in each.topics for log in topic.partitions if not log.error_code
     ]
@@ -188,7 +199,7 @@ async def ask_controller(address: Address, request: DescribeQuorumRequest, patie
 async def cluster_of(nodes: Nodes, limit: int, topic: str | None) -> Status:
     """Return all of the status except the controller."""
     # Learn the partitions and the groups, and choose what is shown.
-    topics = [each for each in await nodes.topics(None) if (each.name == topic if topic else not each.is_internal)]
+    topics = [each for each in await nodes.topics() if (each.name == topic if topic else not each.is_internal)]
     partitions = {(found.name or "", each.partition_index): each for found in topics for each in found.partitions}
     shown = sorted(partitions)[:limit]
     listed = await asyncio.gather(*(groups_of(nodes, broker) for broker in nodes.brokers))
