@@ -112,6 +112,21 @@ def test_voters_that_are_not_there_are_passed_over():
     assert with_voters(story) == 3
 
 
+@pytest.mark.parametrize(("known_elsewhere", "answered"), [(2, True), (1, False), (None, False)])
+def test_a_silent_voter_is_left_only_when_another_is_known_to_be_active(known_elsewhere, answered):
+    async def story(voters: Voters) -> bool:
+        voters.lead(2, block(2))
+        voters[1].answer = silence
+        channel, informed = voters.channel(), voters.channel()
+        channel.active, channel.informed, informed.active = 1, informed, known_elsewhere
+        try:
+            return (await channel.call(QUESTION, 5.0)).producer_id_start == 2
+        except ControllerUnavailable:
+            return False
+
+    assert with_voters(story) is answered
+
+
 def test_when_nobody_answers_in_time_it_says_so():
     async def story(voters: Voters) -> tuple[str, float]:
         began = now()

@@ -142,7 +142,8 @@ async def test_a_client_that_does_not_read_gets_no_more_deliveries_and_is_still_
         assert sum(isinstance(item, tuple) for item in got) == count
 
 
-async def test_publishers_wait_during_an_alarm_and_others_do_not():
+async def test_publishers_wait_during_an_alarm_and_others_do_not(caplog):
+    caplog.set_level("INFO")
     free = [9]
     alarms = Alarms(memory_limit=2**40, paging_ratio=1, disk_limit=10)
     async with live_server(alarms=alarms, disk_free=lambda: free[0]) as live:
@@ -152,9 +153,11 @@ async def test_publishers_wait_during_an_alarm_and_others_do_not():
         publisher.publish("q", b"later")
         assert await publisher.next() == ConnectionBlocked("low on disk")
         assert await other.call(BasicGet(queue="q")) == BasicGetEmpty()
+        live.server._tell_counts()
         free[0] = 10
         live.server._check_resources()
         assert await publisher.next() == ConnectionUnblocked()
+        assert [each.event for each in caplog.records if hasattr(each, "event")] == ["alarm", "blocked", "alarm ended"]
         publisher.send(QueueDeclare(queue="q", passive=True))
         assert await publisher.next() == QueueDeclareOk("q", 1, 0)
 
