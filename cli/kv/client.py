@@ -315,7 +315,7 @@ def leave(node: Address, no_wait: bool) -> None:
     """Make the node at --node hand over its keys, leave the ring, and stop.  That needs all members up."""
     context = click.get_current_context()
     is_named = context.meta["address"] or context.get_parameter_source("node") is not ParameterSource.DEFAULT
-    if not is_named and running_lab():  # the first node leaves, and not just any that lives
+    if not is_named and running_lab("kv"):  # the first node leaves, and not just any that lives
         node = _address("kv-1")
     name, said = _document(_ask(node, "POST", "/admin/leave"), "leaving")["leaving"], ""
     click.echo(f"{name} is leaving")

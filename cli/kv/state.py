@@ -14,10 +14,6 @@ from lab.terminal import WIDTH, printable, table
 
 PATIENCE_S = 2.0
 PAIRS_SHOWN, SIBLINGS_SHOWN = 10, 4
-NOTATION = (
-    "a:2 is a dot: the write with counter 2 by the actor a.  A node has seen each actor's writes up to the dot shown.  "
-    "Siblings are the writes that no other has replaced."
-)
 
 
 def _no_answer(addresses: list[str]) -> click.ClickException:
@@ -134,9 +130,11 @@ def _remarks(place: Document) -> Iterator[str]:
             yield f"{node['name']} stands in for {node['stands_in_for']}, which it cannot reach."
     if not place["keeps_siblings"] and any(node.get("sibling_count", 0) > 1 for node in place["nodes"]):
         yield "This bucket lacks allow_mult, so a read shows only the last write."
-    if place["actors"]:
-        actors = (f"{letter} is {node or 'an earlier process'}" for letter, node in place["actors"].items())
-        yield f"{NOTATION}  Here {', '.join(actors)}."
+    if seen := [dot for node in place["nodes"] for dot in node.get("seen", ())]:
+        actor, _, counter = min(seen).partition(":")
+        writers = (f"{letter} is {node or 'a stopped process'}" for letter, node in place["actors"].items())
+        yield f"{min(seen)} is a dot: the write with counter {counter} by the actor {actor}.  Here {', '.join(writers)}."
+        yield "A node has seen each actor's writes up to the dot shown.  Siblings are writes that no other has replaced."
 
 
 @click.command()

@@ -63,11 +63,11 @@ class Gossip:
         if has_answered or not self._membership.is_up(target):
             return
         helpers = self._membership.helpers_for(target)
-        through = f", not even through {listed(helpers)}" if helpers else ""
+        through = f", even via {listed(helpers)}" if helpers else ""
         if await self.ping_through_others(target, helpers):
             logger.debug("%s gets no reply from %s, but another member does", me, target)
         elif self._membership.suspect(target, incarnation):
-            logger.info("%s suspects %s: no reply to a ping%s", me, target, through, extra={"event": "suspected"})
+            logger.info("%s suspects %s: no reply%s", me, target, through, extra={"event": "suspected"})
 
     async def ping_through_others(self, target: str, helpers: Sequence[str] | None = None) -> bool:
         """Ask `helpers`, or else some members, to ping `target`.  Return whether it has answered any of them."""

@@ -61,7 +61,7 @@ class Membership:
             if name == self._name:
                 self.table[name] = self.table[name]._replace(incarnation=rumour[0] + 1)
                 if rumour[1] != ALIVE:
-                    sentence = "%s hears that it is called %s, and refutes it with incarnation %d"
+                    sentence = "%s refutes the rumour that it is %s (incarnation %d)"
                     incarnation = self.table[name].incarnation
                     logger.info(sentence, name, STATUS_NAMES[rumour[1]], incarnation, extra={"event": "refuted"})
             else:

@@ -35,7 +35,7 @@ async def test_each_step_of_a_partition_is_told(rig, events):
     told = events()
     assert {kind for kind, _ in told} == {"suspected", "down"}
     assert {text.split()[2] for kind, text in told if kind == "down"} == {a, b, c, d, e}
-    assert ", not even through n" in told[0][1]
+    assert ", even via n" in told[0][1]
 
     await rig.call(a, "KV.PUT", "k", "left")
     await rig.call(b, "KV.PUT", "k", "right")
@@ -102,7 +102,7 @@ def lesson(name):
 def test_gossip_takes_only_the_dead_node_for_dead():
     broken_link, frozen, killed = lesson("gossip")
     assert ("another member does" in broken_link, "suspects" in broken_link) == (True, False)
-    assert ("suspects n3" in frozen, "refutes it" in frozen, "dead" in frozen) == (True, True, False)
+    assert ("suspects n3" in frozen, "n3 refutes" in frozen, "dead" in frozen) == (True, True, False)
     assert killed.endswith("n1 dead, n2 dead, n4 dead, n5 dead\n")
 
 
