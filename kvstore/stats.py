@@ -1,6 +1,8 @@
 """The figures of a node, as `/stats`, `/metrics` and INFO show them.  Where Riak has a name for one, that name is used."""
 
+from collections import Counter
 from collections.abc import Callable
+from itertools import chain
 from typing import Any
 
 from .cluster.membership import STATUS_NAMES
@@ -64,7 +66,7 @@ def stats_of(node: Node) -> dict[str, Any]:
 def ring_of(node: Node) -> dict[str, Any]:
     """Return the response to `/admin/ring`: each member with its state and the number of partitions that it owns."""
     view, ring, members = node.view, node.view.ring, []
-    owners = [ring.preference(partition, ring.n_val).owners for partition in range(PARTITIONS)]
+    owned = Counter(chain.from_iterable(view.preference(each, ring.n_val).owners for each in range(PARTITIONS)))
     for name in sorted(view.membership.table.keys() & ring.members):
         incarnation, status, (host, port) = view.membership.table[name]
         members.append(
@@ -74,7 +76,7 @@ def ring_of(node: Node) -> dict[str, Any]:
                 "status": STATUS_NAMES[status],
                 "incarnation": incarnation,
                 "address": f"{host}:{port}",
-                "partitions": sum(name in each for each in owners),
+                "partitions": owned[name],
             }
         )
     claimant = ring.claimant if ring.version else None

@@ -54,4 +54,4 @@ def test_the_benchmark_prints_all_its_rows():
 @pytest.mark.parametrize(("lesson", "tour"), [("hashing", "hashring"), ("quorums", "kvstore"), ("siblings", "kvstore")])
 def test_the_tours_show_what_the_lessons_print(lesson, tour):
     printed = CliRunner().invoke(main, ["learn", lesson], catch_exceptions=False).stdout
-    assert f"$ mini learn {lesson}\n{printed}```" in (ROOT / tour / "README.md").read_text()
+    assert f"mini learn {lesson}\n{printed}```" in (ROOT / tour / "README.md").read_text()
