@@ -112,7 +112,7 @@ fixed = partial(Option, mutable=False)
 OPTIONS = Table([
     fixed("name", Text, "n1", "The node's name.  It decides its places on the ring.", check=_check_name),
     fixed("dir", Text, "", "The folder of the node's data; data/kv/NAME if none is given."),
-    fixed("http", Place, "8098", "Where Riak's HTTP API is served.  No port has a password."),
+    fixed("http", Place, "8098", "Where Riak's HTTP API is served.  No port has a password.", aliases=["port"]),
     fixed("resp", Place, "7001", 'Where Redis clients are served; "" for nowhere.'),
     fixed("peer", Place, "7101", "Where the other nodes connect.", check=_check_given),
     fixed("advertise", Place, "", "The address of the peer port that other nodes are told, if it differs."),

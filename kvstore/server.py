@@ -74,7 +74,8 @@ class Server:
             self._to_stop.callback(self._disk.lock(f"{folder}/lock").close)
             self.node = self._make_node(self._location_of(folder))
         except BlockingIOError:
-            raise StartError(f"Another node is using {folder}: give this one its own --name and --dir") from None
+            advice = "give this one its own --name and --dir"
+            raise StartError(f"Another node is using {folder}, perhaps under `mini up`: {advice}") from None
         except OSError as error:
             raise StartError(f"Cannot use {error.filename or folder}: {error.strerror}") from None
         except (UnusableFolder, Conflict) as error:

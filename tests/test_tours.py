@@ -23,7 +23,7 @@ from lab.up import control
 from mini_infra.servers import TABLE
 from tests.test_readmes import FENCE, PAGES, ROOT, name_of
 
-PACKAGES = ("miniredis", "minikafka", "minirabbit", "lb", "ratelimit", "lab")
+PACKAGES = ("miniredis", "minikafka", "minirabbit", "kvstore", "lb", "ratelimit", "lab")
 TOURS = [ROOT / "README.md", *(ROOT / package / "README.md" for package in PACKAGES)]
 SHELL_LINE = re.compile(r"^ *(\$|\S*bin/\w+|mini|make|sudo|pip|curl|kcat|redis-cli|python3?) \S", re.M)
 LOOKS = re.compile(r"\S*mini (ps|events|\w+ (status|members|inspect|keys|get))\b[^;&|]*")

@@ -38,6 +38,7 @@ def test_the_file_may_come_last_and_flags_win_over_it(tmp_path, encoding):
         ("--r none", "must be an integer"),
         ("--name ../up", "a name has"),
         ("--http 70000", "host:port"),
+        ("--port 70000", "host:port"),
         ("--join a..b:1", "host:port"),
         ("--dial 7102", "name=host:port"),
         ("--peer 0.0.0.0:7101", "--advertise"),
