@@ -55,7 +55,7 @@ test-quick: setup  ## the tests of the servers and their parts, without processe
 
 # Not a part of `make test`: dozens of JVMs, one after the other.  The JDK compiles the program of ours among them.
 FETCHED := tests/java/kafkajs/node_modules tests/java/amqplib/node_modules tests/java/amqp-client/jars \
-           tests/java/redis/node_modules
+           tests/java/redis/node_modules tests/java/lettuce/jars
 test-java: setup real-kafka $(FETCHED)  ## Kafka's and RabbitMQ's clients for Java, Node.js and Go against our brokers
 	@command -v javac >/dev/null || { echo "a JDK is needed: apt-get install openjdk-17-jdk-headless" >&2; exit 1; }
 	$(BIN)/pytest -q -m java tests/java
@@ -91,7 +91,7 @@ test-newest-python: setup  ## every server and fixture on the newest Python that
 	    pytest pytest-asyncio pytest-xdist hypothesis redis pika confluent-kafka grpclib
 	$(NEWEST)/bin/python -m pytest -q -n 2 --dist loadfile $(ON_NEWEST)
 
-tests/java/amqp-client/jars: tests/java/amqp-client/pom.xml
+tests/java/%/jars: tests/java/%/pom.xml
 	mvn -q -B -f $< dependency:copy-dependencies -DoutputDirectory=$(abspath $@)
 	@touch $@
 
@@ -122,6 +122,7 @@ bench-lb: setup peers  ## the load balancer beside haproxy, nginx and a bare flo
 
 simulate: setup  ## SEEDS=1000 seeds of crashes and power failures under virtual time; resumes an interrupted run
 	$(BIN)/mini simulate redis --seeds $(SEEDS) --resume .redis.seeds
+	$(BIN)/mini simulate redis-ha --seeds $(SEEDS) --resume .redis-ha.seeds
 	$(BIN)/mini simulate raft --seeds $(SEEDS) --resume .raft.seeds
 	$(BIN)/mini simulate kafka --seeds $(SEEDS) --resume .kafka.seeds
 	$(BIN)/mini simulate kafka --transactions --seeds $(SEEDS) --resume .transactions.seeds

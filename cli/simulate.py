@@ -20,6 +20,7 @@ from lab.faults.rabbit import simulated as simulated_rabbit
 from lab.faults.raft import simulated as simulated_raft
 from lab.faults.ratelimit import simulated as simulated_ratelimit
 from lab.faults.redis import simulated as simulated_redis
+from lab.faults.redis_ha import simulated as simulated_redis_ha
 from lab.terminal import table
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -138,6 +139,9 @@ TRANSACTIONS = click.Option(
 redis = command(
     "redis", simulated_redis.judge_miniredis, simulated_redis.UNTIL_S, REDIS_APPENDFSYNC, STRESS,
     help="Crashes, power failures, pauses and cuts, and everything read back after each.")
+redis_ha = command(
+    "redis-ha", simulated_redis_ha.judge_redis_ha, simulated_redis_ha.UNTIL_S,
+    help="A master, its replicas and sentinels crash, lose power, freeze and are cut apart, while clients write.")
 raft = command(
     "raft", simulated_raft.judge_raft, simulated_raft.UNTIL_S, seeds=500,
     help="Crashes, power failures, pauses, cuts, slow disks, drifting clocks, and membership changes during all of it.")

@@ -140,8 +140,8 @@ def error_of(failure: str) -> str:
 
 
 def bugs_of(server: str) -> dict[str, Bug]:
-    """Return the bugs of a server by name.  `server` is the name of its folder."""
-    return {bug.name: bug for bug in import_module(f"lab.faults.{server}.planted_bugs").BUGS}
+    """Return the bugs of a server by name.  `server` is the name of its folder, or of its command."""
+    return {bug.name: bug for bug in import_module(f"lab.faults.{server.replace('-', '_')}.planted_bugs").BUGS}
 
 
 async def judge_planted(world: World, server: str, name: str) -> object:

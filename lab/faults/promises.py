@@ -9,6 +9,12 @@ PROMISES = {
         "Transactions and scripts survived whole or not at all.",
         "Keys expired at their deadlines, also across restarts.",
     ),
+    "redis-ha": (
+        "A write was lost only with a master that was replaced or restarted without it.",
+        "Equal replication ids and offsets meant equal data.",
+        "No sentinel voted twice in an epoch, and every leader had a majority.",
+        "Writes resumed during an outage, and one master was left in the end.",
+    ),
     "raft": (
         "No term had two leaders, and no committed entry changed.",
         "The history of the clients was linearizable.",

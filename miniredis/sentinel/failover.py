@@ -55,6 +55,11 @@ def _wait_for_votes(sentinel: Sentinel, group: Group, failover: Failover) -> Non
 
 
 def _promote(sentinel: Sentinel, group: Group, failover: Failover) -> None:
+    asked = any(
+        each.is_reachable and not each.commands.is_free_for(group.command("INFO")) for each in group.replicas.values()
+    )
+    if asked and sentinel.now - failover.step_since < sentinel.periods.ping_period:
+        return  # newer offsets are on their way
     failover.chosen = best_replica(sentinel, group)
     if failover.chosen is None:
         _give_up(sentinel, group, "no-good-slave", "no replica is fit to be the master")

@@ -11,7 +11,6 @@ Source: Redis 7.2 `sentinel.conf`; `sentinel.c`, sentinelHandleConfiguration.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
 from hashlib import sha256
 
@@ -23,7 +22,7 @@ from serving.kinds import Flag, Integer, Milliseconds, Text, Words
 AS_IN_REDIS = (
     "bind", "unixsocket", "unixsocketperm", "tcp-backlog", "tcp-keepalive", "timeout", "maxclients", "requirepass",
     "loglevel", "logfile", "syslog-enabled", "syslog-ident", "syslog-facility", "daemonize", "supervised", "pidfile", "dir",
-    "log-format", "ready-file", "drain-seconds",
+    "dial", "log-format", "ready-file", "drain-seconds",
 )  # fmt: skip
 ALL_RIGHTS = {"+@all": "commands", "allcommands": "commands", "&*": "channels", "allchannels": "channels"}
 HARMLESS = ("on", "nopass", "~*", "allkeys", "sanitize-payload", "skip-sanitize-payload")  # a sentinel has no keys
@@ -40,11 +39,6 @@ class Lines(Words):
     def parse(self, words: Sequence[str], option: Option) -> tuple[tuple[str, ...], ...]:
         line = super().parse(words, option)
         return (line,) if line else ()
-
-
-def check_dial(pairs: tuple[str, ...]) -> None:
-    if not all(re.fullmatch(r"[^=]+:\d{1,5}=[^=]+:\d{1,5}", pair) for pair in pairs):
-        raise ValueError("write HOST:PORT=HOST:PORT")
 
 
 def passwords_of(settings: Settings) -> dict[str, set[str] | None]:
@@ -74,8 +68,6 @@ OPTIONS = Table(
         Option("port", Integer, 26379, "TCP port.", minimum=1, maximum=65535),
         Option("sentinel", Lines, (), "What to watch, as in `monitor NAME HOST PORT QUORUM` and "
                "`down-after-milliseconds NAME 5000`.", multiple=True, secret=True),
-        Option("dial", Words, "", "ADDRESS=RELAY: connect to RELAY in order to reach ADDRESS.", multiple=True, ours=True,
-               check=check_dial),
         Option("protected-mode", Flag, False, "Refuse clients from other machines while there is no password."),
         Option("user", Lines, (), "A user with all rights: the name, `on`, passwords, `~* &* +@all`.", multiple=True,
                secret=True),

@@ -19,6 +19,7 @@ from miniredis.sentinel.options import passwords_of
 from miniredis.sentinel.sentinel import Sentinel
 from miniredis.sentinel.session import Session
 from miniredis.settings.listening import endpoints_of
+from miniredis.settings.option_kinds import dialed
 from miniredis.wire.replies import encode_error
 from miniredis.wire.requests import Request, RequestReader
 from serving.background import Background
@@ -58,7 +59,6 @@ class Server:
     ) -> None:
         self.settings, self.path, self.disk, self.resolve = settings, path, disk, resolve
         self.background, self.request_stop = background, request_stop
-        self.relays = dict(pair.split("=") for pair in settings.dial)
         self.connections = OpenConnections(
             settings.maxclients, b"-ERR max number of clients reached\r\n", settings.timeout, LIMITS
         )
@@ -93,8 +93,7 @@ class Server:
         await self.connections.stop(self.settings.drain_seconds)
 
     def dial(self, address: Address, link: Link) -> Outgoing:
-        host, _, port = self.relays.get(str(address), str(address)).rpartition(":")
-        return Outgoing(link, host.strip("[]"), int(port), self.background)
+        return Outgoing(link, *dialed(self.settings.dial, address.host, address.port), self.background)
 
     def store(self, lines: list[str]) -> None:
         try:

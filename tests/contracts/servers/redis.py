@@ -327,6 +327,7 @@ POWER = {
 }
 IN_NO_PROCEDURE = {
     "miniredis/persistence/fork_snapshotter.py: _remove": "It deletes the temporary file of a real child process.",
+    "miniredis/sentinel/server.py: store": "It is one replace_file; `mini simulate redis-ha` cuts the power of sentinels.",
 }
 
 # -- fairness -------------------------------------------------------------------------------------------------------

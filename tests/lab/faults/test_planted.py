@@ -55,7 +55,7 @@ def unknown_names(change):
     return used - function.__globals__.keys() - vars(builtins).keys()
 
 
-@pytest.mark.parametrize("server", simulate.commands)
+@pytest.mark.parametrize("server", [name.replace("-", "_") for name in simulate.commands])
 def test_every_bug_fits_the_source_and_has_a_name_of_its_own_and_a_test(server):
     bugs = bugs_of(server)
     assert len(bugs) == len(import_module(f"lab.faults.{server}.planted_bugs").BUGS)

@@ -1,0 +1,67 @@
+"""The promises that a client can check.  They are weak, because replication is asynchronous.
+
+    order         a list has only numbers that were sent and not refused, each once, and in ascending order
+    loss          in an outage, only writes that the failed master has acknowledged may be lost
+    WAIT          if the master fails alone, the best replica is promoted, and that one has every write that WAIT confirmed
+    min-replicas  a master that is cut off alone stops writing within `min-replicas-max-lag` plus two seconds
+
+invariants.py looks into the simulated nodes, and so it can say exactly which writes may be lost.
+"""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+
+from lab.faults.redis_ha.clients import Write
+
+LAG_SLACK_S = 2.0
+
+
+@dataclass
+class Outcome:
+    """What an outage has cost."""
+
+    kind: str
+    min_replicas: int
+    master: str
+    began_s: float
+    resumed_s: float | None = None  # seconds until another master acknowledged a write
+    acknowledged: list[Write] = field(default_factory=list)  # from shortly before the fault
+    lost: list[Write] = field(default_factory=list)
+
+    @property
+    def went_on_s(self) -> float:
+        """For how long the old master acknowledged writes after the fault had begun."""
+        times = [write.acknowledged_s or 0.0 for write in self.acknowledged if write.server == self.master]
+        return max([self.began_s, *times]) - self.began_s
+
+    @property
+    def confirmed_and_lost(self) -> list[Write]:
+        return [write for write in self.lost if write.copies]
+
+
+def lost_of(writes: Sequence[Write], lists: Sequence[Sequence[int]]) -> list[Write]:
+    """Return the acknowledged writes that are not in the lists."""
+    kept = [set(numbers) for numbers in lists]
+    return [write for write in writes if write.acknowledged_s is not None and write.number not in kept[write.writer]]
+
+
+def check_order(writes: Sequence[Write], lists: Sequence[Sequence[int]]) -> Iterator[str]:
+    """Yield a line for each list that has a number which does not belong where it is."""
+    for writer, numbers in enumerate(lists):
+        if list(numbers) != sorted(set(numbers)):
+            yield f"the list of writer {writer} has a number twice or out of order: {numbers}"
+        possible = {write.number for write in writes if write.writer == writer and not write.refused}
+        if invented := set(numbers) - possible:
+            yield f"the list of writer {writer} has numbers that were refused or never sent: {sorted(invented)}"
+
+
+def check_outage(outcome: Outcome, max_lag_s: int) -> Iterator[str]:
+    """Yield a line for each promise that an outage has broken."""
+    for write in outcome.lost:
+        if write.server != outcome.master or outcome.kind == "minority":
+            yield f"{write}, is lost although its master has not failed"
+    if outcome.kind != "split_with_replica":
+        for write in outcome.confirmed_and_lost:
+            yield f"{write}, is lost although WAIT confirmed it and only the master has failed"
+    if outcome.kind == "split" and outcome.min_replicas and outcome.went_on_s > max_lag_s + LAG_SLACK_S:
+        yield f"{outcome.master} had no replica, and yet it acknowledged writes for {outcome.went_on_s:.1f} s"

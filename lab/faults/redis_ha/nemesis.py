@@ -1,0 +1,133 @@
+"""The faults.  An outage is one fault in a settled cluster, with a known outcome.  A storm is many faults at once."""
+
+import asyncio
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+from random import Random
+from typing import Protocol
+
+from lab.faults.frame import Note
+from lab.faults.redis_ha.clients import FAILURES, Cluster
+
+UNDO = {"kill": "start", "power_loss": "start", "pause": "resume"}
+"""The faults of one node, each with the action that ends it."""
+FAULTS = (*UNDO, "split", "one_link", "reset", "blackout")
+OUTAGES = {
+    "kill": "the master is killed",
+    "power_loss": "the master loses power",
+    "pause": "the master is frozen",
+    "split": "the master is cut off alone",
+    "split_with_replica": "the master is cut off with a replica",
+    "split_with_sentinels": "the master is cut off with as many sentinels as the others can spare",
+    "lagging_replica": "a replica falls behind, and then the master loses power",
+    "minority": "a replica and a minority of the sentinels are cut off",
+}
+OPERATIONS = {
+    "snapshot": ("BGSAVE",),
+    "log rewrite": ("BGREWRITEAOF",),
+    "dropped replicas": ("CLIENT", "KILL", "TYPE", "replica"),
+}
+
+
+class Stage(Protocol):
+    """What can be done to the nodes.  Real processes have no power failures, no `cut` and no `reset`."""
+
+    cluster: Cluster
+
+    def apply(self, action: str, server: str) -> None:
+        """Do to a node what a key or a value of UNDO says."""
+
+    def split(self, side: Collection[str]) -> None:
+        """Cut these nodes off from the others."""
+
+    def cut(self, source: str, target: str) -> None:
+        """Cut one direction of one link."""
+
+    def reset(self, node: str) -> None:
+        """Break all connections of a node."""
+
+    def heal(self) -> None: ...
+
+
+class Nemesis:
+    """Causes faults, and remembers how to end them."""
+
+    def __init__(self, stage: Stage, random: Random, note: Note) -> None:
+        self.stage, self.cluster, self.random, self.note = stage, stage.cluster, random, note
+        self.struck: dict[str, str] = {}  # the fault of each node that has one
+        self.faults: dict[str, int] = {}
+        self.operations: dict[str, None] = {}
+
+    def strike(self, fault: str, node: str) -> None:
+        if node not in self.struck:
+            self.struck[node] = fault
+            self.stage.apply(fault, node)
+
+    def mend(self, nodes: Sequence[str]) -> None:
+        for node in nodes:
+            if node in self.struck:
+                self.stage.apply(UNDO[self.struck.pop(node)], node)
+
+    def mend_all(self) -> None:
+        self.stage.heal()
+        self.mend(list(self.struck))
+
+    async def begin_outage(self, kind: str, master: str, replicas: Sequence[str], lag_s: float) -> list[str]:
+        """Begin one of OUTAGES, and return the nodes that have failed or are cut off."""
+        self.faults[kind] = self.faults.get(kind, 0) + 1
+        replica, sentinels = self.random.sample(replicas, min(1, len(replicas))), self.cluster.sentinels
+        if kind == "lagging_replica":
+            for name in replica:
+                self.stage.cut(master, name)
+            await asyncio.sleep(lag_s)
+            kind = "power_loss"
+        if kind in UNDO:
+            self.strike(kind, master)
+            return [master]
+        quorum = int((await self.cluster.view(sentinels[0]))[b"quorum"])
+        minority = self.random.sample(sentinels, (len(sentinels) - 1) // 2)
+        side = {
+            "split": [master],
+            "split_with_replica": [master, *replica],
+            "split_with_sentinels": [master, *minority[: len(sentinels) - quorum]],
+            "minority": [*replica, *minority],
+        }[kind]
+        self.stage.split(side)
+        return side
+
+    async def storm(self, faults: Sequence[str], count: int, seconds: float) -> None:
+        """Cause `count` faults, each of up to twice `seconds`.  They overlap, and an operator acts among them."""
+        async with asyncio.TaskGroup() as running:
+            for _ in range(count):
+                running.create_task(self._fault(self.random.choice(faults), self.random.uniform(0, 2 * seconds)))
+                running.create_task(self._operate(self.random.choice(list(OPERATIONS))))
+                await asyncio.sleep(self.random.uniform(0, seconds))
+
+    async def _fault(self, fault: str, seconds: float) -> None:
+        random, cluster = self.random, self.cluster
+        nodes = cluster.servers + cluster.sentinels
+        victims = [random.choice(nodes)]
+        if random.random() < 0.5:
+            with suppress(*FAILURES):
+                victims = [await cluster.master(random.choice(cluster.sentinels))]
+        self.faults[fault] = self.faults.get(fault, 0) + 1
+        if fault == "reset":
+            self.stage.reset(victims[0])
+            return
+        if fault == "split":
+            self.stage.split({*victims, *random.sample(nodes, random.randrange(len(nodes) // 2 + 1))})
+        elif fault == "one_link":
+            self.stage.cut(victims[0], random.choice([node for node in nodes if node not in victims]))
+        else:
+            victims = random.sample(nodes, random.randint(2, len(nodes))) if fault == "blackout" else victims
+            for node in victims:
+                self.strike("power_loss" if fault == "blackout" else fault, node)
+        await asyncio.sleep(seconds)
+        self.stage.heal() if fault in ("split", "one_link") else self.mend(victims)
+
+    async def _operate(self, operation: str) -> None:
+        server = self.random.choice(self.cluster.servers)
+        with suppress(*FAILURES):
+            await self.cluster.ask(server, *OPERATIONS[operation], patience_s=1.0)
+            self.note(f"operator: {operation} on {server}")
+            self.operations[operation] = None

@@ -1,0 +1,73 @@
+"""The bugs that `mini simulate redis-ha --bug NAME` plants.  lab/faults/planted.py explains the columns."""
+
+from dataclasses import replace
+from typing import Any
+
+from lab.faults.planted import Bug, Change
+from lab.faults.redis_ha.scenario import Plan
+from lab.faults.redis_ha.simulated import Shape, judge_shape
+from miniredis.replication.full_copy import FullCopy
+from miniredis.replication.history import History
+from miniredis.replication.master import Master
+from miniredis.replication.replica import Replica
+from miniredis.sentinel import election, failover, saved_state, watching
+from simulation.world import Scenario, World
+
+
+def under(outage: str, *storm: str, min_replicas: int = 0, **fields: Any) -> Scenario[object]:
+    """Return the scenario with this outage, a storm of these faults, and these `fields` in its shape."""
+    plan = Plan(((outage, min_replicas),), outage_s=4, patience_s=15, max_lag_s=1, think_s=0.25)
+    if storm:
+        plan = replace(plan, storm=storm, storm_faults=3, storm_s=1)
+
+    async def judge(world: World) -> object:
+        return await judge_shape(world, Shape(plan, **fields))
+
+    return judge
+
+
+# fmt: off
+BUGS = [
+    # Replication
+    Bug("second-id-without-limit", "A promoted replica lets the old master continue behind the offset of the promotion.",
+        Change(History.can_continue, " and offset <= self.second_until", ""),
+        verdict="different data|follows the wrong one", needs=under("pause"), seed=1),
+    Bug("promoted-keeps-id", "A promoted replica goes on under the id of the old master.",
+        Change(History.branch, "self.id = replication_id", "pass"),
+        verdict="different data", needs=under("pause"), seed=1),
+    Bug("select-forgotten", "After a partial copy, a replica forgets which database the stream had selected.",
+        Change(Replica._converse, "max(history.database, 0)", "0"),
+        verdict="different data", needs=under("minority", "reset"), seed=1),
+    Bug("old-log-kept", "After a full copy, a replica goes on with its old append-only file.",
+        Change(FullCopy.replace_data, "self.files.start_over_from(self._path)", "pass"),
+        verdict="follows the wrong one", needs=under("split", "blackout"), seed=1),
+    Bug("wait-counts-sent", "WAIT counts the replicas to which a write was sent, instead of those that have acknowledged it.",
+        Change(Master.flush, "replica.sent = offset", "replica.sent = replica.acknowledged = offset"),
+        verdict="copies by WAIT", needs=under("split"), seed=1),
+    Bug("silent-replica-counts", "A replica counts for `min-replicas-to-write`, however long it has been silent.",
+        Change(Master.good_replicas, "self.lag_s(replica) <= self.settings.min_replicas_max_lag", "1"),
+        verdict="had no replica", needs=under("split", min_replicas=1), seed=1),
+    # Sentinel
+    Bug("votes-twice", "A sentinel votes again in the same epoch.",
+        Change(election.vote, "epoch <= group.vote_epoch", "epoch < group.vote_epoch"),
+        verdict="voted twice", needs=under("minority", quorum=1), seed=1),
+    Bug("vote-not-saved", "A sentinel does not save the epoch of its vote.",
+        Change(saved_state.lines_of, "name, group.vote_epoch", "name, 0"),
+        verdict="gone back behind its vote", needs=under("kill", "blackout"), seed=1),
+    Bug("quorum-elects", "The quorum is enough to be elected, even if it is no majority.",
+        Change(failover._wait_for_votes, "max(group.majority, group.settings.quorum)", "group.settings.quorum"),
+        verdict="without a majority", needs=under("minority", quorum=1), seed=1),
+    Bug("all-must-vote", "A leader needs the votes of all sentinels, so a failover waits for a sentinel that is away.",
+        Change(failover._wait_for_votes, "group.majority,", "len(group.sentinels) + 1,"),
+        verdict="no progress during", needs=under("split_with_sentinels"), seed=1),
+    Bug("lowest-offset-wins", "The replica that has received the least is promoted.",
+        Change(failover.best_replica, "-replica.offset", "replica.offset"),
+        verdict="although WAIT confirmed it", needs=under("lagging_replica"), seed=1),
+    Bug("any-hello-wins", "A sentinel believes the latest hello, instead of the one with the highest epoch.",
+        Change(watching.take_hello, "int(config_epoch) > group.config_epoch", "int(config_epoch) != group.config_epoch"),
+        verdict="gone back", needs=under("split_with_sentinels"), seed=1),
+    Bug("old-master-stays", "Nobody demotes the old master when it returns.",
+        Change(failover.correct_role, "and waited", "and waited and replica.role != MASTER"),
+        verdict="does not settle on one master", needs=under("split"), seed=1),
+]
+# fmt: on

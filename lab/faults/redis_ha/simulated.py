@@ -1,0 +1,170 @@
+"""`mini simulate redis-ha`: the scenario of scenario.py on simulated hosts, with the checks of invariants.py.
+
+The seed draws the numbers of servers and sentinels, their settings, one outage, and the faults of the storm.
+"""
+
+import asyncio
+from collections.abc import Collection
+from dataclasses import dataclass, replace
+from functools import partial
+
+from durable.replace_file import replace_file
+from lab.faults.redis.host import configured_miniredis
+from lab.faults.redis_ha import invariants
+from lab.faults.redis_ha.clients import NAME, Cluster
+from lab.faults.redis_ha.nemesis import FAULTS, OPERATIONS, OUTAGES
+from lab.faults.redis_ha.scenario import WRITERS, Plan, Report, Run
+from lab.faults.simulated import Stage, meet_all
+from miniredis.sentinel.options import OPTIONS
+from miniredis.sentinel.sentinel import Periods
+from miniredis.sentinel.server import Server
+from serving.background import Background
+from serving.readers import read_redis_conf
+from simulation.world import Host, World
+
+UNTIL_S = 9000.0
+PERSISTENCE = {
+    "none": ('save ""',),
+    "snapshots": ("save 3 1",),
+    "everysec": ("appendonly yes",),
+    "always": ("appendonly yes", "appendfsync always"),
+}
+SHORT_PERIODS = Periods(info_period=2000, publish_period=1000, tilt_period=4000, min_link_reconnect_period=4000)
+
+
+@dataclass(frozen=True)
+class Shape:
+    """The nodes of one run.  Unless it is `tuned`, all settings from `down_after_s` on are Redis's defaults."""
+
+    plan: Plan
+    servers: int = 3
+    sentinels: int = 3
+    quorum: int = 2
+    chain: bool = False  # the last server is a replica of a replica, so the sentinels do not know it
+    tuned: bool = True
+    down_after_s: int = 1
+    persistence: str = "everysec"
+    backlog_bytes: int = 1_000_000
+    copy_delay_s: int = 0
+
+
+def draw_shape(world: World) -> Shape:
+    """Return the shape of one seed."""
+    servers, sentinels = world.draw("nodes", (1, 2, 3, 3, 3, 4)), world.draw("sentinels", (1, 2, 3, 3, 3, 3, 5))
+    quorum = {"one": 1, "majority": sentinels // 2 + 1, "all": sentinels}[
+        world.draw("quorum", ("one", "majority", "majority", "all"))
+    ]
+    chain = servers > 2 and world.draw("chain", (False, False, True))
+    outage, random = world.draw("outage", list(OUTAGES)), world.random("plan")
+    plan = Plan(((outage, 0),), waits=world.draw("WAIT", (True, True, False)), storm=tuple(random.sample(FAULTS, 3)))
+    if world.draw("settings", ("defaults", "drawn", "drawn", "drawn", "drawn")) == "defaults":
+        plan = replace(plan, settles=False, patience_s=1600, max_lag_s=10, think_s=1.5, storm_faults=2, storm_s=25)
+        return Shape(plan, servers, sentinels, quorum, chain, tuned=False)
+    down_after_s = world.draw("down-after", (1, 1, 2))
+    min_replicas = min(world.draw("min-replicas", (0, 0, 1, 2)), servers - 1 - chain)
+    outage_s = 4 if min_replicas or outage == "minority" else 0
+    plan = replace(plan, outages=((outage, min_replicas),), outage_s=outage_s, think_s=0.25, max_lag_s=1)
+    plan = replace(plan, settles=world.draw("calm before the storm", (False, True)))
+    return Shape(
+        replace(plan, storm_faults=random.randint(3, 6), storm_s=2 * down_after_s),
+        *(servers, sentinels, quorum, chain),
+        down_after_s=down_after_s,
+        persistence=world.draw("persistence", list(PERSISTENCE)),
+        backlog_bytes=world.draw("backlog", (300, 3000, 1_000_000)),
+        copy_delay_s=world.draw("copy delay", (0, 0, 1)),
+    )
+
+
+class SimulatedStage(Stage):
+    """Implements `nemesis.Stage`.  Each node has a port of its own, because the events name nodes by their ports."""
+
+    def __init__(self, world: World, shape: Shape) -> None:
+        super().__init__(world)
+        self.shape = shape
+        self.violations: list[str] = []
+        self.servers = invariants.Servers(self.violations, len(WRITERS), shape.tuned and shape.persistence == "always")
+        self.sentinels = invariants.Sentinels(self.violations, shape.sentinels)
+        servers = [(f"redis-{index + 1}", 6379 + index) for index in range(shape.servers)]
+        sentinels = [(f"sentinel-{index + 1}", 26379 + index) for index in range(shape.sentinels)]
+        self.cluster = Cluster({each[0]: each for each in servers}, {each[0]: each for each in sentinels})
+        for index, (name, port) in enumerate(servers):
+            master = servers[1 if shape.chain and index == len(servers) - 1 else 0]
+            role = ["replicaof {} {}".format(*master)] if index else []
+            self._write(name, "redis.conf", port, ["protected-mode no", *role, *self._server_lines()])
+            world.start(name, partial(configured_miniredis, started=partial(self.servers.watch, name)))
+        for name, port in sentinels:
+            self._write(name, "sentinel.conf", port, [f"sentinel {line}" for line in self._sentinel_lines()])
+
+    def _write(self, name: str, path: str, port: int, lines: list[str]) -> None:
+        replace_file(self.host(name).disk, path, "\n".join([f"port {port}", "bind *", *lines, ""]).encode())
+
+    def _server_lines(self) -> list[str]:
+        shape = self.shape
+        if not shape.tuned:
+            return []
+        copies = f"repl-backlog-size {shape.backlog_bytes}", f"repl-diskless-sync-delay {shape.copy_delay_s}"
+        return ["hz 4", "repl-timeout 4", "repl-ping-replica-period 1", *copies, *PERSISTENCE[shape.persistence]]
+
+    def _sentinel_lines(self) -> list[str]:
+        shape = self.shape
+        times = f"down-after-milliseconds {NAME} {shape.down_after_s * 1000}", f"failover-timeout {NAME} 3000"
+        return ["resolve-hostnames yes", f"monitor {NAME} redis-1 6379 {shape.quorum}", *(times if shape.tuned else ())]
+
+    async def sentinel(self, host: Host) -> None:
+        """Run a sentinel from the file on its host's disk."""
+        settings = OPTIONS.load(read_redis_conf(host.disk.read("sentinel.conf").decode()))
+        server = Server(
+            settings,
+            "sentinel.conf",
+            clock=host.clock,
+            random=host.random,
+            disk=host.disk,
+            resolve=lambda name: name,
+            background=Background(),
+            request_stop=lambda: None,
+        )
+        if self.shape.tuned:
+            server.sentinel.periods = SHORT_PERIODS
+        server.tick_s = (0.1, 0.2) if self.shape.tuned else (0.3, 0.6)  # ticks would be most of a seed's work
+        self.sentinels.watch(host.name, server)
+        await server.start()
+        await asyncio.Future()
+
+    def split(self, side: Collection[str]) -> None:
+        others = {*self.cluster.servers, *self.cluster.sentinels} - set(side)
+        self.world.network.partition(side, others)
+
+    def cut(self, source: str, target: str) -> None:
+        self.world.network.cut(source, target)
+
+    def reset(self, node: str) -> None:
+        self.world.network.reset(node)
+
+    def heal(self) -> None:
+        self.world.network.heal()
+
+
+async def judge_shape(world: World, shape: Shape) -> Report:
+    """Run one seed in this shape.  Raises Violated."""
+    world.note(f"shape {shape}")
+    # With short timeouts, lost segments could cause a failover at any time, and an outage would have no known outcome.
+    weather = world.network.options
+    world.network.options = replace(weather, split=min(weather.split, 0.02), loss=0.0 if shape.tuned else weather.loss)
+    stage = SimulatedStage(world, shape)
+    await asyncio.sleep(0.5)  # the first INFO of a sentinel finds the replicas
+    for name in stage.cluster.sentinels:
+        world.start(name, stage.sentinel)
+    run = Run(stage, shape.plan, world.random("scenario"), world.note, stage.servers.answered)
+    await run.run()
+    meet_all(world, "fault", [fault for fault in run.report.faults if fault in FAULTS], FAULTS)
+    meet_all(world, "operator", run.nemesis.operations, list(OPERATIONS))
+    run.report.violations = [*dict.fromkeys(stage.violations)][:5] + run.report.violations[:5]
+    return run.report.verify()
+
+
+async def judge_redis_ha(world: World) -> Report:
+    """Run the shape that the seed of `world` draws."""
+    return await judge_shape(world, draw_shape(world))
+
+
+JUDGE = judge_redis_ha
