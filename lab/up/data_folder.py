@@ -1,5 +1,6 @@
 """The first use of a data folder.  `./data` is a common name, so the folder may hold the user's own files."""
 
+import re
 from pathlib import Path
 
 from lab.up import control
@@ -8,7 +9,7 @@ from lab.up.servers import ALL_SERVERS
 OURS = (
     *("/.gitignore", f"/{control.LOCK}", f"/{control.SOCKET}", "/page.url", "/traffic.name", "/*.added", "/*.nodes"),
     *("/logs/*.log", "/logs/*.log.1", "/kafka-cluster/", "/kv-cluster/"),
-    *(f"/{server.name}{'-[0-9]*' * (server.nodes > 1)}/" for server in ALL_SERVERS),
+    *dict.fromkeys(re.sub(r"\d+$", "[0-9]*", f"/{name}") + "/" for server in ALL_SERVERS for name in server.names()),
 )
 """What a lab keeps in its folder, as patterns for git."""
 
@@ -18,14 +19,10 @@ def move_in(data: Path) -> str:
     data.mkdir(parents=True, exist_ok=True)
     ignore = data / ".gitignore"
     is_first_use = not (data / control.LOCK).exists()
-    has_others = is_first_use and any(not any(map(path.match, _names())) for path in data.iterdir())
+    has_others = is_first_use and any(not any(path.match(each.strip("/")) for each in OURS) for path in data.iterdir())
     if ignore.exists():
         about_git = "its .gitignore was left as it is"
     else:
         about_git = "its new .gitignore lists mini's"
         ignore.write_text("\n".join(["# The files of `mini up`.  To begin again, stop it and delete them.", *OURS, ""]))
     return f"{data} has files of your own.  They stay; {about_git}." if has_others else ""
-
-
-def _names() -> list[str]:
-    return [pattern.strip("/") for pattern in OURS]

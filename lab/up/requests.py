@@ -56,6 +56,8 @@ async def carry_out(usual: Start, action: str, names: Sequence[str], details: Ma
         for member in dead:
             lab.log.info("Started %s", member.name, extra={"event": "started"})
             member.start()
+            if member.name in member.server.spare_names():
+                lab.added_mark(member.name).touch()
 
     # The lock is free again, because these nodes may need a `start` or a `heal` of others to become ready.
     await _until_ready(start, dead)
@@ -67,11 +69,14 @@ async def _grow(start: Start, names: Sequence[str]) -> None:
     """Start the named servers that the lab does not have yet, and add the named further nodes to its clusters."""
     lab = start.lab
     spare = {name: server for server in lab.servers.values() for name in server.spare_names()}
-    others = [name for name in names if name not in lab.servers and name not in spare]
+    others = [name for name in names if name not in {*lab.servers, *lab.members, *spare}]
     new = [each for each in with_dependencies(others, lab.on_offer() if others else ()) if each.name not in lab.servers]
+
+    # Refuse before anything is started.
     actions.named(lab, [name for name in others if all(name != server.name for server in new)])
-    for name in start.ports.keys() & lab.servers.keys() & set(names) if start.strict_ports else ():
-        if start.ports[name] not in (0, port := lab.members_of(name)[0].port):
+    for name in lab.servers.keys() & names:
+        port = lab.members_of(name)[0].port
+        if start.strict_ports and start.ports.get(name, 0) not in (0, port):
             raise Refused(f"{name}: has port {port} in this lab, and --strict-ports asks for {start.ports[name]}")
 
     if new:
@@ -82,10 +87,9 @@ async def _grow(start: Start, names: Sequence[str]) -> None:
                 await start.remove(server.name)
                 del lab.servers[server.name]
             raise
-    for name in filter(spare.__contains__, names):
-        if name not in lab.members:
+    for name in names:
+        if name in spare and name not in lab.members:
             start.add_node(spare[name], name)
-        lab.added_mark(name).touch()
 
 
 async def _until_ready(start: Start, members: Sequence[Member]) -> None:

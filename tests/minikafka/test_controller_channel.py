@@ -5,7 +5,9 @@ from typing import Any
 
 import pytest
 
+from lab.processes.child import free_port
 from minikafka.controller_channel import (
+    ControllerChannel,
     ControllerUnavailable,
     unwrap,
     wrap,
@@ -15,6 +17,7 @@ from minikafka.wire.errors import ErrorCode
 from minikafka.wire.messages.controller import (
     AllocateProducerIdsRequest,
     AllocateProducerIdsResponse,
+    BrokerHeartbeatRequest,
     EnvelopeResponse,
 )
 from tests.minikafka.voters import Voters, silence, with_voters
@@ -376,3 +379,16 @@ def test_closing_ends_every_connection():
             await asking
 
     with_voters(story)
+
+
+@pytest.mark.parametrize(("voters", "dead", "hopeless"), [(3, 1, False), (3, 2, True), (2, 1, True), (5, 2, False)])
+async def test_voters_that_refuse_connections_are_counted_against_a_majority(voters, dead, hopeless):
+    living = await asyncio.get_running_loop().create_server(asyncio.Protocol, "127.0.0.1", 0)
+    ports = [living.sockets[0].getsockname()[1]] * (voters - dead) + [free_port() for _ in range(dead)]
+    channel, told = ControllerChannel({id: ("127.0.0.1", port) for id, port in enumerate(ports)}, 0, None), []
+    channel.on_no_majority = lambda: told.append(True)
+    channel.tell_standbys(BrokerHeartbeatRequest(broker_id=0, current_metadata_offset=0))
+    await asyncio.gather(*channel._telling.values())
+    assert (channel.has_no_majority(), bool(told)) == (hopeless, hopeless)
+    channel.close()
+    living.close()
