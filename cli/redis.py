@@ -50,7 +50,7 @@ def status(port: str, password: str, as_json: bool) -> None:
     from lab.status.redis import read
     from lab.terminal import table
 
-    address = port if ":" in port else f"127.0.0.1:{port}"
+    address = f"127.0.0.1:{port}" if port.isdecimal() else port if ":" in port else f"{port}:6379"
     report(
         lambda: read([address], PATIENCE_S, password),
         lambda found: [table(("figure", "value"), found.items())],
