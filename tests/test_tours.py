@@ -20,7 +20,7 @@ import time
 import pytest
 
 from lab.up import control
-from mini_infra.servers import TABLE
+from mini_infra.servers import FIXTURES, TABLE
 from tests.test_readmes import FENCE, PAGES, ROOT, name_of
 
 PACKAGES = ("miniredis", "minikafka", "minirabbit", "kvstore", "lb", "ratelimit", "lab")
@@ -105,6 +105,7 @@ def sessions_of(page):
 
 
 def test_each_server_has_a_tour_that_is_run():
+    assert len(PACKAGES) == len(FIXTURES) + 1  # one is the lab
     assert all(map(sessions_of, TOURS))
 
 
