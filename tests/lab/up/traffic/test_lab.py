@@ -42,6 +42,7 @@ group.initial.rebalance.delay.ms = 0
 [kv]
 settings = { file-size = "4kb", failure-timeout = 1, hint-interval = 0.2 }
 [rabbit]
+[redis-ha]
 [ratelimit]
 settings = { store-timeout-ms = 5000 }
 """
@@ -98,7 +99,7 @@ def lab(tmp_path_factory):
     lab = Lab(tmp_path_factory.mktemp("traffic"))
     (lab.folder / "mini.toml").write_text(PROJECT)
     try:
-        started = lab.mini("up", "-d", *(f"--port={server}=0" for server in (*STORES, "ratelimit")))
+        started = lab.mini("up", "-d", *(f"--port={server}=0" for server in (*STORES, "ratelimit", "redis-ha")))
         assert started.returncode == 0, started.stdout + started.stderr
         lab.ask("ps")
         yield lab
@@ -136,7 +137,7 @@ async def sending(lab, folder, servers, pace=FAST):
         yield traffic, name
     finally:
         await traffic.stop()
-        await lab.act("heal")
+        await lab.act("heal", " ".join(servers))
 
 
 def test_the_commands_run_traffic_on_all_servers_and_leave_nothing_but_the_users_data(lab):
@@ -165,13 +166,13 @@ def test_the_commands_run_traffic_on_all_servers_and_leave_nothing_but_the_users
 
     name = json.loads(lab.traffic("start", "--json").stdout)["name"]
     assert lab.mini("up", "-d", "lb", "--port=lb=0", "--port=demo=0").returncode == 0
-    until(lambda: figures().keys() == CLIENTS.keys() - {"redis-ha"})
+    until(lambda: figures().keys() == CLIENTS.keys())
     until(
         lambda: all(each["acknowledged"] > 10 for each in figures().values()) and figures()["ratelimit"]["limited"], 60
     )
     until(lambda: any(group["members"] and group["lag"] for group in lab.kafka_status()["groups"]), 60)
     assert everything()["the user's limits"] == before["the user's limits"]
-    assert lab.traffic("check").stdout.count("Nothing was lost.") == len(STORES)
+    assert lab.traffic("check").stdout.count("Nothing was lost.") == len(STORES) + 1
 
     # A dead server has lost nothing, but its data cannot be removed.
     lab.ask("kill", "rabbit")
@@ -236,7 +237,7 @@ async def test_an_order_that_is_sent_again_to_a_frozen_server_is_doubled(lab, tm
         assert traffic.status()["servers"]["redis"]["longest_outage_s"] >= 0.4
 
 
-async def test_both_sides_of_a_cut_take_orders_and_none_is_called_lost(lab, tmp_path):
+async def both_sides_take_orders_and_none_is_lost(lab, tmp_path):
     async with sending(lab, tmp_path, ["kv"]) as (traffic, name):
         await lab.act("cut", "kv-1 kv-2")
         await acknowledges(traffic, 60)
@@ -244,7 +245,7 @@ async def test_both_sides_of_a_cut_take_orders_and_none_is_called_lost(lab, tmp_
         await acknowledges(traffic, 40)
         assert await checked(traffic, "lost") == {"kv": (0,)}
         await traffic.stop()
-        await lab.act("heal")
+        await lab.act("heal", "kv")
         with lab.http("kv") as store:
             carts = [f"/buckets/{name}/keys/cart-{cart}" for cart in range(kv.CARTS)]
             await eventually(lambda: any(store.get(cart).status_code == 300 for cart in carts))
@@ -253,7 +254,7 @@ async def test_both_sides_of_a_cut_take_orders_and_none_is_called_lost(lab, tmp_
                 assert result == {"kv": ("unreadable",)}
 
 
-async def test_what_a_former_leader_lacks_is_not_called_lost(lab, tmp_path):
+async def what_a_former_leader_lacks_is_not_lost(lab, tmp_path):
     async with sending(lab, tmp_path, ["kafka"]) as (traffic, name):
         await lab.act("cut", "kafka-1")
 
@@ -266,9 +267,38 @@ async def test_what_a_former_leader_lacks_is_not_called_lost(lab, tmp_path):
         await acknowledges(traffic, 30)
         assert await checked(traffic, "verdict") == {"kafka": ("ok",)}
         await traffic.stop()
-        for node in lab.nodes("kafka")[1:]:
-            node["state"] = "paused"  # so the check asks only kafka-1 who leads
+        former, *others = lab.nodes("kafka")
+        traffic._rows = lambda: [former, *({**node, "state": "paused"} for node in others)]  # so only kafka-1 is asked
         assert await checked(traffic, "verdict", "lost") == {"kafka": ("unreadable", 0)}
+
+
+async def what_a_former_master_took_is_lost(lab, tmp_path):
+    servers = [redis.Redis("127.0.0.1", node["port"]) for node in lab.nodes("redis-ha")[:3]]
+    await eventually(lambda: all(server.info()["master_link_status"] == "up" for server in servers[1:]))
+    async with sending(lab, tmp_path, ["redis-ha"]) as (traffic, name):
+        assert await checked(traffic, "verdict") == {"redis-ha": ("ok",)}
+        await lab.act("cut", "redis-ha-1")
+        await eventually(lambda: any(server.role()[0] == b"master" for server in servers[1:]))
+        await traffic.stop()
+        master = next(server for server in servers[1:] if server.role()[0] == b"master")
+        acknowledged = set(map(order, traffic._flows["redis-ha"]._ledger.acknowledged))
+        gone = acknowledged - set(master.hkeys(f"{name}:orders"))
+        async with asyncio.timeout(60):
+            while (result := await checked(traffic, "verdict", "lost"))["redis-ha"][0] != "lost":
+                assert result["redis-ha"][1] == 0  # the other sentinels learn of the new master a moment later
+        assert result == {"redis-ha": ("lost", len(gone))}
+
+
+async def test_a_check_is_right_about_cuts(lab, tmp_path):
+    """The three stories mostly wait for timeouts, so they run at once."""
+    async with asyncio.TaskGroup() as stories:
+        for story in (
+            both_sides_take_orders_and_none_is_lost,
+            what_a_former_leader_lacks_is_not_lost,
+            what_a_former_master_took_is_lost,
+        ):
+            (tmp_path / story.__name__).mkdir()
+            stories.create_task(story(lab, tmp_path / story.__name__))
 
 
 async def test_old_orders_leave_the_servers_and_their_disks(lab, tmp_path, monkeypatch):
