@@ -277,7 +277,7 @@ async def what_a_former_master_took_is_lost(lab, tmp_path):
     await eventually(lambda: all(server.info()["master_link_status"] == "up" for server in servers[1:]))
     async with sending(lab, tmp_path, ["redis-ha"]) as (traffic, name):
         assert await checked(traffic, "verdict") == {"redis-ha": ("ok",)}
-        await lab.act("cut", "redis-ha-1")
+        await lab.act("cut", "ha-1")
         await eventually(lambda: any(server.role()[0] == b"master" for server in servers[1:]))
         await traffic.stop()
         master = next(server for server in servers[1:] if server.role()[0] == b"master")
