@@ -340,10 +340,8 @@ def link_to_master(replica: Replica) -> Fields:
         yield "master_sync_perc", f"{100 * copy.received / total if total else 0:.2f}"
         yield "master_sync_last_io_seconds_ago", int(now_s - replica.heard_s)
     if not is_up:
-        yield (
-            "master_link_down_since_seconds",
-            -1 if replica.down_since_s is None else int(now_s - replica.down_since_s),
-        )
+        since_s = replica.down_since_s
+        yield "master_link_down_since_seconds", -1 if since_s is None else int(now_s - since_s)
     yield "slave_priority", settings.replica_priority
     yield "slave_read_only", int(settings.replica_read_only)
     yield "replica_announced", int(settings.replica_announced)

@@ -53,12 +53,8 @@ def role(session: Session) -> list[Any]:
     if replica is not None:
         known = offset if replica.state == CONNECTED else -1
         return [b"slave", replica.host.encode(), replica.port, replica.state.encode(), known]
-    online = replication.master.online()
-    return [
-        b"master",
-        offset,
-        [[each.ip.encode(), b"%d" % each.port, b"%d" % max(each.acknowledged, 0)] for each in online],
-    ]
+    rows = [(each.ip, each.port, max(each.acknowledged, 0)) for each in replication.master.online()]
+    return [b"master", offset, [[str(field).encode() for field in row] for row in rows]]
 
 
 @command("MONITOR", ADMIN | NOSCRIPT | LOADING | STALE)

@@ -80,7 +80,7 @@ class FullCopy:
         port = engine.settings.port
         logger.info("The replica on port %d has loaded %d keys from %s", port, new, master, extra={"event": "copied"})
         if old:
-            text = "The replica on port %d has thrown its own %d keys away: a write that %s never got is lost"
+            text = "The replica on port %d throws its old %d keys away.  If it had writes that %s lacks, they are lost"
             logger.warning(text, port, old, master, extra={"event": "data-discarded"})
 
     def discard(self) -> None:

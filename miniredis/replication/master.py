@@ -154,7 +154,7 @@ class Master:
         stats.full_copies += 1
         stats.partial_copies_refused += replication_id != "?"
         if replication_id == "?":
-            reason = "it is new"
+            reason = "it is new or has restarted"
         elif replication_id == history.id and offset < history.start:
             reason = "it has missed more than the backlog holds"
         else:

@@ -18,6 +18,7 @@ UNGUARDED = {}
 def every_port(server, folder):
     certificate = self_signed(folder, "redis.test")
     tls = {"tls-cert-file": certificate, "tls-key-file": certificate, "tls-auth-clients": "no"}
+    tls["replica-announce-port"] = 1  # this is only told to a master, and opens nothing
     return {"admin-port": server._port("admin"), "tls-port": server._port("tls"), **tls}
 
 

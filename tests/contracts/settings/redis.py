@@ -7,7 +7,10 @@ from mini_infra.testing import Redis
 from miniredis.settings.options import OPTIONS
 from tests.contracts.settings.tables import Changed, Code, other_text, other_values
 
-REPORTS = {"latency-tracking*": "these only say what INFO and LATENCY report"}
+REPORTS = {
+    "latency-tracking*": "these only say what INFO and LATENCY report",
+    "replica-priority replica-announced": "Sentinel reads them in INFO",
+}
 SOURCE = Code(
     ("miniredis",),
     passive=("miniredis/commands/info.py", "miniredis/commands/latency.py"),
@@ -17,8 +20,7 @@ SOURCE = Code(
 TABLES = {}
 HARMLESS = {
     "tls-cluster cluster-*": "there is no cluster",
-    "repl-diskless-load replica-lazy-flush rdb-del-sync-files": "a replica always makes the most careful choice",
-    "repl-disable-tcp-nodelay": "it would only save packets",
+    "replica-lazy-flush rdb-del-sync-files": "a replica always makes the most careful choice",
     "tls-session-*": "a resumed session was checked when it began, and a change of TLS ends all of them",
     "active-defrag-* list-max-ziplist-* maxmemory-eviction-tenacity lazyfree-lazy-user-*": "these tune Redis's own code",
     "*-incremental-fsync": "the whole file is made durable before it is used",

@@ -97,4 +97,4 @@ def test_the_command_prints_the_tables_and_keeps_every_figure(tmp_path, monkeypa
 def test_replication_is_measured_and_judged(monkeypatch):
     monkeypatch.setitem(replication.SERVERS, "mini", REAL.start)
     report = "\n".join(replication.run(1, 800, 100, lambda _: None))
-    assert "kept >=0.55" in report and "start CPU s <=6 of redis-server" in report
+    assert "kept >=0.55" in report and "start <=6 of redis-server" in report
