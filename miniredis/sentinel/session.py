@@ -106,6 +106,7 @@ class Session:
 
 
 def fits(pattern: str, text: str) -> bool:
+    """Return whether `text` matches a glob pattern."""
     return matches(pattern.encode(errors="surrogateescape"), text.encode())
 
 

@@ -1,6 +1,6 @@
 """How a sentinel learns what happens.  It is given only the address of a master, and finds all the rest.
 
-    PING    each second, to everybody       who is silent for `down-after-milliseconds` is subjectively down (SDOWN)
+    PING    each second, to everybody       an instance that is silent for too long is subjectively down (SDOWN)
     INFO    each ten seconds, to servers    a master names its replicas; a replica names its master and its offset
     hello   each two seconds, published     "I am a sentinel at this address, and this is the master since epoch N"
 

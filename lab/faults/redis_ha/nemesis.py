@@ -123,7 +123,10 @@ class Nemesis:
             for node in victims:
                 self.strike("power_loss" if fault == "blackout" else fault, node)
         await asyncio.sleep(seconds)
-        self.stage.heal() if fault in ("split", "one_link") else self.mend(victims)
+        if fault in ("split", "one_link"):
+            self.stage.heal()
+        else:
+            self.mend(victims)
 
     async def _operate(self, operation: str) -> None:
         server = self.random.choice(self.cluster.servers)
