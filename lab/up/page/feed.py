@@ -1,9 +1,10 @@
 """What one open page is told, as server-sent events.  Nothing is asked of any server while no page is open.
 
+    hello     how to type `mini`, and which views there are
     nodes     the rows of `mini ps`
     events    what has happened since the last such message
     traffic   the counters and rates of the traffic
-    status    what one server says of itself (readers.py)
+    status    what one server says of itself (readers.py), or why it says nothing
     clock     the lab's time; a write is also how a closed page is noticed
 
 Each server is read by a task of its own, in a thread.  So a frozen node delays only the picture of its own server.
@@ -11,7 +12,6 @@ Each server is read by a task of its own, in a thread.  So a frozen node delays 
 
 import asyncio
 import json
-import logging
 import time
 from collections import deque
 from collections.abc import Awaitable, Callable
@@ -26,13 +26,14 @@ from lab.up.page.address import Act
 from lab.up.page.readers import READERS, Row
 
 TICK_S = 0.25
-OWN_VIEW_S = 0.5
+OWN_VIEW_S = 0.6
 """The pause between two readings of the server whose view is open."""
 FIRST_VIEW_S = 3.0
 """The same pause for the first view, which reads all servers.  In both views, an event ends the pause."""
+REST_FACTOR = 5
+"""After a reading, the feed also rests for this multiple of its CPU time.  So a large server is read less often."""
 EVENTS_KEPT = 1000
 
-logger = logging.getLogger("lab.page")
 threads = ThreadPoolExecutor(16, "page")  # the loop's own threads stay free for the supervisor
 
 
@@ -61,6 +62,7 @@ class Feed:
     def __init__(self, data: Path, act: Act, story: Story, write: Callable[[bytes], Awaitable[None]]) -> None:
         self._data, self._act, self._story, self._write = data, act, story, write
         self._rows: list[Row] = []
+        self._traffic_name = ""
         self._sent: dict[str, Any] = {}
         self._changed: dict[str, asyncio.Event] = {}  # for each server that is being read
 
@@ -73,7 +75,9 @@ class Feed:
                 self._rows = (await self._act("ps", ""))["servers"]
                 servers = {row["name"]: row["server"] for row in self._rows}
                 await self._send_if_new("nodes", self._rows)
-                await self._send_if_new("traffic", (await self._act("traffic", "status")).get("traffic"))
+                traffic = (await self._act("traffic", "status"))["traffic"]
+                self._traffic_name = traffic["name"] or ""
+                await self._send_if_new("traffic", traffic)
                 if events := await self._story.after(last_event):
                     last_event = events[-1]["number"]
                     await self._send("events", events)
@@ -89,15 +93,16 @@ class Feed:
                 await asyncio.sleep(TICK_S)
 
     async def _follow(self, server: str, about: str | None) -> None:
-        """Read and send the status of one server again and again.  It is None if none of its nodes answers."""
+        """Read and send the status of one server again and again."""
         loop, changed = asyncio.get_running_loop(), self._changed[server]
         while True:
             changed.clear()
             rows = [row for row in self._rows if row["server"] == server and row["state"] == "running"]
             # Until the user chooses something else, a view is about the traffic's topic or bucket.
-            subject = (self._sent.get("traffic") or {}).get("name") or "" if about == "" else about
-            status = await loop.run_in_executor(threads, _status_of, server, rows, subject) if rows else None
-            await self._send("status", {"server": server, "time": time.time(), "status": status})
+            subject = self._traffic_name if about == "" else about
+            reading, cpu_s = await loop.run_in_executor(threads, _read, server, rows, subject)
+            await self._send("status", {"server": server, "time": time.time(), **reading})
+            await asyncio.sleep(cpu_s * REST_FACTOR)
             with suppress(TimeoutError):
                 async with asyncio.timeout(FIRST_VIEW_S if about is None else OWN_VIEW_S):
                     await changed.wait()
@@ -111,9 +116,12 @@ class Feed:
         await self._write(f"event: {kind}\ndata: {json.dumps(content, separators=(',', ':'))}\n\n".encode())
 
 
-def _status_of(server: str, rows: list[Row], about: str | None) -> dict[str, Any] | None:
+def _read(server: str, rows: list[Row], about: str | None) -> tuple[dict[str, Any], float]:
+    """Return the `status` of a server or else an `error`, and the CPU time that this has taken."""
+    began = time.thread_time()
+    reading: dict[str, Any]
     try:
-        return READERS[server](rows, about)
-    except Exception:  # a node can die in the middle of any response, and the page must go on
-        logger.debug("%s cannot be read", server, exc_info=True)
-        return None
+        reading = {"status": READERS[server](rows, about)} if rows else {"error": "no node runs"}
+    except Exception as error:  # a node can die in the middle of any response, and the page must go on
+        reading = {"error": str(error) or type(error).__name__}
+    return reading, time.thread_time() - began

@@ -29,7 +29,7 @@ async def page(tmp_path, monkeypatch):
     async def act(action, name, **more):
         if action != "ps" and name != "status":
             page.asked.append((action, name, more))
-        return {"ok": True, "text": "done", "servers": ROWS}
+        return {"ok": True, "text": "done", "servers": ROWS, "traffic": {"name": None}}
 
     for row in ROWS:
         monkeypatch.setitem(readers.READERS, row["server"], lambda rows, _: page.readings.append(rows) or {"keys": 1})
@@ -139,7 +139,7 @@ async def test_a_server_that_hangs_or_fails_stalls_nothing_else(page, monkeypatc
             thaw.set()
         while (message := await next_of("status"))["server"] != "rabbit":
             pass
-        assert message["status"] is None
+        assert message["error"] == "division by zero"
 
 
 async def test_servers_are_read_only_while_a_page_is_open_and_pages_are_few(page, monkeypatch):

@@ -11,6 +11,7 @@ export const lab = {
   traffic: null,
   clock: Date.now() / 1000,
   readings: {}, // for each server: {status, time, old}, and in `earlier` a reading of some seconds ago
+  errors: {}, // for each server, why its last reading has failed
   trouble: "", // why the feed is silent
 
   // The user decides these.
@@ -49,7 +50,8 @@ const RECEIVERS = {
     const all = [...lab.events, ...events.filter((event) => !known.has(event.number))];
     return { events: all.sort((one, other) => one.time - other.time).slice(-EVENTS_KEPT) };
   },
-  status({ server, time, status }) {
+  status({ server, time, status, error }) {
+    lab.errors[server] = error;
     const last = lab.readings[server];
     const history = [...(last?.history ?? []).filter((each) => each.time > time - 4), { status, time }];
     if (status) lab.readings[server] = { status, time, history, earlier: history.length > 1 && history[0] };

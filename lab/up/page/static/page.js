@@ -30,7 +30,7 @@ async function draw() {
   document.title = `${view.title} · mini lab`;
   document.body.classList.toggle("silent", Boolean(lab.trouble));
   render(part("header"), header(name));
-  render(part("main"), heading(view, reading), picture(view, reading, nodes), outcome(), nodeButtons());
+  render(part("main"), heading(view, reading), picture(view, reading, nodes, lab.errors[name]), outcome(), nodeButtons());
   render(part("#traffic"), trafficPanel(view === stack ? null : name));
   render(part("#experiments"), experiments(name, nodes.length ? view.experiments(reading?.status) : []));
 
@@ -64,10 +64,10 @@ function heading(view, reading) {
 }
 
 /** Draw the view.  Until a server has answered once, only its nodes are drawn, so that they can be started. */
-function picture(view, reading, nodes) {
+function picture(view, reading, nodes, error) {
   const waiting = () => [
     stack.cluster(nodes, WIDTH / 2, HEIGHT / 2 - 20),
-    label(WIDTH / 2, HEIGHT - 50, nodes.length ? "No answer yet." : "This server is not in the lab.", "soft middle"),
+    label(WIDTH / 2, HEIGHT - 50, !nodes.length ? "This server is not in the lab." : error ? `No answer: ${error}` : "Asking …", "soft middle", 120),
   ];
   return h("svg.picture", { key: view.title, viewBox: `0 0 ${WIDTH} ${HEIGHT}`, class: reading?.old && "old", role: "group" },
     view === stack ? stack.draw(views) : reading ? view.draw(reading.status) : waiting());
