@@ -208,7 +208,8 @@ def test_names_and_values_of_users_stay_text(page, lab):
     page.get_by_label("topic").select_option("markup")
     expect(page.locator(".picture text", has_text=MARKUP)).to_be_visible()
 
-    http(("127.0.0.1", rows["kv-1"]["port"]), "PUT", key_path("default", "<b>", MARKUP), MARKUP.encode())
+    store, path = ("127.0.0.1", rows["kv-1"]["port"]), key_path("default", "<b>", MARKUP)
+    assert http(store, "PUT", path, MARKUP.encode(), {"Content-Type": "text/html"}).status == 204
     visit(page, "Key-value store")
     page.get_by_label("bucket/key").press_sequentially(f"<b>/{MARKUP}")
     expect(page.locator(".picture text", has_text=MARKUP)).to_have_count(3)

@@ -2,6 +2,7 @@
 
 const EVENTS_KEPT = 1000;
 const RECONNECT_MS = 1000;
+const TYPING_MS = 200;
 
 export const lab = {
   // The feed fills these in.  feed.py says what each message holds.
@@ -81,7 +82,8 @@ export function listen() {
 /** Tell the lab what the current view is about, such as a key or a topic. */
 export function ask(about) {
   change({ about: { ...lab.about, [lab.view]: about } });
-  listen();
+  clearTimeout(reconnecting);
+  reconnecting = setTimeout(listen, TYPING_MS);
 }
 
 /** Return the words after `mini` that do the same as a wish such as {do: "kill", name: "kafka-2"}. */
