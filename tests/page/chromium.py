@@ -6,8 +6,9 @@ import shutil
 LAUNCH = {
     "executable_path": shutil.which("chromium"),
     "chromium_sandbox": os.geteuid() != 0,  # Chromium refuses to use its sandbox as root
-    # Chromium speaks to nobody but the page.
     "args": [
+        "--disable-gpu",  # an emulated GPU costs several times the CPU
+        # Chromium speaks to nobody but the page.
         "--disable-quic",
         "--no-first-run",
         "--disable-background-networking",

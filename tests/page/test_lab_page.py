@@ -57,8 +57,9 @@ def browser():
 @pytest.fixture
 def page(lab, browser):
     """The first view at 1280 by 720.  An error of a script, or a request to another address, fails the test."""
-    scale = 1.5 if os.environ.get("PAGE_PICTURE") else 1
+    scale = 1.25 if os.environ.get("PAGE_PICTURE") else 1
     page = browser.new_page(viewport={"width": 1280, "height": 720}, device_scale_factor=scale, reduced_motion="reduce")
+    page.set_default_timeout(PATIENCE_MS)
     troubles = []
     page.on("pageerror", lambda error: troubles.append(error.stack))
     page.on("console", lambda message: troubles.append(message.text))
@@ -114,9 +115,7 @@ def test_a_student_kills_a_leader_cuts_the_store_and_sees_that_nothing_was_lost(
     for part in (".picture", "#traffic dl", "#timeline"):
         expect(page.locator(part)).to_be_in_viewport(ratio=1)
     if path := os.environ.get("PAGE_PICTURE"):
-        press(page, "Check")
-        node(page, killed).click()
-        expect(page.locator(".verdict b")).not_to_have_text("Checking.")
+        page.locator(".node.leads").click()
         assert len(page.screenshot(path=path)) < 300_000
 
     # An event leads to the line that has decided it.

@@ -47,7 +47,7 @@ export function drawNode(node, x, y, { role = "", leads = false, side = "below" 
     select(event);
   };
   const note = shape === "running" ? role || words : words;
-  const [dx, dy, anchor] = { below: [0, 31, "middle"], above: [0, -35, "middle"], right: [24, -2, ""], left: [-24, -2, "end"] }[side];
+  const [dx, dy, anchor] = { below: [0, 33, "middle"], above: [0, -37, "middle"], right: [25, -2, ""], left: [-25, -2, "end"] }[side];
   const button = { role: "button", tabindex: 0, "aria-label": `${node.name}, ${note}`, "aria-pressed": selected };
   const style = ["node", shape, leads && node.state === "running" && "leads"];
   return at(x, y, { key: node.name, class: style, onclick: select, onkeydown, ...button },
