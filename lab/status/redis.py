@@ -20,12 +20,16 @@ FIGURES = {
 
 def read(addresses: Sequence[str], patience_s: float = 1.0, password: str = "") -> dict[str, Any]:
     """Return the role, the number of keys, and FIGURES.  A figure that the server lacks is None.  Raises OSError."""
-    lines = _info(addresses[0], patience_s, password).splitlines()
-    info = dict(line.split(":", 1) for line in lines if ":" in line)
+    info = info_of(addresses[0], patience_s, password)
     databases = [value for name, value in info.items() if name.startswith("db") and value.startswith("keys=")]
     keys = sum(int(value.removeprefix("keys=").partition(",")[0]) for value in databases)
     figures = {ours: int(info[name]) if name in info else None for ours, name in FIGURES.items()}
     return {"role": info.get("role"), "keys": keys, **figures}
+
+
+def info_of(address: str, patience_s: float, password: str = "") -> dict[str, str]:
+    """Return the fields of INFO.  Raises OSError."""
+    return dict(line.split(":", 1) for line in _info(address, patience_s, password).splitlines() if ":" in line)
 
 
 def _info(address: str, patience_s: float, password: str) -> str:

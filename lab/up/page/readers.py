@@ -7,7 +7,7 @@ in the first view, which needs only a summary.  A reader may block, and it raise
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from lab.status import kafka, kv, lb, rabbit, ratelimit, redis
+from lab.status import kafka, kv, lb, rabbit, ratelimit, redis, redis_ha
 
 Row = dict[str, Any]
 Status = dict[str, Any]
@@ -61,4 +61,5 @@ READERS: dict[str, Reader] = {
     "rabbit": lambda rows, _: rabbit.read(addresses(rows, "management"), PATIENCE_S),
     "redis": lambda rows, _: redis.read(addresses(rows), PATIENCE_S),
     "ratelimit": lambda rows, _: ratelimit.read(addresses(rows), PATIENCE_S, limit=3),
+    "redis-ha": lambda rows, _: redis_ha.read(addresses(rows), PATIENCE_S),
 }

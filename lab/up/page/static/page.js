@@ -7,7 +7,7 @@ import { h, render } from "./dom.js";
 import { experiments } from "./experiments.js";
 import { change, changes, lab, listen, nodesOf } from "./lab.js";
 import { conditionOf, icon } from "./nodes.js";
-import { HEIGHT, WIDTH, label } from "./shapes.js";
+import { HEIGHT, WIDTH, at, label } from "./shapes.js";
 import { showSource } from "./source.js";
 import { drawTimeline } from "./timeline.js";
 import { ratesOf, trafficPanel } from "./traffic.js";
@@ -66,7 +66,7 @@ function heading(view, reading) {
 /** Draw the view.  Until a server has answered once, only its nodes are drawn, so that they can be started. */
 function picture(view, reading, nodes, error) {
   const waiting = () => [
-    stack.cluster(nodes, WIDTH / 2, HEIGHT / 2 - 20),
+    at(WIDTH / 2, HEIGHT / 2 - 20, { key: "waiting" }, stack.cluster(nodes)),
     label(WIDTH / 2, HEIGHT - 50, !nodes.length ? "This server is not in the lab." : error ? `No answer: ${error}` : "Asking …", "soft middle", 120),
   ];
   return h("svg.picture", { key: view.title, viewBox: `0 0 ${WIDTH} ${HEIGHT}`, class: reading?.old && "old", role: "group" },

@@ -17,7 +17,7 @@ const numberOf = (name) => name.replace(/^kv-/, "");
 
 export function summary(status) {
   const { n_val, r, w } = status.ring;
-  return `${several(n_val, "copy", "copies")} of a key, read ${r}, write ${w} · ${several(hintsOf(status), "hint")}`;
+  return `${several(n_val, "copy", "copies")}, read ${r}, write ${w} · ${several(hintsOf(status), "hint")}`;
 }
 
 export function roleOf(node, status) {

@@ -19,7 +19,7 @@ const nodeOf = (backend) => lab.nodes.find((node) => node.address === backend.ad
 
 export function summary(status) {
   const backends = backendsOf(status), serving = backends.filter((backend) => backend.serving).length;
-  return `${status.pools[0]?.algorithm.replaceAll("_", " ")} · ${serving} of ${several(backends.length, "backend")} serving`;
+  return `${serving} of ${several(backends.length, "backend")} serving`;
 }
 
 export function roleOf(node, status) {

@@ -52,7 +52,7 @@ function frame({ server, view, width, height }, lineY) {
     box(0, 0, width, height, "panel", 8),
     view.draw ? h("a", { href: `#${server}` }, label(14, lineY - 16, `${view.title} ›`, "bold")) : label(14, lineY - 16, server, "bold"),
     flowTo(server) === "failing" && label(width - (height > 100 ? 14 : 124), lineY - 16, "failing", "small bold bad end"),
-    label(14, lineY, reading?.old ? `old: ${line}` : line, "small soft", Math.floor((width - (height > 100 ? 28 : 120)) / 5.6)),
+    label(14, lineY, reading?.old ? `old: ${line}` : line, "small soft", Math.floor((width - (height > 100 ? 20 : 120)) / 5.6)),
   ];
 }
 
@@ -67,28 +67,36 @@ function singlePanel(panel) {
 }
 
 function clusterPanel(panel) {
-  const draw = panel.behind.length ? fan : cluster;
+  const draw = panel.behind.length ? fan : cluster, scale = Math.min(1, panel.width / 256);
   return at(panel.x, panel.y, { key: panel.server },
-    frame(panel, 38), draw([...panel.nodes, ...panel.behind], panel.width / 2, 132, roles(panel), panel.width));
+    frame(panel, 38),
+    h("g", { transform: `translate(${panel.width / 2} 132) scale(${scale})` }, draw([...panel.nodes, ...panel.behind], roles(panel))));
 }
 
-/** Draw nodes on a circle, each linked to each other.  In a narrow panel, the names stand under the nodes. */
-export function cluster(nodes, x, y, roleOf = () => ({}), width = WIDTH) {
-  const places = placesOnCircle(nodes.length, nodes.length > 3 ? 62 : 58);
-  const sideOf = ([across, down]) => (down < -50 || width > 260 && nodes.length > 3 ? (across < -1 ? "left" : "right") : "below");
-  return at(x, y + (nodes.length > 3 ? 4 : 0), { key: "cluster" },
+/** Draw nodes around the origin, each linked to each other.  Up to five stand on a circle, and more in two rows. */
+export function cluster(nodes, roleOf = () => ({})) {
+  const columns = Math.ceil(nodes.length / 2), step = 246 / columns;
+  const inRows = (_, index) => [((index % columns) - (columns - 1) / 2) * step, index < columns ? -28 : 28];
+  const places = nodes.length > 5 ? nodes.map(inRows) : placesOnCircle(nodes.length, 60);
+  const sideOf = ([across, down]) => {
+    if (nodes.length > 5) return down < 0 ? "above" : "below";
+    return nodes.length <= 3 && down >= 0 ? "below" : across < -1 ? "left" : "right";
+  };
+  return [
     drawLinks(nodes, places),
-    nodes.map((node, index) => drawNode(node, ...places[index], { ...roleOf(node), side: sideOf(places[index]) })));
+    nodes.map((node, index) => drawNode(node, ...places[index], { ...roleOf(node), side: sideOf(places[index]) })),
+  ];
 }
 
 /** Draw the first node before all the others, as a balancer stands before its backends. */
-function fan([front, ...others], x, y, roleOf) {
+function fan([front, ...others], roleOf) {
   const places = others.map((_, index) => [25, (index - (others.length - 1) / 2) * 52]);
   const styleOf = (node) => (node.state !== "running" || node.cut || front.state !== "running" ? "dead" : flowTo(front.server));
-  return at(x, y, { key: "fan" },
+  return [
     others.map((node, index) => wire([-75, 0], places[index], styleOf(node))),
     drawNode(front, -75, 0),
-    others.map((node, index) => drawNode(node, ...places[index], { ...roleOf(node), side: "right" })));
+    others.map((node, index) => drawNode(node, ...places[index], { ...roleOf(node), side: "right" })),
+  ];
 }
 
 export function experiments() {

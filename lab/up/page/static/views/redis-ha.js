@@ -1,0 +1,68 @@
+// Redis with sentinels: the master streams its writes to the replicas, and each sentinel points at the master that it names.
+
+import { count, h } from "../dom.js";
+import { nodesOf } from "../lab.js";
+import { drawNode } from "../nodes.js";
+import { at, caption, figure, label, several } from "../shapes.js";
+
+export const title = "Sentinel";
+export const idea = "If two sentinels find the master dead, one of them promotes a replica.";
+
+const SERVERS = 3; // the other nodes are sentinels
+const OPINIONS = { ok: "it answers", sdown: "suspects that it is down", odown: "agrees that it is down" };
+
+const stateOf = (node, status) => status.nodes.find((each) => each.address === node.address);
+const mastersOf = (status) => nodesOf("redis-ha").filter((node) => stateOf(node, status)?.role === "master");
+
+export function summary(status) {
+  const masters = mastersOf(status);
+  return masters.length === 1 ? `${masters[0].name} is the master` : several(masters.length, "master");
+}
+
+export function roleOf(node, status) {
+  const role = stateOf(node, status)?.role ?? "no answer";
+  return { role, leads: role === "master" };
+}
+
+export function draw(status) {
+  const nodes = nodesOf("redis-ha").map((node, index) => ({
+    node, state: stateOf(node, status), x: 130 + (index % SERVERS) * 290, y: index < SERVERS ? 112 : 262,
+  }));
+  const masterOf = ({ state }) => nodes.find(({ node }) => node.address === state?.master);
+  return [
+    caption(16, 18, 908, "Servers above, sentinels below", "A thick line carries the master’s writes."),
+    nodes.filter(masterOf).map((each) => (each.state.role === "replica" ? stream : opinion)(each, masterOf(each))),
+    nodes.map(({ node, state, x, y }) => state && at(x + 25, y, { key: `about ${node.name}` }, state.role === "sentinel"
+      ? label(0, 28, `${masterOf({ state })?.node.name ?? state.master}: ${OPINIONS[state.opinion]}`, state.opinion === "ok" ? "small soft" : "small bold warn")
+      : figure(190, 0, count(state.offset), state.connected === false ? "bytes, link down" : `bytes as ${state.role}`, "end outlined"))),
+    nodes.map(({ node, x, y }) => drawNode(node, x, y, { ...roleOf(node, status), side: "right" })),
+  ];
+}
+
+function stream(replica, master) {
+  const top = master.y - 30 - Math.abs(replica.x - master.x) / 10, open = replica.state.connected && replica.node.side === master.node.side;
+  const d = `M${master.x} ${master.y}C${master.x} ${top} ${replica.x} ${top} ${replica.x} ${replica.y}`;
+  return h("path.wire", { key: replica.node.name, d, class: open ? "stream" : "detour", style: open ? "stroke-width: 5" : null });
+}
+
+function opinion(sentinel, master) {
+  const middle = (sentinel.y + master.y) / 2;
+  const d = `M${sentinel.x} ${sentinel.y}C${sentinel.x} ${middle} ${master.x} ${middle + 30} ${master.x} ${master.y}`;
+  return h("path.wire", { key: sentinel.node.name, d, class: sentinel.state.opinion !== "ok" && "detour" });
+}
+
+export function experiments(status) {
+  const master = status && mastersOf(status)[0]?.name;
+  return [
+    {
+      title: "Kill the master",
+      expect: "After two seconds the sentinels agree, and promote a replica. The old master returns as a replica.",
+      wish: { do: "kill", name: master },
+    },
+    {
+      title: "Cut the master off",
+      expect: "Now there are two masters. After “Restore all”, the old one drops its writes, and “Check” counts them.",
+      wish: { do: "cut", name: master },
+    },
+  ];
+}
