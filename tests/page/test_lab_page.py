@@ -1,4 +1,4 @@
-"""The lab's page in Chromium, before a whole `mini up`.  Each test leaves all nodes healthy for the next."""
+"""The lab's page in Chromium, before a whole `mini up`.  The tests share it, and run in this order."""
 
 import json
 import os
@@ -42,7 +42,9 @@ def lab(tmp_path_factory):
 
     printed = mini("up", "-d", *(f"--port={name}=0" for name in (*SERVERS, "page")))
     address = re.search(r"http://127.0.0.1:\d+/[0-9a-f]{32}/", printed)[0]
-    yield SimpleNamespace(address=address, rows=lambda: {row["name"]: row for row in json.loads(mini("ps", "--json"))})
+    yield SimpleNamespace(
+        address=address, mini=mini, rows=lambda: {row["name"]: row for row in json.loads(mini("ps", "--json"))}
+    )
     mini("down")
 
 
@@ -162,6 +164,15 @@ def test_a_frozen_node_stalls_nothing_and_its_last_state_is_marked_as_old(page, 
             os.kill(pid, signal.SIGCONT)
     visit(page, "Redis")
     expect(page.get_by_role("alert")).to_have_count(0)
+
+
+def test_a_cluster_that_is_added_later_appears_with_its_own_view(page, lab):
+    lab.mini("up", "-d", "redis-ha", "--port=redis-ha=0")
+    visit(page, "Sentinel")
+    expect(page.get_by_text("hears its master")).to_have_count(3)
+    press(page, "Run mini kill redis-ha-1")
+    expect(page.locator(".node.leads:not([aria-label^=redis-ha-1])")).to_have_count(1)
+    lab.mini("stop", "redis-ha")
 
 
 def test_the_keyboard_is_enough_and_the_focus_stays_when_data_arrives(page):

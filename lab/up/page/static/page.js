@@ -34,11 +34,16 @@ async function draw() {
   render(part("#traffic"), trafficPanel(view === stack ? null : name));
   render(part("#experiments"), experiments(name, nodes.length ? view.experiments(reading?.status) : []));
 
-  const namesIn = (event) => (event.fault ? event.text.split(/[ ,]+/) : [event.node]);
-  const concerns = (event) => nodes.some((node) => namesIn(event).includes(node.name));
-  const events = view === stack ? lab.events : lab.events.filter(concerns);
+  const events = view === stack ? lab.events : eventsOf(nodes, (view.needs ?? []).flatMap(nodesOf));
   const times = { from: lab.clock + 1 - TIMELINE_S, to: lab.clock + 1 };
   drawTimeline(part("#timeline"), { ...times, events, rates: ratesOf(servers) }, (event) => `source/${event.source.split(":")[0]}`);
+}
+
+/** Return the events that `nodes` have logged, and the faults that name one of them or one of `others`. */
+function eventsOf(nodes, others) {
+  return lab.events.filter((event) => (event.fault
+    ? [...nodes, ...others].some((node) => event.text.split(/[ ,]+/).includes(node.name))
+    : nodes.some((node) => node.name === event.node)));
 }
 
 function header(current) {

@@ -10,7 +10,9 @@ import { count, h, render } from "./dom.js";
 const CHART = { width: 480, height: 152, left: 26, right: 472, top: 38, floor: 114, lane: 124 };
 const FLAG_ROWS = [12, 26];
 const LISTED_MAX = 300;
+const NEW_S = 3;
 const ALIKE_S = 15;
+const ALIKE_LISTED = 3; // a larger group of alike events is folded
 const unfolded = new Set();
 
 /** Draw the time line into `element`.  If `sourceLink` is given, it returns the address of an event's source. */
@@ -29,7 +31,7 @@ export function drawTimeline(element, { from, to, events, rates }, sourceLink) {
         rateBars(rates.filter(({ time }) => time >= from && time + 1 <= to), x),
         faultFlags(shown.filter((event) => event.fault), x),
         eventMarks(shown.filter((event) => !event.fault), x))),
-    eventList(events, sourceLink, () => drawTimeline(element, { from, to, events, rates }, sourceLink)),
+    eventList(events, to, sourceLink, () => drawTimeline(element, { from, to, events, rates }, sourceLink)),
   );
 }
 
@@ -112,17 +114,18 @@ function groupsOf(events) {
   return groups;
 }
 
-/** List the first event of each group, with a button that unfolds the others. */
-function eventList(events, sourceLink, redraw) {
+/** List the events, the newest first.  A large group shows its first event, and a button that unfolds the others. */
+function eventList(events, now, sourceLink, redraw) {
   const row = (event, more) => {
     const link = { href: event.source ? sourceLink?.(event) : null, title: event.source };
-    return h("li", { key: keyOf(event), class: event.fault && "fault" },
+    return h("li", { key: keyOf(event), class: [event.fault && "fault", now - event.time < NEW_S && "new"] },
       h("time", {}, `${clockTime(event.time)}.${Math.floor((event.time % 1) * 10)}`),
       h("b", {}, h(event.fault ? "i.fault" : "i.event"), event.kind),
       h("span", { title: `logged by ${event.node}` }, event.text, more),
       h(link.href ? "a.source" : "span.source", link, event.source?.split("/").at(-1)));
   };
-  const groups = groupsOf(events);
+  const groups = groupsOf(events).flatMap((group) => (group.length > ALIKE_LISTED ? [group] : group.map((event) => [event])));
+  groups.sort(([one], [other]) => one.time - other.time);
   const rows = groups.slice(-LISTED_MAX).reverse().map(([first, ...others]) => {
     const open = unfolded.has(keyOf(first));
     const onclick = () => {

@@ -52,7 +52,7 @@ function verdict(checked, started) {
     shape && icon({ shape, words: "" }), h("p", { title: details }, h("b", {}, words), " ", details));
   if (lab.busy.has("traffic check")) return say("starting", "Checking.", "Every acknowledged write is read back.");
   if (!checked.length) {
-    return say("", "", started ? "“Check” reads every acknowledged write back." : "Clients write to each server, in a space of their own.");
+    return say("", "", started ? "“Check” reads every acknowledged write back." : "The traffic never touches your own data.");
   }
   const having = (wanted) => checked.filter(([, { check }]) => check.verdict === wanted);
   const texts = (list) => list.map(([server, { check }]) => `${server}: ${check.text}`).join(" ");

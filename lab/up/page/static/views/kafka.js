@@ -48,7 +48,7 @@ export function draw(status) {
   const remembered = lastEnds;
   if (partitions.length) lastEnds = new Map();
   return [
-    nodes.map((node) => box(left(node), 4, width - 8, GRID.bottom, "panel", 8)),
+    nodes.map((node) => box(left(node), 4, width - 8, partitions.length ? GRID.bottom : 52, "panel", 8)),
     nodes.map((node) => drawNode(node, left(node) + 26, 30, { ...roleOf(node, status), side: "right" })),
     partitions.map((partition, row) => at(0, GRID.top + (row + 0.5) * height, { key: `${partition.topic} ${partition.index}` },
       label(16, -2, `Partition ${partition.index}`, "bold"),
@@ -57,7 +57,7 @@ export function draw(status) {
       height > 60 && label(16, 26, `leader epoch ${partition.leader_epoch}`, "small soft"),
       replicas(partition, nodes, remembered).map((each) => replica(each, left(each.node) + 11, width - 30, height > 60)))),
     !status.totals.topics && label((GRID.left + GRID.right) / 2, 170, "No topic yet. “Start traffic” creates one.", "soft middle"),
-    legend(partOf(partitions.length, total, "partition")),
+    partitions.length > 0 && legend(partOf(partitions.length, total, "partition")),
     groups(status),
     records(status.records ?? []),
   ];

@@ -16,8 +16,7 @@ const hintsOf = (status) => status.nodes.reduce((sum, member) => sum + (member.h
 const numberOf = (name) => name.replace(/^kv-/, "");
 
 export function summary(status) {
-  const { n_val, r, w } = status.ring;
-  return `${several(n_val, "copy", "copies")}, read ${r}, write ${w} · ${several(hintsOf(status), "hint")}`;
+  return `${several(status.ring.n_val, "copy", "copies")} of each key · ${several(hintsOf(status), "hint")}`;
 }
 
 export function roleOf(node, status) {

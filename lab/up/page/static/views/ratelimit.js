@@ -7,6 +7,7 @@ import { at, caption, figure, label, meter, partOf, wire } from "../shapes.js";
 
 export const title = "Rate limiter";
 export const idea = "Each request is counted in Redis, and then allowed or denied.";
+export const needs = ["redis"];
 
 const GATE = { x: 220, y: 120 };
 const STREAM_WIDTH = 27;
@@ -28,7 +29,7 @@ export function draw(status) {
     figure(464, 176, count(denied), "denied / s, with 429"),
     wire([GATE.x, GATE.y], [GATE.x, 270], store.answers ? "" : "failing"),
     label(GATE.x - 12, 206, store.answers ? "keeps its counts in" : "the store does not answer", store.answers ? "small soft end" : "small bold bad end"),
-    store.decided_without > 0 && label(GATE.x - 12, 220, `and has decided ${count(store.decided_without)} without it`, "small soft end"),
+    store.decided_without > 0 && label(GATE.x - 12, 220, `decided without it: ${count(store.decided_without)}`, "small soft end"),
     caption(640, 18, 284, partOf(policies.length, status.totals.policies, "rule")),
     policies.map((policy, row) => at(640, 50 + row * 92, { key: policy.name },
       label(0, 0, policy.name, "bold", 34),

@@ -9,7 +9,7 @@ export const title = "Sentinel";
 export const idea = "If two sentinels find the master dead, one of them promotes a replica.";
 
 const SERVERS = 3; // the other nodes are sentinels
-const OPINIONS = { ok: "it answers", sdown: "suspects that it is down", odown: "agrees that it is down" };
+const OPINIONS = { ok: "hears its master", sdown: "suspects its master", odown: "knows that a quorum agrees" };
 
 const stateOf = (node, status) => status.nodes.find((each) => each.address === node.address);
 const mastersOf = (status) => nodesOf("redis-ha").filter((node) => stateOf(node, status)?.role === "master");
@@ -26,16 +26,16 @@ export function roleOf(node, status) {
 
 export function draw(status) {
   const nodes = nodesOf("redis-ha").map((node, index) => ({
-    node, state: stateOf(node, status), x: 130 + (index % SERVERS) * 290, y: index < SERVERS ? 112 : 262,
+    node, state: stateOf(node, status), x: 110 + (index % SERVERS) * 290, y: index < SERVERS ? 100 : 266,
   }));
   const masterOf = ({ state }) => nodes.find(({ node }) => node.address === state?.master);
   return [
-    caption(16, 18, 908, "Servers above, sentinels below", "A thick line carries the master’s writes."),
+    caption(16, 18, 908, "Servers above, sentinels below", "Thick lines carry the writes. Thin lines show whom each sentinel calls the master."),
     nodes.filter(masterOf).map((each) => (each.state.role === "replica" ? stream : opinion)(each, masterOf(each))),
     nodes.map(({ node, state, x, y }) => state && at(x + 25, y, { key: `about ${node.name}` }, state.role === "sentinel"
-      ? label(0, 28, `${masterOf({ state })?.node.name ?? state.master}: ${OPINIONS[state.opinion]}`, state.opinion === "ok" ? "small soft" : "small bold warn")
-      : figure(190, 0, count(state.offset), state.connected === false ? "bytes, link down" : `bytes as ${state.role}`, "end outlined"))),
-    nodes.map(({ node, x, y }) => drawNode(node, x, y, { ...roleOf(node, status), side: "right" })),
+      ? label(0, 26, OPINIONS[state.opinion], state.opinion === "ok" ? "small soft" : "small bold warn")
+      : figure(0, 40, count(state.offset), `bytes as ${state.role}${state.connected === false ? ", link down" : ""}`, "outlined"))),
+    nodes.map(({ node, x, y }) => drawNode(node, x, y, { ...roleOf(node, status), role: `port ${node.port}`, side: "right" })),
   ];
 }
 
@@ -46,8 +46,8 @@ function stream(replica, master) {
 }
 
 function opinion(sentinel, master) {
-  const middle = (sentinel.y + master.y) / 2;
-  const d = `M${sentinel.x} ${sentinel.y}C${sentinel.x} ${middle} ${master.x} ${middle + 30} ${master.x} ${master.y}`;
+  const middle = (sentinel.y + master.y) / 2 + 20;
+  const d = `M${sentinel.x} ${sentinel.y}C${sentinel.x} ${middle} ${master.x} ${middle + 10} ${master.x} ${master.y}`;
   return h("path.wire", { key: sentinel.node.name, d, class: sentinel.state.opinion !== "ok" && "detour" });
 }
 
