@@ -7,17 +7,18 @@ from typing import Any
 from lab.status.redis import info_of
 
 
-def read(addresses: Sequence[str], patience_s: float = 1.0) -> dict[str, Any]:
+def read(addresses: Sequence[str], patience_s: float = 1.0, password: str = "") -> dict[str, Any]:
     """Return the `nodes` that answer, each with its address and role.  Raises ConnectionError if none answers.
 
     master      `offset`, the length of its replication stream in bytes
     replica     `offset`, the address of its `master`, and whether it is `connected` to it
-    sentinel    the address of the `master` that it names, and its `opinion` of it: ok, sdown or odown
+    sentinel    the address of the `master` that it names, its `opinion` of it (ok, sdown or odown), and how many
+                `sentinels` it knows
     """
 
     def ask(address: str) -> dict[str, Any] | None:
         try:
-            return {"address": address, **_node(info_of(address, patience_s))}
+            return {"address": address, **_node(info_of(address, patience_s, password))}
         except OSError:
             return None
 
@@ -31,7 +32,13 @@ def read(addresses: Sequence[str], patience_s: float = 1.0) -> dict[str, Any]:
 def _node(info: dict[str, str]) -> dict[str, Any]:
     if "sentinel_masters" in info:
         watched = dict(field.partition("=")[::2] for field in info.get("master0", "").split(","))
-        return {"role": "sentinel", "master": watched.get("address"), "opinion": watched.get("status")}
+        known = int(watched.get("sentinels", 0))
+        return {
+            "role": "sentinel",
+            "master": watched.get("address"),
+            "opinion": watched.get("status"),
+            "sentinels": known,
+        }
     offset = int(info["master_repl_offset"])
     if info["role"] == "master":
         return {"role": "master", "offset": offset}

@@ -170,8 +170,8 @@ def test_a_cluster_that_is_added_later_appears_with_its_own_view(page, lab):
     lab.mini("up", "-d", "redis-ha", "--port=redis-ha=0")
     visit(page, "Sentinel")
     expect(page.get_by_text("hears its master")).to_have_count(3)
-    press(page, "Run mini kill redis-ha-1")
-    expect(page.locator(".node.leads:not([aria-label^=redis-ha-1])")).to_have_count(1)
+    press(page, "Run mini kill ha-1")
+    expect(page.locator(".node.leads:not([aria-label^=ha-1])")).to_have_count(1)
     lab.mini("stop", "redis-ha")
 
 
