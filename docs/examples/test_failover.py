@@ -1,6 +1,9 @@
-"""Kafka's leader is killed while a producer writes, and no acknowledged order is lost."""
+"""A leader is killed, and its clients go on writing."""
 
 from confluent_kafka import Consumer, Producer, TopicPartition
+from redis import Sentinel
+from redis.backoff import ConstantBackoff
+from redis.retry import Retry
 
 
 def test_no_order_is_lost_when_the_leader_dies(mini_kafka_cluster):
@@ -28,3 +31,16 @@ def test_no_order_is_lost_when_the_leader_dies(mini_kafka_cluster):
     orders = [int(record.value()) for record in consumer.consume(300, timeout=60)]
     consumer.close()
     assert orders == list(range(300))  # each one once, and in order
+
+
+def test_a_redis_client_finds_the_new_master(mini_redis_ha):
+    redis = mini_redis_ha
+    client = Sentinel(redis.sentinels).master_for("mymaster", retry=Retry(ConstantBackoff(0.1), retries=600))
+    client.set("before", 1)
+    assert client.wait(2, 60_000) == 2  # without this, the write could die with its master
+
+    redis.kill(master := redis.leader_of())
+    client.set("after", 2)
+
+    assert client.mget("before", "after") == [b"1", b"2"]
+    assert redis.leader_of() is not master

@@ -22,17 +22,20 @@ HOST = "127.0.0.1"
 redis_ha_answers = redis_answers
 
 
-def first_lines(port: int, number: int) -> list[str]:
-    """Return the file with which a node starts for the first time.  `port` is that of node 1."""
-    if number in SERVERS:
-        role = [f"replicaof {HOST} {port}"] if number > 1 else []
-        return ["appendonly yes", "repl-diskless-sync-delay 0", "repl-timeout 10", "repl-ping-replica-period 1", *role]
+def server_lines(ports: Sequence[int], own_port: int) -> list[str]:
+    """Return the first file of a server.  `ports` are those of all servers, and begin with the master's."""
+    role = [f"replicaof {HOST} {ports[0]}"] if own_port != ports[0] else []
+    return ["appendonly yes", "repl-diskless-sync-delay 0", "repl-timeout 10", "repl-ping-replica-period 1", *role]
+
+
+def sentinel_lines(ports: Sequence[int]) -> list[str]:
+    """Return the first file of a sentinel.  `ports` are those of all servers, and begin with the master's."""
     return [
-        f"sentinel monitor {MASTER_NAME} {HOST} {port} 2",
+        f"sentinel monitor {MASTER_NAME} {HOST} {ports[0]} 2",
         f"sentinel down-after-milliseconds {MASTER_NAME} {DOWN_AFTER_MS}",
         f"sentinel failover-timeout {MASTER_NAME} 5000",
         # A sentinel would find the replicas by itself, but only with its next INFO, ten seconds later.
-        *(f"sentinel known-replica {MASTER_NAME} {HOST} {port + other - 1}" for other in SERVERS[1:]),
+        *(f"sentinel known-replica {MASTER_NAME} {HOST} {port}" for port in ports[1:]),
     ]
 
 
@@ -57,7 +60,9 @@ def redis_ha_command(
     if file.exists():
         _move_ports(file, own_port)
     else:
-        file.write_text("\n".join([f"port {own_port}", f"bind {HOST}", *first_lines(port, number), *lines, ""]))
+        ports = [port + each - 1 for each in SERVERS]
+        first_lines = server_lines(ports, own_port) if number in SERVERS else sentinel_lines(ports)
+        file.write_text("\n".join([f"port {own_port}", f"bind {HOST}", *first_lines, *lines, ""]))
     words = [str(file.absolute()), "--dir", str(directory.absolute())]
     if real:
         return [redis_server_binary(), *words, *["--sentinel"] * (number in SENTINELS)]

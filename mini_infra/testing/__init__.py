@@ -11,6 +11,7 @@ docs/testing.md is the manual.
 
 from mini_infra.testing.cluster import Cluster
 from mini_infra.testing.clusters import KafkaCluster, KeyValueCluster
+from mini_infra.testing.redis_ha import RedisWithSentinels
 from mini_infra.testing.server import Server, ServerError
 from mini_infra.testing.servers import Kafka, KeyValueStore, LoadBalancer, Rabbit, RateLimiter, Redis
 
@@ -24,6 +25,7 @@ __all__ = [
     "Rabbit",
     "RateLimiter",
     "Redis",
+    "RedisWithSentinels",
     "Server",
     "ServerError",
 ]

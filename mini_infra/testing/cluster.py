@@ -1,7 +1,7 @@
 """What all clusters for tests have in common: nodes, relays between them, and ways to break both.
 
 Each node is a `Server`.  All are forks of one launcher, so a cluster costs the imports of one server.
-clusters.py says how each kind of cluster is formed.
+clusters.py and redis_ha.py say how each kind of cluster is formed.
 """
 
 import time
@@ -58,7 +58,7 @@ class Cluster(ABC, Generic[Node]):
         """Return the state of the cluster as plain data.  `read` in lab/status/NAME.py explains it, and the `options`."""
         from concurrent.futures import ThreadPoolExecutor  # late, because every `mini` command imports this module
 
-        read = our_module(f"lab.status.{self.name}").read
+        read = our_module(f"lab.status.{self.name.replace('-', '_')}").read
         with ThreadPoolExecutor(1) as thread:  # `read` may run an event loop, and the test may have one already
             return thread.submit(read, [node.address for node in self.nodes], **options).result()
 
@@ -88,17 +88,15 @@ class Cluster(ABC, Generic[Node]):
             node._release_ports()
 
         # Place all nodes, because each must be told where it dials the others.
-        self.nodes = [self.kind(self.settings, link=self.has_link, real=self.real) for _ in range(size)]
-        for number, node in enumerate(self.nodes, 1):
-            node._join(f"{self.name}-{number}", self._owner)
-        if len({node.port for node in self.nodes}) < size:
+        self.nodes = self._new_nodes(size)
+        if len({node.port for node in self.nodes}) < len(self.nodes):
             raise ValueError(f"the settings of a {self.name} cluster cannot name a port, because all nodes get them")
         self._owner._ask_network("clear", not self.real)
         for node in self.nodes:
             node._clear()
             self._links("place", node.name, self._ports_of(node))
         for number, node in enumerate(self.nodes, 1):
-            node.settings = {**self._settings_of(number, partial(self._dial, node)), **self.settings}
+            node.settings = {**self._settings_of(number, partial(self._dial, node)), **node.settings}
 
         self.start()
         self._until(self._is_formed, "the nodes have formed no cluster")
@@ -152,6 +150,13 @@ class Cluster(ABC, Generic[Node]):
         self._links("heal", [node.name for node in self._find(nodes or self.nodes)])
 
     # -- what each kind of cluster says -------------------------------------------------------------------------------
+
+    def _new_nodes(self, size: int) -> list[Node]:
+        """Return the nodes of a new cluster."""
+        nodes = [self.kind(self.settings, link=self.has_link, real=self.real) for _ in range(size)]
+        for number, node in enumerate(nodes, 1):
+            node._join(f"{self.name}-{number}", self._owner)
+        return nodes
 
     @abstractmethod
     def _ports_of(self, node: Node) -> dict[str, int]:

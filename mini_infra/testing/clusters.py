@@ -84,6 +84,3 @@ class KeyValueCluster(Cluster[KeyValueStore]):
     def _is_formed(self) -> bool:
         stats = [our_module("lab.processes.kv").stats_at(node.port) for node in self.nodes]
         return all(each and each["ring_stable"] and len(each["up"]) == len(self.nodes) for each in stats)
-
-
-CLUSTERS: dict[str, type[Cluster[Any]]] = {kind.name: kind for kind in (KafkaCluster, KeyValueCluster)}

@@ -13,12 +13,16 @@ import pytest
 
 from mini_infra.servers import FIXTURES
 from mini_infra.testing.cluster import Cluster
-from mini_infra.testing.clusters import CLUSTERS
+from mini_infra.testing.clusters import KafkaCluster, KeyValueCluster
+from mini_infra.testing.redis_ha import RedisWithSentinels
 from mini_infra.testing.server import Server, Settings
 from mini_infra.testing.servers import Kafka, KeyValueStore, LoadBalancer, Rabbit, RateLimiter, Redis
 
 STARTED = pytest.StashKey[list[Server | Cluster[Any]]]()
 Start = Callable[..., Any]
+
+CLUSTERS = {"kafka_cluster": KafkaCluster, "kv_cluster": KeyValueCluster, "redis_ha": RedisWithSentinels}
+"""The first word of a name is the server whose settings the nodes get."""
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -69,7 +73,7 @@ def ratelimit_rules() -> str | None:
 
 def _servers(pytestconfig: pytest.Config) -> Iterator[dict[str, Any]]:
     """Yield an object for each kind of server and cluster.  Each keeps its launcher from one test to the next."""
-    kinds: dict[str, Any] = {**FIXTURES, **{f"{name}_cluster": kind for name, kind in CLUSTERS.items()}}
+    kinds: dict[str, Any] = {**FIXTURES, **CLUSTERS}
     with ExitStack() as stack:
         real = pytestconfig.option.mini_real
         yield {name: stack.enter_context(closing(kind(real=real))) for name, kind in kinds.items()}
@@ -88,7 +92,7 @@ def _mini_start(
 
     def start(name: str, **settings: object) -> Any:
         server = _mini_servers[name]
-        server.settings = {**mini_settings.get(name.removesuffix("_cluster"), {}), **settings}
+        server.settings = {**mini_settings.get(name.partition("_")[0], {}), **settings}
         server.has_link = request.node.get_closest_marker("mini_link") is not None
         request.addfinalizer(lambda: _kill(server))
         server.reset()
@@ -169,6 +173,13 @@ def mini_kv_cluster(request: pytest.FixtureRequest, _mini_start: Start, _mini_se
     """Five new kv nodes, with leader_of(), kill(), pause(), cut(), slow() and heal().  A parameter is their number."""
     _mini_servers["kv_cluster"].size = getattr(request, "param", None)
     return _mini_start("kv_cluster")
+
+
+@_in_both_scopes
+def mini_redis_ha(request: pytest.FixtureRequest, _mini_start: Start, _mini_servers: dict[str, Any]) -> Any:
+    """A new master, two replicas and three sentinels, with the methods of a cluster.  A parameter is the number of servers."""
+    _mini_servers["redis_ha"].size = getattr(request, "param", None)
+    return _mini_start("redis_ha")
 
 
 # -- addresses --------------------------------------------------------------------------------------------------------

@@ -36,11 +36,15 @@ def find_redis() -> str:
     )
 
 
-def become_redis(settings: Pairs) -> NoReturn:
-    words = [
-        word for name, value in settings for word in (f"--{name}", *(value.split() if name == "user" else [value]))
-    ]
-    os.execv(find_redis(), ["redis-server", *words])
+def become_redis(settings: Pairs, *mode: str) -> NoReturn:
+    words = []
+    for name, value in settings:  # a configuration file comes first, and has no name
+        words += [value] if name == "file" else [f"--{name}", *(value.split() if name == "user" else [value])]
+    os.execv(find_redis(), ["redis-server", *words, *mode])
+
+
+def become_sentinel(settings: Pairs) -> NoReturn:
+    become_redis(settings, "--sentinel")
 
 
 def become_kafka(settings: Pairs) -> NoReturn:
@@ -80,6 +84,7 @@ class Engine(NamedTuple):
 
 ENGINES = {
     "miniredis": Engine(find_redis, become_redis, redis.redis_answers),
+    "miniredis.sentinel": Engine(find_redis, become_sentinel, redis.redis_answers),
     "minikafka": Engine(partial(kafka.java_command, ""), become_kafka, kafka.brokers_alive),
     "minirabbit": Engine(rabbit.server_script, become_rabbit, rabbit.rabbit_answers),
 }

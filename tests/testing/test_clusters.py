@@ -3,6 +3,7 @@
 import time
 
 import pytest
+import redis
 
 from lab.processes.child import free_port
 from mini_infra.testing import KafkaCluster, KeyValueCluster, ServerError
@@ -14,7 +15,10 @@ KEY = "/buckets/carts/keys/ann"
 
 @pytest.fixture
 def mini_settings():
-    return {"kv": {"allow-mult": True, "failure-timeout": 1, "gossip-interval": 0.1, "hint-interval": 0.2}}
+    return {
+        "kv": {"allow-mult": True, "failure-timeout": 1, "gossip-interval": 0.1, "hint-interval": 0.2},
+        "redis": {"requirepass": 'a "secret"', "maxmemory": "64mb"},
+    }
 
 
 async def test_kafka_replaces_a_leader_that_is_cut_off_or_paused(mini_kafka_cluster):
@@ -39,6 +43,22 @@ async def test_kafka_replaces_a_leader_that_is_cut_off_or_paused(mini_kafka_clus
     with pytest.raises(ValueError, match="'kafka-4' is no node of this cluster"):
         kafka.kill("kafka-1", "kafka-4")
     assert all(node.pid for node in kafka.nodes)
+
+
+@pytest.mark.mini_link
+def test_redis_promotes_a_replica_when_the_master_is_cut_off_and_remembers_that(mini_redis_ha):
+    ha = mini_redis_ha
+    assert [node.name for node in ha.nodes] == ["ha-1", "ha-2", "ha-3", "sentinel-1", "sentinel-2", "sentinel-3"]
+
+    ha.cut(old := ha.leader_of())
+    assert redis.from_url(old.url).set("lost", 1)
+    new = ha.leader_of()
+    assert new is not old and redis.from_url(new.url).get("lost") is None
+
+    ha.kill(*ha.nodes)
+    ha.heal()
+    ha.start()
+    assert ha.leader_of() is new
 
 
 def test_kv_takes_writes_on_both_sides_of_a_cut_and_keeps_both(mini_kv_cluster):

@@ -18,7 +18,7 @@ def logs(tmp_path):
 
 def test_logs_are_merged_by_time_and_a_traceback_stays_behind_its_line(mini, logs):
     (logs / "redis.log").write_text(line(1, "one") + "Traceback\n" + line(3, "three"))
-    (logs / "redis-ha-1.log").write_text(line(2, "two"))
+    (logs / "ha-1.log").write_text(line(2, "two"))
     assert [each.split()[-1] for each in mini("logs").splitlines()] == ["one", "Traceback", "two", "three"]
     assert "two" not in mini("logs redis") and "two" in mini("logs redis-ha")
 
