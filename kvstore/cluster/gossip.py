@@ -66,9 +66,8 @@ class Gossip:
         through = f", even via {listed(helpers)}" if helpers else ""
         if await self.ping_through_others(target, helpers):
             logger.debug("%s gets no reply from %s, but another member does", me, target)
-        elif (
-            self._membership.suspect(target, incarnation) and me in self._view.ring.after
-        ):  # nobody answers a node that has left
+        elif self._membership.suspect(target, incarnation) and me in self._view.ring.after:
+            # A node that has left the ring gets no replies at all, so its suspicions are not worth a line.
             logger.info("%s suspects %s: no reply%s", me, target, through, extra={"event": "suspected"})
 
     async def ping_through_others(self, target: str, helpers: Sequence[str] | None = None) -> bool:
