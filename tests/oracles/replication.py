@@ -96,12 +96,10 @@ def replicate(chapters: list[ModuleType], seed: int, count: int, master: RawClie
         """Let each chapter work in a database of its own.  Their order changes, because some of them flush all data."""
         for database, requests in Random(f"{seed} {number}").sample(list(enumerate(sources)), len(sources)):
             with closing(RawClient(master.port)) as writer:
-                pipeline = [[b"SELECT", b"%d" % (database % 16)]]
-                pipeline += [each for each in islice(requests, count // 3) if b"RESETSTAT" not in each]
-                for request in pipeline:
-                    writer.send(request)
-                for _ in pipeline:
-                    writer.reply()
+                writer.call(b"SELECT", b"%d" % (database % 16))
+                for request in islice(requests, count // 3):
+                    if b"RESETSTAT" not in request:  # the counters are checked at the end
+                        writer.call(*request)
 
     def compare(after: str) -> None:
         """A key may expire between the looks at the two servers, so only a difference that stays counts."""
