@@ -19,6 +19,9 @@ SUPERVISOR = "lab"
 TIME = r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{3}"
 TIMED = re.compile(rf'({TIME})|\{{"time": "([^"]+)"')
 MARKED = re.compile(rf"({TIME}) \w+ +[\w.]+: (.*) \[([a-z][a-z -]*), ([\w/]+\.py:\d+)\]$")
+LISTENS = re.compile(rf"({TIME}) \w+ +(?:miniredis|sentinel): Ready to accept connections on 127\.0\.0\.1:(\d+)")
+BY_PORT = re.compile(r"(?:The (?:server|replica) on port |[Ss]entinel |127\.0\.0\.1:)(\d+)")
+"""Redis servers and sentinels have no names, so their sentences call them by their ports."""
 
 
 class Event(NamedTuple):
@@ -43,18 +46,34 @@ def event_in(node: str, line: str) -> Event | None:
     return None
 
 
+def _start_in(node: str, line: str) -> Event | None:
+    """Return the start of a Redis or a sentinel as an event whose text is the port."""
+    found = LISTENS.match(line)
+    return found and Event(datetime.fromisoformat(found[1]).timestamp(), node, "listens", found[2], "")
+
+
 class Logs:
     """The folder of a lab's logs, and how far each has been read."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
         self._positions: dict[Path, int] = {}
+        self._names: dict[str, str] = {}  # by port
 
     def new_events(self) -> list[Event]:
         """Return the events that were logged since the last call, in order of time."""
         paths = sorted(self.folder.glob("*.log"), key=lambda path: path.stem != SUPERVISOR)  # causes first
-        found = (event_in(path.stem, line) for path in paths for line in new_lines(path, self._positions))
-        return sorted(filter(None, found), key=lambda event: event.time)
+        lines = ((path.stem, line) for path in paths for line in new_lines(path, self._positions))
+        found = filter(None, (event_in(node, line) or _start_in(node, line) for node, line in lines))
+        return list(self._with_names(sorted(found, key=lambda event: event.time)))
+
+    def _with_names(self, events: list[Event]) -> Iterator[Event]:
+        """Put the name of a node in place of the port that it had at the time."""
+        for event in events:
+            if event.kind == "listens":
+                self._names[event.text] = event.node
+            else:
+                yield event._replace(text=BY_PORT.sub(lambda found: self._names.get(found[1], found[0]), event.text))
 
 
 def time_of(line: str) -> float | None:

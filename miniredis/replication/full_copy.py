@@ -78,9 +78,10 @@ class FullCopy:
         self.discard()
         engine.eviction.weigh_all()
         port = engine.settings.port
-        logger.info("The replica on port %d has loaded %d keys from %s", port, new, master, extra={"event": "copied"})
+        text = "The replica on port %d has loaded its copy from %s (keys: %d)"
+        logger.info(text, port, master, new, extra={"event": "copied"})
         if old:
-            text = "The replica on port %d throws its old %d keys away.  If it had writes that %s lacks, they are lost"
+            text = "The replica on port %d throws its old data away (keys: %d).  Writes that %s lacks are lost"
             logger.warning(text, port, old, master, extra={"event": "data-discarded"})
 
     def discard(self) -> None:

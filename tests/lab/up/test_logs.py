@@ -36,6 +36,19 @@ def test_events_of_a_node_include_what_was_done_to_it_and_cannot_command_the_ter
     assert 70 < max(map(len, mini("events").splitlines())) <= 80
 
 
+def test_events_call_a_redis_by_the_name_of_the_node_that_had_its_port(logs):
+    def ready(second, port):
+        return line(second, f"Ready to accept connections on 127.0.0.1:{port}").replace(" x:", " miniredis:")
+
+    follows = "The replica on port 7 follows 127.0.0.1:8, and not 127.0.0.1:88"
+    (logs / "ha-1.log").write_text(ready(1, 7) + line(3, follows, "master-changed") + ready(4, 8))
+    (logs / "ha-2.log").write_text(ready(2, 8) + ready(5, 7) + line(6, follows, "master-changed"))
+    assert [event.text for event in Logs(logs).new_events()] == [
+        "ha-1 follows ha-2, and not 127.0.0.1:88",
+        "ha-2 follows ha-1, and not 127.0.0.1:88",
+    ]
+
+
 def test_a_full_log_is_emptied_and_its_readers_miss_nothing(logs, monkeypatch):
     monkeypatch.setattr(log_files, "LOG_BYTES_MAX", 100)
     path, follower = logs / "lb.log", Logs(logs)
