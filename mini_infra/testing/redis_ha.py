@@ -96,7 +96,11 @@ class RedisWithSentinels(Cluster[Node]):
             lines = [*lab.sentinel_lines(ports), f"sentinel announce-port {node.port}"]
             lines += [f"sentinel auth-pass {self.master_name} {password}"] if "requirepass" in self.settings else []
         else:
-            lines = [*lab.server_lines(ports, node.port), f"replica-announce-port {node.port}", f"masterauth {password}"]
+            lines = [
+                *lab.server_lines(ports, node.port),
+                f"replica-announce-port {node.port}",
+                f"masterauth {password}",
+            ]
         (node.folder / node.file_name).write_text("\n".join([*lines, ""]))
         others = [(n, other) for n, other in enumerate(self.nodes, 1) if other is not node and not self.real]
         return {"dial": [f"{other.address}={other.host}:{dial(n, 'port')}" for n, other in others]}

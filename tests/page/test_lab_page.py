@@ -172,6 +172,7 @@ def test_a_cluster_that_is_added_later_appears_with_its_own_view(page, lab):
     expect(page.get_by_text("hears its master")).to_have_count(3)
     press(page, "Run mini kill ha-1")
     expect(page.locator(".node.leads:not([aria-label^=ha-1])")).to_have_count(1)
+    expect(page.locator(".picture").get_by_text("voted for").first).to_be_visible()
     lab.mini("stop", "redis-ha")
 
 

@@ -1,7 +1,7 @@
 // Redis with sentinels: the master streams its writes to the replicas, and each sentinel points at the master that it names.
 
 import { count, h } from "../dom.js";
-import { nodesOf } from "../lab.js";
+import { lab, nodesOf } from "../lab.js";
 import { drawNode } from "../nodes.js";
 import { at, caption, figure, label, several } from "../shapes.js";
 
@@ -31,11 +31,19 @@ export function draw(status) {
   const masterOf = ({ state }) => nodes.find(({ node }) => node.address === state?.master);
   return [
     caption(16, 18, 908, "Servers above, sentinels below", "Thick lines carry the writes. Thin lines show whom each sentinel calls the master."),
-    nodes.filter(masterOf).map((each) => (each.state.role === "replica" ? stream : opinion)(each, masterOf(each))),
-    nodes.map(({ node, state, x, y }) => state && at(x + 25, y, { key: `about ${node.name}` }, state.role === "sentinel"
-      ? label(0, 26, OPINIONS[state.opinion], state.opinion === "ok" ? "small soft" : "small bold warn")
-      : figure(0, 40, count(state.offset), `bytes as ${state.role}${state.connected === false ? ", link down" : ""}`, "outlined"))),
-    nodes.map(({ node, x, y }) => drawNode(node, x, y, { ...roleOf(node, status), role: `port ${node.port}`, side: "right" })),
+    nodes.filter(masterOf).map((each) => (each.state.role === "replica" ? stream : pointer)(each, masterOf(each))),
+    nodes.map(({ node, state, x, y }) => state && at(x + 25, y, { key: `about ${node.name}` }, details(node, state))),
+    nodes.map(({ node, x, y }) => drawNode(node, x, y, { ...roleOf(node, status), side: "right" })),
+  ];
+}
+
+/** Draw the offset of a server, or the opinion and the last vote of a sentinel. */
+function details(node, { role, offset, connected, opinion }) {
+  if (role !== "sentinel") return figure(0, 40, count(offset), connected === false ? "bytes, link down" : `bytes as ${role}`, "outlined");
+  const vote = lab.events.findLast((event) => event.node === node.name && event.kind === "voted");
+  return [
+    label(0, 26, OPINIONS[opinion], opinion === "ok" ? "small soft" : "small bold warn"),
+    vote && label(0, 41, vote.text.replace(/^.*? votes /, "voted "), "small accent", 44),
   ];
 }
 
@@ -45,7 +53,7 @@ function stream(replica, master) {
   return h("path.wire", { key: replica.node.name, d, class: open ? "stream" : "detour", style: open ? "stroke-width: 5" : null });
 }
 
-function opinion(sentinel, master) {
+function pointer(sentinel, master) {
   const middle = (sentinel.y + master.y) / 2 + 20;
   const d = `M${sentinel.x} ${sentinel.y}C${sentinel.x} ${middle} ${master.x} ${middle + 10} ${master.x} ${master.y}`;
   return h("path.wire", { key: sentinel.node.name, d, class: sentinel.state.opinion !== "ok" && "detour" });
