@@ -115,7 +115,8 @@ DRILLS = by_name(
         "redis-failover",
         "a mass load, a full copy, and then the master is killed or frozen: only that causes a failover, and writes resume",
         partial(play, mass_keys=MASS_KEYS),
-        Plan(outages=(("kill", 0), ("pause", 0)) * 5, resume_s=DOWN_AFTER_MS / 1000 + 3),
+        # The patience is for the full copy, whose time is not promised, and is long on a busy machine.
+        Plan(outages=(("kill", 0), ("pause", 0)) * 5, patience_s=300, resume_s=DOWN_AFTER_MS / 1000 + 3),
     ),
     Drill(
         "redis-split-brain",
