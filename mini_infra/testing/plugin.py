@@ -177,7 +177,7 @@ def mini_kv_cluster(request: pytest.FixtureRequest, _mini_start: Start, _mini_se
 
 @_in_both_scopes
 def mini_redis_ha(request: pytest.FixtureRequest, _mini_start: Start, _mini_servers: dict[str, Any]) -> Any:
-    """A new master, two replicas and three sentinels, with the methods of a cluster.  A parameter is the number of servers."""
+    """A new master, two replicas and three sentinels, as a cluster.  A parameter is the number of servers."""
     _mini_servers["redis_ha"].size = getattr(request, "param", None)
     return _mini_start("redis_ha")
 
