@@ -197,6 +197,13 @@ async def test_control_bytes_in_cookies_padded_chunks_and_the_upgrade_of_426_pas
 
 
 @simulated
+async def test_an_answer_without_a_date_gets_one(rig):
+    (await rig.origin()).answer = b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"
+    await rig.start()
+    assert (await rig.ask())["date"].endswith(" GMT")
+
+
+@simulated
 async def test_bytes_behind_an_answer_reach_no_other_client(rig):
     origin = await rig.origin()
     await rig.start()
