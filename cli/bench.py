@@ -72,7 +72,7 @@ def redis(quick: bool, rounds: int | None, json_file: Path | None) -> None:
 
 @bench.command("redis-replication", context_settings={"show_default": True})
 @rounds_option(3)
-@click.option("--requests", default=50_000, type=COUNT, help="SETs without a pipeline; five times as many with one.")
+@click.option("--requests", default=100_000, type=COUNT, help="SETs without a pipeline; five times as many with one.")
 @click.option("--keys", default=1_000_000, type=COUNT, help="The keys that are copied, and loaded at a start.")
 def redis_replication(rounds: int, requests: int, keys: int) -> None:
     """Measure what a replica costs miniredis and redis-server, and time a full copy and a start."""

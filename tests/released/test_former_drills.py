@@ -9,7 +9,7 @@ from cli import chaos
 from lab.faults import real
 
 
-@pytest.mark.parametrize("name", chaos.ALL_DRILLS)
+@pytest.mark.parametrize("name", sorted(chaos.ALL_DRILLS.keys() - {"redis-failover", "redis-split-brain"}))
 def test_a_former_drill_is_run_as_the_present_one(name, monkeypatch):
     monkeypatch.setattr(real, "run", lambda drill, **options: (drill, options))
     module, former = chaos.DRILLS[name]

@@ -90,7 +90,7 @@ def test_a_failed_test_shows_the_log_of_its_server(tmp_path):
 
 def test_the_examples_pass(tmp_path):
     ran = pytest_in(tmp_path, ROOT / "docs/examples")
-    assert ran.returncode == 0 and "8 passed" in ran.stdout, ran.stdout
+    assert ran.returncode == 0 and "9 passed" in ran.stdout, ran.stdout
 
 
 @pytest.mark.parametrize(

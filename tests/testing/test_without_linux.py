@@ -63,6 +63,8 @@ def test_mini_up_works_in_a_folder_whose_path_is_too_long_for_a_socket(tmp_path)
     try:
         mini("up", "-d", *(f"--port={row.name}=0" for row in TABLE))
         rows = json.loads(mini("ps", "--json"))
-        assert {(row["server"], row["state"]) for row in rows} == {(row.name, "running") for row in TABLE}
+        assert {(row["server"], row["state"]) for row in rows} == {
+            (row.name, "running") for row in TABLE if row.by_default
+        }
     finally:
         mini("down")

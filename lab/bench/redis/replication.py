@@ -8,7 +8,7 @@ from functools import partial
 from redis import Redis
 
 from lab.bench.printer import MINI, Aim, compared, heading, judged, table
-from lab.bench.redis.rows import BENCHMARK_DEADLINE_S, Test, measure
+from lab.bench.redis.rows import BENCHMARK_DEADLINE_S, CLIENTS, Test, measure
 from lab.bench.runner import Note, collect
 from lab.processes.child import ChildError
 from lab.processes.peer import Peer
@@ -21,6 +21,7 @@ SERVERS: dict[str, Start] = {REAL: redis_server, MINI: mini_redis}
 DIRECTIVES = ("--repl-diskless-sync-delay", "0", "--enable-debug-command", "yes")
 KEPT_MIN = {1: 0.75, 16: 0.55}  # by the depth of the pipeline
 TIMES_MAX = 6
+TURNS = 10
 
 
 def client_of(peer: Peer) -> Redis:
@@ -48,14 +49,17 @@ def longest_wait_until_copied(master: Redis, replica: Redis) -> float:
 
 
 def cost_of_a_replica(start: Start, depth: int, requests: int) -> dict[str, float]:
-    """Measure the master's CPU time for a SET, first alone and then with a replica.  The replica is a redis-server."""
-    with start(*DIRECTIVES) as master, redis_server() as replica:
-        count = requests * (5 if depth > 1 else 1)
-        _, alone_us = measure(master, Test("SET"), depth, count)
+    """Measure the CPU time for a SET on a master that is alone, and on one whose replica is a redis-server.
+
+    The two take many short turns, because the speed of a shared machine drifts within seconds.
+    """
+    with start(*DIRECTIVES) as alone, start(*DIRECTIVES) as master, redis_server() as replica:
         with client_of(master) as to_master, client_of(replica) as to_replica:
             to_replica.replicaof("127.0.0.1", master.port)
             longest_wait_until_copied(to_master, to_replica)
-        _, feeding_us = measure(master, Test("SET"), depth, count)
+        count = max(requests * (5 if depth > 1 else 1) // TURNS, CLIENTS * depth)
+        turns = [[measure(peer, Test("SET"), depth, count)[1] for peer in (alone, master)] for _ in range(TURNS)]
+    alone_us, feeding_us = map(sum, zip(*turns, strict=True))
     return {"kept": alone_us / feeding_us if feeding_us else 1}
 
 

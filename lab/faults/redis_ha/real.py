@@ -110,13 +110,18 @@ async def play(
             await asyncio.gather(*(child.stopped() for child in stage.children.values()))
 
 
+async def play_after_mass_load(
+    plan: Plan, folder: Path, random: Random, note: Note, *, rounds: int | None = None
+) -> Report:
+    return await play(plan, folder, random, note, MASS_KEYS, rounds=rounds)
+
+
 DRILLS = by_name(
     Drill(
         "redis-failover",
         "a mass load, a full copy, and then the master is killed or frozen: only that causes a failover, and writes resume",
-        partial(play, mass_keys=MASS_KEYS),
-        # The patience is for the full copy, whose time is not promised, and is long on a busy machine.
-        Plan(outages=(("kill", 0), ("pause", 0)) * 5, patience_s=300, resume_s=DOWN_AFTER_MS / 1000 + 3),
+        play_after_mass_load,
+        Plan(outages=(("kill", 0), ("pause", 0)) * 5, resume_s=DOWN_AFTER_MS / 1000 + 3),
     ),
     Drill(
         "redis-split-brain",

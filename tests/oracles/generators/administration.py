@@ -1,7 +1,7 @@
 """Requests for the commands that do not work on data, made from their usage lines and spoiled as in usage.py.
 
 Commands are left out if they end a connection or the server, wait, or report something that differs between any two
-servers.
+servers.  So are those of replication: REPLICAOF would make both servers dial whatever host was drawn.
 """
 
 from random import Random
@@ -16,7 +16,7 @@ LEFT_OUT = {
     "command|docs", "command|info", "command|list", "config|get", "config|resetstat", "config|rewrite", "config|set",
     "debug", "eval", "evalsha", "exec", "hello", "info", "lastsave", "latency|doctor", "latency|histogram",
     "memory|doctor", "memory|malloc-stats", "memory|purge", "memory|stats", "monitor", "multi", "pfselftest",
-    "quit", "role", "save",
+    "psync", "quit", "replconf", "replicaof", "role", "save", "slaveof", "sync",
     "script|debug", "script|kill", "script|load", "shutdown", "slowlog|get", "slowlog|len", "time", "wait", "waitaof",
     "subscribe", "psubscribe", "ssubscribe", "unsubscribe", "punsubscribe", "sunsubscribe", "reset", "latency|latest",
 }  # fmt: skip
