@@ -236,10 +236,15 @@ class Queue:
             consumer = self._subscribers.next()
             if consumer is None:
                 return
-            entry = self._take()
+            entry = self._waiting.take()  # this is `_take`, inlined because it runs for every delivery
+            self.ready -= 1
+            self.ready_bytes -= len(entry.message.body)
+            if not self.ready:
+                self._may_expire = False
             if consumer.no_ack:
                 self.delivered_no_ack += 1
-                self._forget(entry)
+                if entry.number:
+                    self._forget(entry)
                 consumer.deliver(entry.message, entry.redelivered, None)
             else:
                 self._deliver_unacked(entry, consumer)
