@@ -80,6 +80,7 @@ picture:        ## run test-page, and keep its picture of the lab's page as docs
 	PAGE_PICTURE=docs/page.png $(MAKE) test-page
 
 # A short test of every server and fixture.  The Python comes from conda-forge, so this needs micromamba.
+# Libraries that have no wheel for it yet are compiled, without optimisation because that takes minutes.
 NEWEST := $(VENV)/newest-python
 ON_NEWEST := tests/testing/test_fixtures.py tests/serving tests/cli/test_learn.py \
              $(patsubst %,tests/contracts/test_%.py,doors environment floods settings)
@@ -87,7 +88,7 @@ test-newest-python: setup  ## every server and fixture on the newest Python that
 	@command -v micromamba >/dev/null || { echo "micromamba is needed to fetch the newest Python" >&2; exit 1; }
 	micromamba create --yes --quiet --prefix $(abspath $(NEWEST)) --channel conda-forge python pip
 	$(NEWEST)/bin/python --version
-	$(NEWEST)/bin/python -m pip install --quiet --disable-pip-version-check --editable . \
+	CFLAGS=-O0 LUPA_NO_LUAJIT=true $(NEWEST)/bin/python -m pip install --quiet --disable-pip-version-check --editable . \
 	    pytest pytest-asyncio pytest-xdist hypothesis redis pika confluent-kafka grpclib
 	$(NEWEST)/bin/python -m pytest -q -n 2 --dist loadfile $(ON_NEWEST)
 

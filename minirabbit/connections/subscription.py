@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 BACKLOG_BYTES = 1024 * 1024
 """How much of a backlog one turn of the event loop delivers to one client.  A client that starts to consume a long queue
 would otherwise get all of it into our memory at once, and everybody else would wait meanwhile."""
-BACKLOG_MESSAGES = 2500
+BACKLOG_MESSAGES = 1000
 """The same limit in messages, since small ones cost much more time than their bytes suggest."""
 TURN_BYTES = 16 * 1024 * 1024
 """The most that one turn delivers to one client when there is no backlog.  Newly published messages then go straight

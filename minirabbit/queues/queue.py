@@ -239,8 +239,6 @@ class Queue:
             entry = self._waiting.take()  # this is `_take`, inlined because it runs for every delivery
             self.ready -= 1
             self.ready_bytes -= len(entry.message.body)
-            if not self.ready:
-                self._may_expire = False
             if consumer.no_ack:
                 self.delivered_no_ack += 1
                 if entry.number:
@@ -248,6 +246,7 @@ class Queue:
                 consumer.deliver(entry.message, entry.redelivered, None)
             else:
                 self._deliver_unacked(entry, consumer)
+        self._may_expire = False
 
     def _take(self) -> Entry:
         """Remove the first ready message."""

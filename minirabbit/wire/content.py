@@ -34,12 +34,12 @@ class Deliveries:
     frame_max      the largest frame that was agreed on, in bytes
     """
 
-    __slots__ = ("_address", "_before_body", "_before_tag", "_header", "channel", "frame_max", "tag")
+    __slots__ = ("_address", "_before_body", "_before_tag", "_body_max", "_header", "channel", "frame_max", "tag")
 
     def __init__(self, channel: int, consumer_tag: str, frame_max: int) -> None:
         raw = consumer_tag.encode("utf-8", "surrogateescape")
         self.channel = channel
-        self.frame_max = frame_max
+        self.frame_max, self._body_max = frame_max, frame_max - OVERHEAD
         self.tag = b"%c%b" % (len(raw), raw)
         # Consecutive messages often have the same address or the same header, so the bytes around them are kept.
         self._address = self._before_tag = b""
@@ -54,7 +54,7 @@ class Deliveries:
         if header != self._header:
             self._header = header
             self._before_body = _until_body(self.channel, header, len(body), self.frame_max)
-        if len(body) > self.frame_max - OVERHEAD:
+        if len(body) > self._body_max:
             body = _cut(self.channel, body, self.frame_max)
         return b"".join(
             (self._before_tag, delivery(delivery_tag, redelivered), address, self._before_body, body, b"\xce")
