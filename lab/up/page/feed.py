@@ -25,8 +25,8 @@ from lab.up.overview import data_flag, mini
 from lab.up.page.address import Act
 from lab.up.page.readers import READERS, Row
 
-TICK_S = 0.25
-OWN_VIEW_S = 0.6
+TICK_S = 0.4
+OWN_VIEW_S = 0.8
 """The pause between two readings of the server whose view is open."""
 FIRST_VIEW_S = 3.0
 """The same pause for the first view, which reads all servers.  In both views, an event ends the pause."""
