@@ -45,8 +45,9 @@ $(VENV)/riak: | $(VENV)/.installed
 bytecode: setup
 	@$(BIN)/python -m compileall -q -j 2 $(filter-out tests/,$(dir $(wildcard */__init__.py)))
 
+# Three workers keep two cores busy, because many tests wait for real processes.
 test: bytecode peers $(VENV)/riak  ## all tests, the comparison with the real servers included
-	$(BIN)/pytest -q -n 2 --dist loadfile
+	$(BIN)/pytest -q -n 3 --dist loadfile
 
 UNITS := $(addprefix tests/,durable hashring kvstore lb minikafka minirabbit miniredis raft ratelimit serving simulation)
 SLOW := hypothesis|lab\.faults|subprocess|lab\.processes|mini_infra\.testing|live_broker|real_redis
