@@ -17,7 +17,7 @@ that this node must dial.  For a node that the cluster cannot have, it returns 0
 
 
 class Links:
-    """Who dials whom through which relay.  If `relayed` is false, nodes dial each other directly, and no link can fail."""
+    """The relays between the nodes of a cluster.  If `relayed` is false, nodes dial directly, and no link can fail."""
 
     def __init__(self, relayed: bool = True) -> None:
         self.relayed = relayed

@@ -34,7 +34,7 @@ from minikafka.wire.messages.metadata import DescribeClusterRequest, MetadataReq
 from minikafka.wire.messages.offsets import OffsetFetchRequest
 
 CONSUMER, DEBUGGER = -1, -2
-"""Who asks for the latest offset.  A leader tells a consumer the high watermark; any replica tells a debugger its log end."""
+"""The replica ids for ListOffsets.  A consumer gets the high watermark, and a debugger gets the end of the log."""
 METADATA = "__cluster_metadata"
 GROUPS_MAX = 20  # of each broker
 FETCH_BYTES = 256 * 1024
