@@ -7,7 +7,8 @@ Each block of shell commands in a tour has one of these comments above it:
 
 In the output that a tour shows, `...` stands for any text, and blanks and line ends are not compared.  In a command,
 `--context ...` stands for the context that was printed last.  The lab's ports are put in place of the default ones, so
-other programs may have those.  A command that only looks is repeated until it prints what is shown.
+other programs may have those.  A command that only looks is repeated until it prints what is shown.  The lines of
+`mini events` may come in any order, because the nodes run at the same time.
 """
 
 import os
@@ -79,15 +80,21 @@ class Reader:
             assert int(found[1] or found[2] or 0) in self.ports.values(), (
                 f"`{command}` names a port that is not the lab's"
             )
-        pattern = ".*".join(re.escape("".join(part.split())) for part in self.with_own_ports(shown).split("..."))
+        wanted = [f"...{event}..." for event in shown.splitlines()] if "mini events" in command else [shown]
+        patterns = [pattern_of(self.with_own_ports(text)) for text in wanted]
         deadline = time.monotonic() + (DEADLINE_S if LOOKS.fullmatch(command) else 0)
         while True:
             assert control.is_held(self.folder / "data"), "without the lab, `mini` would use the default ports"
             printed = LAB_NAMED.sub("", self.shell(line))
-            if re.fullmatch(pattern, "".join(printed.split())):
+            if all(re.fullmatch(pattern, "".join(printed.split())) for pattern in patterns):
                 break
             assert time.monotonic() < deadline, f"$ {command}\nprinted:\n{printed}\nbut the tour shows:\n{shown}"
         self.context = [self.context, *re.findall(r"--context (\S+)", printed)][-1]
+
+
+def pattern_of(shown):
+    """Return the regular expression for output that a tour shows.  It matches text without blanks and line ends."""
+    return ".*".join(map(re.escape, re.split(r"(?:\.\.\.)+", "".join(shown.split()))))
 
 
 @pytest.fixture(scope="module")

@@ -215,10 +215,14 @@ async def test_a_stranger_may_send_only_little_before_the_password():
 
 
 async def test_a_stranger_cannot_pile_up_replies():
+    """The replies of a short turn fit into the limit, and the kernel takes them.  So ask for more than it can hold."""
     async with live_server(requirepass="secret") as live:
         client = await live.dial()
-        client.send(b"x\n" * 2000)
-        assert (await client.rest(), live.server.connections.dropped_output) == (b"", 1)
+        client.writer.transport.pause_reading()
+        client.send(b"x\n" * 500_000)
+        await live.until(lambda: live.server.connections.dropped_output == 1)
+        client.writer.transport.resume_reading()
+        assert (await client.rest()).count(b"\n") < 500_000
 
 
 @pytest.mark.parametrize("how", ["AUTH", "no password any more"])
