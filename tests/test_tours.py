@@ -94,7 +94,7 @@ class Reader:
 
 def pattern_of(shown):
     """Return the regular expression for output that a tour shows.  It matches text without blanks and line ends."""
-    return ".*".join(map(re.escape, re.split(r"(?:\.\.\.)+", "".join(shown.split()))))
+    return ".*".join(re.escape("".join(part.split())) for part in re.split(r"(?:\.\.\.\s*)+", shown))
 
 
 @pytest.fixture(scope="module")
