@@ -10,7 +10,7 @@ docs/testing.md is the manual.
 """
 
 from mini_infra.testing.cluster import Cluster
-from mini_infra.testing.clusters import KafkaCluster, KeyValueCluster
+from mini_infra.testing.clusters import KafkaCluster, KeyValueCluster, RabbitCluster
 from mini_infra.testing.redis_ha import RedisWithSentinels
 from mini_infra.testing.server import Server, ServerError
 from mini_infra.testing.servers import Kafka, KeyValueStore, LoadBalancer, Rabbit, RateLimiter, Redis
@@ -23,6 +23,7 @@ __all__ = [
     "KeyValueStore",
     "LoadBalancer",
     "Rabbit",
+    "RabbitCluster",
     "RateLimiter",
     "Redis",
     "RedisWithSentinels",

@@ -1,12 +1,13 @@
 """The clusters for tests.  The lab knows how their nodes find each other, and how to read their state."""
 
+import time
 from contextlib import suppress
 from typing import Any
 
 from mini_infra.our_packages import our_module
-from mini_infra.testing.cluster import DEADLINE_S, Cluster, Dial
-from mini_infra.testing.server import Settings
-from mini_infra.testing.servers import Kafka, KeyValueStore
+from mini_infra.testing.cluster import DEADLINE_S, POLL_S, Cluster, Dial
+from mini_infra.testing.server import ServerError, Settings
+from mini_infra.testing.servers import Kafka, KeyValueStore, Rabbit
 
 
 class KafkaCluster(Cluster[Kafka]):
@@ -84,3 +85,57 @@ class KeyValueCluster(Cluster[KeyValueStore]):
     def _is_formed(self) -> bool:
         stats = [our_module("lab.processes.kv").stats_at(node.port) for node in self.nodes]
         return all(each and each["ring_stable"] and len(each["up"]) == len(self.nodes) for each in stats)
+
+
+class RabbitNode(Rabbit):
+    """A member of a cluster.  Its ports are open before it has joined, so it is ready only once it answers there."""
+
+    def _wait_ready(self) -> None:
+        super()._wait_ready()
+        answers, deadline = our_module("lab.processes.rabbit").rabbit_answers, time.monotonic() + DEADLINE_S
+        while not answers(self._own_port()):
+            if not self.pid or time.monotonic() > deadline:
+                raise ServerError("\n".join([f"{self.name} has joined no majority", *self.log.splitlines()[-10:]]))
+            time.sleep(POLL_S)
+
+
+class RabbitCluster(Cluster[RabbitNode]):
+    """Three or five nodes of minirabbit.  Each has its own `url` and `management_url`, and serves all queues."""
+
+    kind, name, usual_size = RabbitNode, "rabbit", 3
+
+    def reset(self) -> None:
+        if self.real:
+            from unittest import SkipTest
+
+            raise SkipTest("the fixtures cannot form a cluster of the real RabbitMQ")
+        super().reset()
+
+    def status(self, **options: object) -> Any:
+        """Return the state of the cluster as plain data.  lab/status/rabbit.py explains it, and the `options`."""
+        return our_module("lab.status.rabbit").read([node.management_url for node in self.nodes if node.pid], **options)
+
+    def leader_of(self, *, timeout_s: float = DEADLINE_S) -> RabbitNode:
+        """Return the leader, which all quorum queues share.  Raises ServerError if there is none after `timeout_s`.
+
+        If the leader is dead, paused or cut off from the majority, wait until another one is elected.
+        """
+
+        def leader() -> str | None:
+            cut_off = self._owner._ask_network("sides")
+            sides = [cut_off.get(node.name) for node in self.nodes]
+            largest_side = max(sides, key=sides.count)
+            sites = [node.management_url for node in self.nodes if cut_off.get(node.name) == largest_side]
+            name: str | None = our_module("lab.processes.rabbit_cluster").agreed_leader(sites, len(self.nodes))
+            return name
+
+        return self._find([self._until(leader, "no majority has a leader", timeout_s)])[0]
+
+    def _ports_of(self, node: RabbitNode) -> dict[str, int]:
+        return {"cluster": node._port("cluster")}
+
+    def _settings_of(self, number: int, dial: Dial) -> Settings:
+        return dict(our_module("lab.processes.rabbit_cluster").membership(number, len(self.nodes), dial))
+
+    def _is_formed(self) -> bool:
+        return True  # a node is ready only when it has joined

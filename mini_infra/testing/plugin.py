@@ -13,7 +13,7 @@ import pytest
 
 from mini_infra.servers import FIXTURES
 from mini_infra.testing.cluster import Cluster
-from mini_infra.testing.clusters import KafkaCluster, KeyValueCluster
+from mini_infra.testing.clusters import KafkaCluster, KeyValueCluster, RabbitCluster
 from mini_infra.testing.redis_ha import RedisWithSentinels
 from mini_infra.testing.server import Server, Settings
 from mini_infra.testing.servers import Kafka, KeyValueStore, LoadBalancer, Rabbit, RateLimiter, Redis
@@ -21,7 +21,12 @@ from mini_infra.testing.servers import Kafka, KeyValueStore, LoadBalancer, Rabbi
 STARTED = pytest.StashKey[list[Server | Cluster[Any]]]()
 Start = Callable[..., Any]
 
-CLUSTERS = {"kafka_cluster": KafkaCluster, "kv_cluster": KeyValueCluster, "redis_ha": RedisWithSentinels}
+CLUSTERS = {
+    "kafka_cluster": KafkaCluster,
+    "kv_cluster": KeyValueCluster,
+    "rabbit_cluster": RabbitCluster,
+    "redis_ha": RedisWithSentinels,
+}
 """The first word of a name is the server whose settings the nodes get."""
 
 
@@ -173,6 +178,13 @@ def mini_kv_cluster(request: pytest.FixtureRequest, _mini_start: Start, _mini_se
     """Five new kv nodes, with leader_of(), kill(), pause(), cut(), slow() and heal().  A parameter is their number."""
     _mini_servers["kv_cluster"].size = getattr(request, "param", None)
     return _mini_start("kv_cluster")
+
+
+@_in_both_scopes
+def mini_rabbit_cluster(request: pytest.FixtureRequest, _mini_start: Start, _mini_servers: dict[str, Any]) -> Any:
+    """Three new rabbit nodes, with leader_of(), kill(), pause(), cut(), slow() and heal().  A parameter is their number."""
+    _mini_servers["rabbit_cluster"].size = getattr(request, "param", None)
+    return _mini_start("rabbit_cluster")
 
 
 @_in_both_scopes
