@@ -47,7 +47,7 @@ def rabbit_cluster_command(
 def agreed_leader(sites: Iterable[str], nodes: int) -> str | None:
     """Return the name of the node that leads by its own word and that of a majority, or None.
 
-    `sites` are the management URLs of the nodes to ask, with a user and a password.  `nodes` is the size of the whole cluster.
+    `sites` are the management URLs of the nodes to ask, with a user and a password.  `nodes` is the size of the cluster.
     """
     opinions = {}
     for site in map(urlsplit, sites):
