@@ -46,19 +46,24 @@ def import_definitions(broker: Catalog, document: Any, vhost: str | None = None)
 
     Returns one line for each entry that was left out or has no effect here, with the reason.
     """
-    if not isinstance(document, DefinitionFiles):
-        return _import(broker, items_of(document, vhost))
-    if document.digest and broker.global_parameters.get(DIGEST) == document.digest:
+    if isinstance(document, DefinitionFiles):
+        return import_files(broker, items_of_files(document), document.digest)
+    return import_items(broker, items_of(document, vhost))
+
+
+def import_files(broker: Catalog, items: list[Item], digest: str) -> list[str]:
+    """Apply the entries of `load_definitions`, unless `digest` says that these files were the last ones loaded."""
+    if digest and broker.global_parameters.get(DIGEST) == digest:
         return []
-    left_out = _import(broker, items_of_files(document), NO_DEFAULTS)
-    if document.digest:
-        broker.put_global_parameter(DIGEST, document.digest)
+    left_out = import_items(broker, items, NO_DEFAULTS)
+    if digest:
+        broker.put_global_parameter(DIGEST, digest)
     elif DIGEST in broker.global_parameters:
         broker.delete_global_parameter(DIGEST)
     return left_out
 
 
-def _import(broker: Catalog, items: list[Item], hint: str = "") -> list[str]:
+def import_items(broker: Catalog, items: list[Item], hint: str = "") -> list[str]:
     """Check all entries, and then apply them.  `hint` ends the error about a missing user or virtual host."""
     _check(broker, items, hint)
     left_out = []
@@ -85,30 +90,37 @@ def _check(broker: Catalog, items: list[Item], hint: str) -> None:
     """Raise BadDefinitions for an invalid entry, before anything is applied."""
     vhosts = {*broker.virtual_hosts, *(item.value["name"] for item in items if item.section == "vhosts")}
     users = {*broker.users.by_name, *(item.value["name"] for item in items if item.section == "users")}
-    for section, where, value in items:
+    for item in items:
+        _, where, value = item
         if value.get("vhost", "") not in vhosts and "vhost" in value:
             raise BadDefinitions(f"{where}: there is no virtual host '{value['vhost']}'{hint}")
         if value.get("user", "") not in users and "user" in value:
             raise BadDefinitions(f"{where}: there is no user '{value['user']}'{hint}")
-        try:
-            if section == "users":
-                check_hash(value["name"], value["password_hash"], value["hashing_algorithm"])
-                check_limits(value["limits"] or {})
-            elif section == "permissions":
-                check_patterns(_permission(value))
-            elif section == "topic_permissions":
-                check_patterns(TopicPermission(value["write"], value["read"]))
-            elif section == "policies":
-                _policy(value).check()
-            elif section == "parameters" and value["component"] in COMPONENTS:
-                COMPONENTS[value["component"]](value["vhost"], value["name"], value["value"] or {})
-            elif section == "exchanges" and value["type"] not in KINDS:
-                raise BadDefinitions(f"unknown exchange type '{value['type']}'{NO_PLUGINS}")
-            elif section == "queues":
-                lasting = {"durable": value["durable"], "auto_delete": value["auto_delete"]}
-                check_declaration(value["name"], value["vhost"], value["arguments"], **lasting)
-        except (AmqpError, ValueError) as error:
-            raise BadDefinitions(f"{where}: {_explanation(error)}") from error
+        check_item(item)
+
+
+def check_item(item: Item) -> None:
+    """Raise BadDefinitions if an entry is invalid in any broker."""
+    section, where, value = item
+    try:
+        if section == "users":
+            check_hash(value["name"], value["password_hash"], value["hashing_algorithm"])
+            check_limits(value["limits"] or {})
+        elif section == "permissions":
+            check_patterns(_permission(value))
+        elif section == "topic_permissions":
+            check_patterns(TopicPermission(value["write"], value["read"]))
+        elif section == "policies":
+            _policy(value).check()
+        elif section == "parameters" and value["component"] in COMPONENTS:
+            COMPONENTS[value["component"]](value["vhost"], value["name"], value["value"] or {})
+        elif section == "exchanges" and value["type"] not in KINDS:
+            raise BadDefinitions(f"unknown exchange type '{value['type']}'{NO_PLUGINS}")
+        elif section == "queues":
+            lasting = {"durable": value["durable"], "auto_delete": value["auto_delete"]}
+            check_declaration(value["name"], value["vhost"], value["arguments"], **lasting)
+    except (AmqpError, ValueError) as error:
+        raise BadDefinitions(f"{where}: {_explanation(error)}") from error
 
 
 def _explanation(error: Exception) -> str:

@@ -1,0 +1,1 @@
+"""Three or five nodes that act as one broker."""

@@ -1,0 +1,200 @@
+"""The changes that an operator makes: to users, virtual hosts, permissions, policies and parameters.
+
+    management API ── encode_change ── the Raft log ── apply_change, on every node ── Catalog
+
+A single node calls the functions of `CHANGES` at once.  In a cluster, other changes may be applied between a request and
+its own change.  So a function checks again that its user or virtual host exists, and raises KeyError before it changes
+anything.  All nodes must reach the same state, so it uses no random numbers: a password is hashed before it is proposed.
+
+A change is stored as a field table, {"change": [name, argument, ...]}.  Old logs must stay readable, so never rename a
+row of `CHANGES` or reorder its arguments.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, cast
+
+from minirabbit.definitions.access import Permission, TopicPermission, User, Users
+from minirabbit.definitions.catalog import Catalog
+from minirabbit.definitions.document import BadDefinitions, DefinitionFiles, Item, items_of, items_of_files
+from minirabbit.definitions.parameters import LIMITS_NAME, VHOST_LIMITS
+from minirabbit.definitions.policies import Policy
+from minirabbit.definitions.transfer import check_item, import_files, import_items
+from minirabbit.errors import PreconditionFailed
+from minirabbit.store.definitions import check_storable
+from minirabbit.wire.types import decode_table, encode_table
+
+CHANGE_BYTES_MAX = 16 * 1024 * 1024
+"""A change is one entry of the log, so it has the same limit as a message."""
+
+Entries = list[list[Any]]
+"""The entries of a document of definitions.  Each is an `Item` as a list, because a field table has no tuples."""
+
+
+# -- the changes ----------------------------------------------------------------------------------------------------------
+
+
+def _put_vhost(catalog: Catalog, name: str, metadata: dict[str, Any] | None, creator: str) -> None:
+    is_new = name not in catalog.virtual_hosts
+    catalog.add_virtual_host(name, metadata)
+    if is_new and creator in catalog.users.by_name:
+        catalog.put_permission(creator, name, Permission(".*", ".*", ".*"))
+
+
+def _put_permission(catalog: Catalog, user: str, vhost: str, *patterns: str) -> None:
+    catalog.put_permission(user, _existing(catalog, vhost), Permission(*patterns))
+
+
+def _put_topic_permission(catalog: Catalog, user: str, vhost: str, exchange: str, *patterns: str) -> None:
+    catalog.put_topic_permission(user, _existing(catalog, vhost), exchange, TopicPermission(*patterns))
+
+
+def _put_policy(catalog: Catalog, vhost: str, *fields: Any) -> None:
+    catalog.put_policy(Policy(_existing(catalog, vhost), *fields))
+
+
+def _put_parameter(catalog: Catalog, component: str, vhost: str, name: str, value: Any) -> None:
+    catalog.put_parameter(component, _existing(catalog, vhost), name, value)
+
+
+def _set_vhost_limit(catalog: Catalog, vhost: str, name: str, value: int | None) -> None:
+    limits = _with_limit(dict(catalog.virtual_hosts[vhost].limits), name, value)
+    catalog.put_parameter(VHOST_LIMITS, vhost, LIMITS_NAME, limits)
+
+
+def _set_user_limit(catalog: Catalog, user_name: str, name: str, value: int | None) -> None:
+    user = catalog.users.by_name[user_name]
+    limits = _with_limit(user.limits, name, value)
+    catalog.put_user(user.name, None, user.tags, user.password_hash, user.hashing, limits)
+
+
+def _with_limit(limits: dict[str, int], name: str, value: int | None) -> dict[str, int]:
+    """Return a copy of the limits in which one is set, or removed if `value` is None."""
+    return {key: each for key, each in {**limits, name: value}.items() if each is not None}
+
+
+def _existing(catalog: Catalog, vhost: str) -> str:
+    """Return the name of a virtual host.  Raises KeyError if it does not exist."""
+    return catalog.virtual_hosts[vhost].name
+
+
+def _put_user(catalog: Catalog, name: str, *fields: Any) -> None:
+    catalog.put_user(name, None, *fields)
+
+
+def _delete_users(catalog: Catalog, names: list[str]) -> None:
+    for name in names:
+        if name in catalog.users.by_name:
+            catalog.delete_user(name)
+
+
+def _import(catalog: Catalog, entries: Entries) -> list[str]:
+    return import_items(catalog, [Item(*entry) for entry in entries])
+
+
+CHANGES: dict[str, Callable[..., Any]] = {
+    "put_vhost": _put_vhost,
+    "delete_vhost": Catalog.delete_virtual_host,
+    "put_user": _put_user,
+    "delete_users": _delete_users,
+    "put_permission": _put_permission,
+    "delete_permission": Catalog.delete_permission,
+    "put_topic_permission": _put_topic_permission,
+    "delete_topic_permissions": Catalog.delete_topic_permissions,
+    "put_policy": _put_policy,
+    "delete_policy": Catalog.delete_policy,
+    "put_parameter": _put_parameter,
+    "delete_parameter": Catalog.delete_parameter,
+    "put_global_parameter": Catalog.put_global_parameter,
+    "delete_global_parameter": Catalog.delete_global_parameter,
+    "set_vhost_limit": _set_vhost_limit,
+    "set_user_limit": _set_user_limit,
+    "import": _import,
+}
+"""Each change by its name in the log.  The function takes the catalog, and then the arguments of the change."""
+
+
+# -- proposing ------------------------------------------------------------------------------------------------------------
+
+
+def encode_change(name: str, *arguments: Any) -> bytes:
+    """Return a change as the log holds it.  Raises PreconditionFailed if it cannot be stored."""
+    check_storable("change", (name,), {"arguments": list(arguments)})
+    data = encode_table({"change": [name, *arguments]})
+    if len(data) > CHANGE_BYTES_MAX:
+        raise PreconditionFailed(f"a cluster takes changes of up to {CHANGE_BYTES_MAX} bytes, and this has {len(data)}")
+    return data
+
+
+def hashed(catalog: Catalog, name: str, password: str | None, password_hash: str, hashing: str) -> User:
+    """Return a user outside of the catalog, with the hash of `password` if one is given.  Raises BadUser."""
+    if password is not None and not hashing:
+        hashing = catalog.settings.password_hashing_module
+    return Users(catalog.random).put(name, password, (), password_hash, hashing)
+
+
+def entries_of(catalog: Catalog, items: list[Item]) -> Entries:
+    """Return the entries of a document, with hashes in place of passwords.  Raises BadDefinitions."""
+    entries = []
+    for section, where, value in items:
+        if section == "users":
+            try:
+                user = hashed(
+                    catalog, value["name"], value["password"], value["password_hash"], value["hashing_algorithm"]
+                )
+            except ValueError as error:
+                raise BadDefinitions(f"{where}: {error}") from None
+            value = {**value, "password": None, "password_hash": user.password_hash, "hashing_algorithm": user.hashing}
+        entries.append([section, where, value])
+    return entries
+
+
+def first_changes(catalog: Catalog, document: DefinitionFiles | None) -> bytes:
+    """Return the change that a node proposes when it joins.  Raises BadDefinitions.
+
+    It holds `document`, which are the files of `load_definitions`.  Without that setting it holds the default virtual
+    host and user, which only the cluster's very first join creates.
+    """
+    settings = catalog.settings
+    defaults = [] if settings.load_definitions or document else items_of(_defaults(settings))
+    items = items_of_files(document) if document else []
+    for item in defaults + items:
+        check_item(item)
+    files = [entries_of(catalog, items), document.digest] if document else None
+    try:
+        return encode_change("join", settings.cluster_name, entries_of(catalog, defaults), files)
+    except PreconditionFailed as error:
+        raise BadDefinitions(error.explanation) from None
+
+
+def _defaults(settings: Any) -> dict[str, Any]:
+    """Return the default virtual host and user as a document of definitions."""
+    user, vhost, tags = settings.default_user, settings.default_vhost, settings.default_user_tags
+    rights = {right: getattr(settings, f"default_permissions_{right}") for right in Permission._fields}
+    return {
+        "vhosts": [{"name": vhost}],
+        "users": [{"name": user, "password": settings.default_pass, "tags": [tag for tag in tags if tags[tag]]}],
+        "permissions": [{"user": user, "vhost": vhost, **rights}],
+    }
+
+
+# -- applying -------------------------------------------------------------------------------------------------------------
+
+
+def apply_change(catalog: Catalog, data: bytes, is_new: bool = False) -> Any:
+    """Apply a change of the log, and return its result.  `is_new` is true for the very first join of the cluster.
+
+    A join and an import return one line for each entry that was left out.  Raises what the catalog raises.
+    """
+    name, *arguments = cast("list[Any]", decode_table(data)["change"])
+    return _join(catalog, is_new, *arguments) if name == "join" else CHANGES[name](catalog, *arguments)
+
+
+def _join(catalog: Catalog, is_new: bool, cluster_name: str, defaults: Entries, files: list[Any] | None) -> list[str]:
+    if cluster_name and "cluster_name" not in catalog.global_parameters:  # all nodes then show the same name
+        catalog.put_global_parameter("cluster_name", cluster_name)
+    if files is not None:
+        entries, digest = files
+        return import_files(catalog, [Item(*entry) for entry in entries], digest)
+    return _import(catalog, defaults) if is_new else []
